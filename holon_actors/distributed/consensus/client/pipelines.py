@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
 from math import inf
 from typing import TYPE_CHECKING, Any
 
@@ -59,20 +60,19 @@ _CALLS_MAX = 4_096
 # futures awaited by the callers.
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class ClientCall:
     """A command or read, and the future awaited by its caller. The call expires at `ends_at`, by
     the loop's clock.
     """
 
-    __slots__ = ("batch", "ends_at", "future", "sequence")
-
-    def __init__(self, sequence: int, batch: Batch, future: asyncio.Future[CommandOutcome]) -> None:
-        self.sequence = sequence
-        self.batch = batch
-        self.future = future
-        self.ends_at = inf
+    sequence: int
+    batch: Batch
+    future: asyncio.Future[CommandOutcome]
+    ends_at: float = inf
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class Batch:
     """Calls in the order of their numbers.
 
@@ -82,31 +82,17 @@ class Batch:
     - `left_out`: the numbers of calls given up by their callers.
     - `session`: the session in which the batch was last sent.
     - `ends_at`: when the last caller stops waiting, by the loop's clock; infinite if not known.
-    - `encoder` encodes the body.
     """
 
-    __slots__ = (
-        "_data",
-        "asking",
-        "body",
-        "calls",
-        "ends_at",
-        "left_out",
-        "maybe",
-        "reason",
-        "session",
-    )
-
-    def __init__(self, size_max: int, encoder: Encoder | None = None) -> None:
-        self.body = CommandPacker(size_max, encoder)
-        self.calls: list[ClientCall] = []
-        self.left_out: list[int] = []
-        self.asking = False
-        self.ends_at = inf
-        self.maybe = False
-        self.session = 0
-        self.reason = "the request has not been sent yet"
-        self._data: bytes | None = None
+    body: CommandPacker
+    calls: list[ClientCall] = field(default_factory=list)
+    left_out: list[int] = field(default_factory=list)
+    asking: bool = False
+    ends_at: float = inf
+    maybe: bool = False
+    session: int = 0
+    reason: str = "the request has not been sent yet"
+    _data: bytes | None = None
 
     def add(
         self, sequence: int, value: Any, future: asyncio.Future[CommandOutcome]
@@ -161,27 +147,23 @@ class Batch:
                 call.future.set_exception(error)
 
 
+@dataclass(eq=False, repr=False)
 class Pipeline:
-    """Sends batches of one kind of call. `numbers` returns the next call's number.
+    """Sends batches of one kind of call. `_numbers` returns the next call's number.
 
     The number of waiting calls is not bounded here: each has a caller awaiting the result.
     """
 
     _at_once = True  # a call may be sent before `take` has returned
 
-    def __init__(
-        self,
-        system: ActorSystem,
-        sender: RequestSender,
-        settings: RaftSettings,
-        numbers: Callable[[], int],
-        batches_max: int | None = None,
-    ) -> None:
-        self._system = system
-        self._sender = sender
-        self._settings = settings
-        self._numbers = numbers
-        self._batches_max = batches_max or settings.batches_max
+    _system: ActorSystem
+    _sender: RequestSender
+    _settings: RaftSettings
+    _numbers: Callable[[], int]
+
+    def __post_init__(self) -> None:
+        settings = self._settings
+        self._batches_max = settings.batches_max
         self._calls_max = max(1, min(_CALLS_MAX, RESULTS_MAX // settings.batches_max))
         self._body_max = settings.core.proposal_bytes_max - HEADER_BYTES
         self._waiting: deque[Batch] = deque()  # the last batch still accepts calls
@@ -199,7 +181,7 @@ class Pipeline:
             call = batch.add(number, value, future)
         if call is None:
             encoder, self._encoder = self._encoder, None  # dropped after an error: it may be large
-            batch = Batch(self._body_max, encoder)
+            batch = Batch(CommandPacker(self._body_max, encoder))
             call = batch.add(number, value, future)
             assert call is not None, "an empty batch has space"
             self._waiting.append(batch)
@@ -327,25 +309,16 @@ class Pipeline:
         await asyncio.sleep(self._settings.pause_s * share)
 
 
+@dataclass(eq=False, repr=False)
 class CommandPipeline(Pipeline):
     """Sends commands, always in the same session, so that the group applies a repeated command only
     once.
     """
 
-    def __init__(
-        self,
-        system: ActorSystem,
-        sender: RequestSender,
-        settings: RaftSettings,
-        numbers: Callable[[], int],
-        open_session: Callable[[], Awaitable[int | NoReply]],
-        group: str,
-    ) -> None:
-        super().__init__(system, sender, settings, numbers)
-        self._open_session = open_session
-        self._group = group
-        self.session = 0  # 0: no session is open
-        self._opening: asyncio.Future[None] | None = None
+    _open_session: Callable[[], Awaitable[int | NoReply]]
+    _group: str
+    session: int = 0  # 0: no session is open
+    _opening: asyncio.Future[None] | None = None
 
     async def _ready(self, batch: Batch) -> bool:
         if self.session == 0:
@@ -402,19 +375,11 @@ class CommandPipeline(Pipeline):
         batch.fail(SessionExpired(self._group, "an earlier attempt may have been applied"))
 
 
+@dataclass(eq=False, repr=False)
 class ReadPipeline(Pipeline):
     """Sends reads. A read changes nothing, so it can be repeated freely."""
 
-    def __init__(
-        self,
-        system: ActorSystem,
-        sender: RequestSender,
-        settings: RaftSettings,
-        numbers: Callable[[], int],
-        lease: bool,
-    ) -> None:
-        super().__init__(system, sender, settings, numbers)
-        self._lease = lease
+    _lease: bool
 
     def _request(self, batch: Batch) -> requests.Reads:
         return requests.Reads(self._lease, batch.data())
@@ -433,14 +398,9 @@ class WaitPipeline(Pipeline):
 
     _at_once = False  # the caller sets the deadline of the batch after `take`
 
-    def __init__(
-        self,
-        system: ActorSystem,
-        sender: RequestSender,
-        settings: RaftSettings,
-        numbers: Callable[[], int],
-    ) -> None:
-        super().__init__(system, sender, settings, numbers, _WAITS_MAX)
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        self._batches_max = _WAITS_MAX
         self._asking: dict[Batch, asyncio.Task[Any]] = {}
 
     def release(self, batch: Batch) -> None:
