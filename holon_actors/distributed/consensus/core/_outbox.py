@@ -120,21 +120,10 @@ class Outbox:
             replies = tuple(self._replies)
             self._replies.clear()
         self.used = False
-        if self._rare:
-            return self._all(record, messages, committed, replies, leadership, configuration)
-        return Effects(
-            record, messages, (), committed, replies, None, None, leadership, configuration
-        )
-
-    def _all(
-        self,
-        record: Record | None,
-        messages: tuple[Message, ...],
-        committed: tuple[Entry, ...],
-        replies: tuple[ShellReply, ...],
-        leadership: Leadership | None,
-        configuration: Configuration | None,
-    ) -> Effects:
+        if not self._rare:
+            return Effects(
+                record, messages, (), committed, replies, None, None, leadership, configuration
+            )
         effects = Effects(
             record,
             messages,

@@ -182,15 +182,11 @@ class RequestHandler:
     def _submit(self, request: requests.Submit, reply: DeferredReply) -> None:
         if self._member_state.applier.timed and not self._member_state.leads:
             # Only the leader knows the group's time well enough.
-            reply.send(
-                self._member_state.make_reply(
-                    [Refusal(NOT_LEADER, self._member_state.leader, unknown=False)]
-                )
-            )
+            self._reject(reply, NOT_LEADER, self._member_state.leader)
             return
         if self._member_state.log.group_id not in (0, request.group_id):
             # In this group the session's number may belong to another client.
-            reply.send(self._member_state.make_reply([Refusal(EXPIRED, "", unknown=False)]))
+            self._reject(reply, EXPIRED, "")
             return
         try:
             data = entry_codec.command_entry(
@@ -198,11 +194,12 @@ class RequestHandler:
             )
             read = self._read_entry(data)
         except CodecError as error:
-            reply.send(
-                self._member_state.make_reply([Refusal(UNREADABLE, str(error), unknown=False)])
-            )
+            self._reject(reply, UNREADABLE, str(error))
             return
         self._propose(data, LogCall(reply, read))
+
+    def _reject(self, reply: DeferredReply, reason: str, detail: str) -> None:
+        reply.send(self._member_state.make_reply([Refusal(reason, detail, unknown=False)]))
 
     def _open(self, request: requests.OpenSession, reply: DeferredReply) -> None:
         data = entry_codec.open_entry(self._member_state.settings.sessions_max, self._now())
