@@ -13,7 +13,7 @@ from holon_actors.cli.exits import ExitCode
 from holon_actors.cli.output import entity_views
 from holon_actors.cli.output.logs import only_errors
 from holon_actors.cli.output.reporting import note
-from holon_actors.cli.output.writing import data_only_stdout, json_line, render, terminal_width
+from holon_actors.cli.output.writing import data_only_stdout, json_line, terminal_width, value_text
 from holon_actors.cli.store_client import client_at, responding
 from holon_actors.durable import DurableEngine, Entity
 from holon_actors.durable.admin import (
@@ -93,9 +93,8 @@ class StoredEntities:
 
     async def types(self) -> None:
         """List the types."""
-        found = await entity_queries.entity_types(
-            self._connection
-        )  # counting may take longer than --timeout
+        # Counting may take longer than --timeout.
+        found = await entity_queries.entity_types(self._connection)
         self._print(found, lambda: entity_views.types_text(found, terminal_width()))
 
     async def list_keys(self, entity_type: str, prefix: str, after: str | None, most: int) -> None:
@@ -154,10 +153,7 @@ class StoredEntities:
             with only_errors("holon_actors.remote", "holon_transports"):
                 ref = self._engine.ref(entity_type, key)
                 reply = await ref.ask(message, timeout_s, message_id)
-        if self._as_json:
-            click.echo(render(reply, "json", compact=True, terminal_width=None))
-        else:
-            click.echo(render(reply, "auto", compact=False, terminal_width=terminal_width()))
+        click.echo(value_text(reply, self._as_json, terminal_width()))
 
     async def drop(
         self, entity_type: str, key: str, ids: Sequence[str], reminders: Sequence[str]

@@ -14,8 +14,8 @@ from holon_actors.cli.exits import ExitCode
 from holon_actors.cli.output.durable_views import check_text, details_text, jobs_text
 from holon_actors.cli.output.pipes import until_stdout_closes, write_stdout
 from holon_actors.cli.output.progress import job_progress
-from holon_actors.cli.output.reporting import note, visible
-from holon_actors.cli.output.writing import data_only_stdout, json_line, render, terminal_width
+from holon_actors.cli.output.reporting import counted, note, visible
+from holon_actors.cli.output.writing import data_only_stdout, json_line, terminal_width, value_text
 from holon_actors.cli.store_client import responding
 from holon_actors.cli.stored_schedules import list_schedules
 from holon_actors.distributed import JobError
@@ -157,8 +157,7 @@ class StoredJobs:
                     result = await plain_result(self.engine, job_id)
             except Exception as error:
                 raise failure_of(flow, error) from error
-        form: Any = "json" if self.as_json else "auto"
-        click.echo(render(result, form, compact=self.as_json, terminal_width=terminal_width()))
+        click.echo(value_text(result, self.as_json, terminal_width()))
 
     async def stream(self, job_id: str, after: int, wait_timeout_s: float | None) -> None:
         """Print the output of a job until it has finished or paused."""
@@ -327,11 +326,8 @@ class Selection:
         verb = "would delete" if self.dry_run else "deleted"
         self._print(jobs, verb, count, {"skipped": skipped})
         if skipped and not jobs.as_json:
-            note(f"skipped {_jobs(skipped)}: unfinished, or with an unfinished parent")
+            note(f"skipped {counted(skipped, 'job')}: unfinished, or with an unfinished parent")
 
     def _print(self, jobs: StoredJobs, verb: str, count: int, more: dict[str, Any]) -> None:
-        jobs.print({"count": count, "dry_run": self.dry_run} | more, f"{verb} {_jobs(count)}")
-
-
-def _jobs(count: int) -> str:
-    return f"{count} job{'' if count == 1 else 's'}"
+        text = f"{verb} {counted(count, 'job')}"
+        jobs.print({"count": count, "dry_run": self.dry_run} | more, text)

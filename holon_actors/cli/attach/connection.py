@@ -236,9 +236,8 @@ class _RemoteLink:
     def __init__(self, admin: ActorRef[Any], label: str, sender: ActorRef[Any]) -> None:
         self._admin = admin
         self._label = label
-        self._sender = (
-            sender  # the node learns by it that the client no longer waits for a response
-        )
+        # The node learns by it that the client no longer waits for a response.
+        self._sender = sender
 
     async def ask(self, request: Any, timeout_s: float) -> Any:
         try:

@@ -13,8 +13,8 @@ from textual.screen import Screen
 from textual.widgets import DataTable, Footer, Static
 
 from holon_actors.actors.admin import ActorDetail, ActorPage, ActorRow, Inspect, ListActors
-from holon_actors.cli.attach.views import actors_text, detail_text, row_cells
-from holon_actors.cli.output.reporting import visible
+from holon_actors.cli.attach.views import detail_text, row_cells
+from holon_actors.cli.output.reporting import counted, visible
 from holon_actors.errors import HolonError
 
 Ask = Callable[[Any], Awaitable[Any]]
@@ -98,7 +98,7 @@ class TopApp(App[None]):
         except HolonError as error:
             head.update(Text(f"{self._label}: {error}"))
             return
-        head.update(Text(f"{self._label}  {actors_text(page.total)} by {self._order}"))
+        head.update(Text(f"{self._label}  {counted(page.total, 'actor')} by {self._order}"))
         self._show(page)
 
     def _show(self, page: ActorPage) -> None:

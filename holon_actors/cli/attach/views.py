@@ -34,11 +34,6 @@ def age_text(seconds: float | None) -> str:
     return f"{int(seconds) // _HOUR_S}h{int(seconds) % _HOUR_S // _MINUTE_S:02}m"
 
 
-def actors_text(count: int) -> str:
-    """Return the number of actors as text."""
-    return "1 actor" if count == 1 else f"{count} actors"
-
-
 def row_cells(row: admin.ActorRow) -> dict[str, Any]:
     """Return an actor as a row of a table."""
     return {

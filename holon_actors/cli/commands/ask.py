@@ -9,7 +9,7 @@ from holon_actors.cli.attach.delivery import deliver, message_options, read_mess
 from holon_actors.cli.attach.options import access_options, words_argument
 from holon_actors.cli.formats import Format
 from holon_actors.cli.options.command_group import DetailedCommand
-from holon_actors.cli.output.writing import render, terminal_width
+from holon_actors.cli.output.writing import terminal_width, value_text
 
 
 @click.command(name="ask", cls=DetailedCommand, epilog="JSON of `ask`: the reply itself.")
@@ -29,6 +29,4 @@ def command(
     {"type": "Balance"} is sent as a Balance message. A value without a type is sent unchanged.
     """
     answer = deliver(read_message(words, input_format, max_input), access, ask=True)
-    width = None if as_json else terminal_width()
-    form = "json" if as_json else "auto"
-    click.echo(render(answer, form, compact=as_json, terminal_width=width))  # type: ignore[arg-type]
+    click.echo(value_text(answer, as_json, terminal_width()))

@@ -14,9 +14,9 @@ from holon_actors.cli.attach.prompt import VERBS, Prompt, run_verb
 from holon_actors.cli.attach.prompt_commands import PROMPT_VERBS
 from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import AttachTarget, Words, find_target, split_words
-from holon_actors.cli.attach.views import actors_text, age_text
+from holon_actors.cli.attach.views import age_text
 from holon_actors.cli.options.command_group import DetailedCommand
-from holon_actors.cli.output.reporting import note, printable
+from holon_actors.cli.output.reporting import counted, note, printable
 from holon_actors.cli.output.writing import json_line
 from holon_actors.cli.settings import Settings
 from holon_actors.errors import HolonError
@@ -136,7 +136,7 @@ async def _identity(system: Attached) -> Identity:
 
 def _show_identity(who: Identity, as_json: bool) -> None:
     at = "" if who.endpoint is None else f" at {who.endpoint}"
-    text = f"attached to {who.system}{at}: pid {who.pid}, {actors_text(who.actors)}"
+    text = f"attached to {who.system}{at}: pid {who.pid}, {counted(who.actors, 'actor')}"
     if as_json:
         found = {"system": who.system, "endpoint": who.endpoint, "pid": who.pid}
         click.echo(json_line(found | {"version": who.version}))

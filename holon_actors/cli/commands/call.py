@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextlib import aclosing
-from typing import Any, Literal
+from typing import Any
 
 import click
 
@@ -16,7 +16,7 @@ from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.mesh_client import call_flow, stream_flow
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import input_format_option, input_option, max_input_option
-from holon_actors.cli.output.writing import render, terminal_width
+from holon_actors.cli.output.writing import terminal_width, value_text
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.mesh.messages import CallFlow
 from holon_actors.serving import StreamNeeded
@@ -81,11 +81,10 @@ def command(
         named=given.is_named,
         no_input=given.value is NO_INPUT,
     )
-    width = None if as_json else terminal_width()
+    width = terminal_width()
 
     def show(value: Any) -> None:
-        form: Literal["json", "auto"] = "json" if as_json else "auto"
-        click.echo(render(value, form, compact=as_json, terminal_width=width))
+        click.echo(value_text(value, as_json, width))
 
     async def show_items() -> None:
         async with aclosing(stream_flow(endpoint, call, access)) as items:

@@ -18,7 +18,7 @@ from holon_actors.cli.options.configuration import strongest
 from holon_actors.cli.options.durable import store_option
 from holon_actors.cli.options.params import debug_option, duration_option, json_option
 from holon_actors.cli.options.verbs import Verb, parse_verb
-from holon_actors.cli.output.reporting import shortened, visible
+from holon_actors.cli.output.reporting import counted, shortened, visible
 from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.writing import json_line, terminal_width
 
@@ -102,7 +102,7 @@ def command(
     confirms = acts and verb == "drop" and not (yes or as_json) and _is_terminal()
     found = run_interruptible(ask(ids, acts=acts and not confirms))
     if confirms and found:  # between two runs: within one, Ctrl-C would not end the question
-        click.confirm(f"drop {_counted(len(found))}?", abort=True, err=True)
+        click.confirm(f"drop {counted(len(found), 'dead letter')}?", abort=True, err=True)
         found = run_interruptible(ask([letter["id"] for letter in found], acts=True))
     click.echo(_report(verb, found, as_json=as_json, dry_run=dry_run))
 
@@ -143,16 +143,12 @@ def _report(verb: str, found: Sequence[Letter], *, as_json: bool, dry_run: bool)
         ids = [letter["id"] for letter in found]
         if as_json:
             return json_line({_DONE[verb]: ids, "dry_run": dry_run})
-        return f"{'would be ' if dry_run else ''}{_DONE[verb]}: {_counted(len(ids))}"
+        return f"{'would be ' if dry_run else ''}{_DONE[verb]}: {counted(len(ids), 'dead letter')}"
     if as_json:
         return json_line(found)
     if verb == "show":
         return "\n\n".join(map(_shown, found)) or "(no dead letters)"
     return table_text([_row(letter) for letter in found], of="dead letters", width=terminal_width())
-
-
-def _counted(number: int) -> str:
-    return f"{number} dead letter{'' if number == 1 else 's'}"
 
 
 def _described(letter: DeadLetter) -> Letter:

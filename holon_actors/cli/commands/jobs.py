@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from holon_actors.cli.attach.options import access_options
+from holon_actors.cli.attach.options import access_options, is_chosen
 from holon_actors.cli.attach.targets import Access
 from holon_actors.cli.cluster_client import cluster_at, failure_of
 from holon_actors.cli.deadline import time_limit
@@ -42,7 +42,7 @@ from holon_actors.cli.output.logs import readable_logs
 from holon_actors.cli.output.progress import ProgressBar, progress_bar
 from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.table import table_text
-from holon_actors.cli.output.writing import json_line, render, terminal_width
+from holon_actors.cli.output.writing import json_line, terminal_width, value_text
 from holon_actors.distributed import JobDetails, JobError, JobNotFound, LogLine
 from holon_actors.flows.keep_going import name_within
 
@@ -299,8 +299,7 @@ def _check_selection(
 
 def wait_timeout_of(timeout_s: float) -> float | None:
     """Return how long to wait for a job: without limit, unless `--timeout` was given."""
-    given = click.get_current_context().get_parameter_source("timeout")
-    return None if given is click.core.ParameterSource.DEFAULT else timeout_s
+    return timeout_s if is_chosen("timeout") else None
 
 
 def _with_store(
@@ -447,8 +446,7 @@ async def print_result(cluster: JobApi, job_id: str, as_json: bool) -> None:
             _warn(await cluster.describe(job_id), warned)
     name = name_within(info.flow)
     result, failed = (result, None) if name is None else split_outcomes(name, result)
-    width = None if as_json else terminal_width()
-    click.echo(render(result, "json" if as_json else "auto", compact=as_json, terminal_width=width))
+    click.echo(value_text(result, as_json, terminal_width()))
     if failed is not None:
         raise failed
 

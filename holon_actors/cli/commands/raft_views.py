@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from holon_actors.cli.output.reporting import visible
+from holon_actors.cli.output.reporting import shortened, visible
 
 _TEXT_MAX = 100
 
@@ -57,14 +57,10 @@ def log_rows(lines: list[dict[str, Any]]) -> list[dict[str, Any]]:
             "term": line["term"],
             "kind": line["kind"],
             "bytes": line["size"],
-            "content": _short(line["text"]),
+            "content": shortened(line["text"], _TEXT_MAX),
         }
         for line in lines
     ]
-
-
-def _short(text: str) -> str:
-    return text if len(text) <= _TEXT_MAX else f"{text[: _TEXT_MAX - 3]}..."
 
 
 def without_type(answer: dict[str, Any]) -> dict[str, Any]:

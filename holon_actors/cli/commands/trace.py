@@ -15,11 +15,11 @@ from holon_actors.cli.attach.errors import Declined
 from holon_actors.cli.attach.options import access_of, node_options, words_argument
 from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import no_more, split_words
-from holon_actors.cli.attach.views import actors_text, as_data, record_text
+from holon_actors.cli.attach.views import as_data, record_text
 from holon_actors.cli.deadline import time_limit
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import DURATION
-from holon_actors.cli.output.reporting import note
+from holon_actors.cli.output.reporting import counted, note
 from holon_actors.cli.output.writing import json_line
 from holon_actors.errors import HolonError
 
@@ -91,7 +91,8 @@ class _Follower:
     async def follow(self, system: Attached) -> None:
         """Print records until `count` is reached or the task is cancelled."""
         begun: admin.TraceStarted = await system.ask(admin.StartTrace(self._path))
-        note(f"following {actors_text(begun.actors)} at and below {self._path} of {system.label}")
+        actors = counted(begun.actors, "actor")
+        note(f"following {actors} at and below {self._path} of {system.label}")
         try:
             while self._left is None or self._left > 0:
                 batch: admin.TraceBatch = await system.ask(admin.ReadTrace(begun.trace))

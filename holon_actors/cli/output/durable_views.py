@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.cli.output.job_views import field_lines, time_text, took_s
-from holon_actors.cli.output.reporting import printable, shortened, visible
+from holon_actors.cli.output.reporting import counted, printable, shortened, visible
 from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.writing import json_line
 from holon_actors.durable import DurableJobDetails, JobInfo, StepInfo
@@ -126,6 +126,5 @@ def check_text(report: CheckReport) -> str:
         visible(f"{each.id} ({each.flow}, {each.status}): {each.reason}: {each.detail}")
         for each in report.problems
     ]
-    jobs = f"{report.checked} unfinished job{'' if report.checked == 1 else 's'}"
     verdict = f"{len(lines)} would not continue" if lines else "no problems"
-    return "\n".join([*lines, f"checked {jobs}: {verdict}"])
+    return "\n".join([*lines, f"checked {counted(report.checked, 'unfinished job')}: {verdict}"])

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from holon_actors.cli.output.job_views import time_text
-from holon_actors.cli.output.reporting import shortened, visible
+from holon_actors.cli.output.reporting import counted, shortened, visible
 from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.writing import json_line
 from holon_actors.durable import admin
@@ -141,10 +141,9 @@ def _problem_text(problem: admin.StateProblem) -> str:
     if problem.key is None:
         return f"{problem.type} ({problem.count} stored): {problem.reason}: {problem.detail}"
     if problem.id is not None:
-        kind = problem.reason.removeprefix("unreadable-")
-        counted = f"{problem.count} {kind}{'' if problem.count == 1 else 's'}"
+        unread = counted(problem.count, problem.reason.removeprefix("unreadable-"))
         of_class = "" if problem.message_type is None else f" of class {problem.message_type}"
         first = f"{'' if problem.count == 1 else 'first: '}{problem.id!r} of {problem.key!r}"
-        return f"{problem.type}, {counted}{of_class} ({first}): unreadable: {problem.detail}"
+        return f"{problem.type}, {unread}{of_class} ({first}): unreadable: {problem.detail}"
     field = "" if problem.field is None else f", field {problem.field!r}"
     return f"{problem.type} {problem.key!r}{field}: {problem.reason}: {problem.detail}"

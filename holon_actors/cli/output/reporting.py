@@ -71,6 +71,11 @@ def shortened(text: str, length: int = 60) -> str:
     return text if len(text) <= length else f"{text[: length - 3]}..."
 
 
+def counted(count: int, noun: str) -> str:
+    """Return a number with its noun, such as "1 job" or "2 jobs"."""
+    return f"{count} {noun}{'' if count == 1 else 's'}"
+
+
 def visible(text: str) -> str:
     """Return `text` with control characters made visible. Spaces stay; line breaks and the like
     become spaces.

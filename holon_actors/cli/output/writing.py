@@ -55,6 +55,11 @@ def render(
     return _json(with_marks(content) if keep_bytes else content, None if compact else 2)
 
 
+def value_text(value: Any, as_json: bool, width: int | None) -> str:
+    """Return a result or a reply for a command that has no `--format`. Raises ResultNotJson."""
+    return json_line(value) if as_json else render(value, "auto", terminal_width=width)
+
+
 def json_line(value: Any) -> str:
     """Return `value` as one line of JSON that is safe on a terminal. Raises ResultNotJson."""
     return _json(plain(value), None)
