@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from heapq import heappop, heappush
 from typing import Protocol, TypeAlias
 
@@ -89,6 +90,16 @@ Act: TypeAlias = Storm | Reset | Slow | Clog | Unclog | NodeAct
 
 _CALM = Storm((), "")
 
+# The recurring faults, in the order of their first draws. A `FaultPlan` has their times in the
+# fields `<fault>_every_s` and `<fault>_lasts_s`.
+_FAULTS = ("partition", "reset", "slow", "clog", "crash", "pause", "skew", "busy")
+# The faults that take a node down, with the actions that start and end them.
+_OUTAGES: dict[str, tuple[Callable[[str], Act], Callable[[str], Act]]] = {
+    "crash": (Crash, Restart),
+    "pause": (Pause, Resume),
+    "busy": (Busy, Resume),
+}
+
 
 @dataclass(frozen=True)
 class NodesView:
@@ -133,15 +144,8 @@ class FaultPlanner:
 
     def begin(self, now_ns: int) -> None:
         """Plan the first time of each fault."""
-        plan = self._plan
-        self._next("partition", plan.partition_every_s, now_ns, self._partition)
-        self._next("reset", plan.reset_every_s, now_ns, self._reset)
-        self._next("slow", plan.slow_every_s, now_ns, self._slow)
-        self._next("clog", plan.clog_every_s, now_ns, self._clog)
-        self._next("crash", plan.crash_every_s, now_ns, self._crash)
-        self._next("pause", plan.pause_every_s, now_ns, self._pause)
-        self._next("skew", plan.skew_every_s, now_ns, self._skew)
-        self._next("busy", plan.busy_every_s, now_ns, self._busy)
+        for fault in _FAULTS:
+            self._next(fault, now_ns)
 
     @property
     def next_ns(self) -> int | None:
@@ -162,66 +166,43 @@ class FaultPlanner:
 
     # The schedules of the faults
 
+    def _happen(self, fault: str, now_ns: int, view: NodesView) -> list[Act]:
+        if fault == "partition":
+            return self._partition(now_ns, view)
+        self._next(fault, now_ns)
+        if fault == "skew":
+            return self._skew(view)
+        if fault in _OUTAGES:
+            return self._outage(fault, now_ns, view)
+        return self._link_fault(fault, now_ns, view)
+
     def _partition(self, now_ns: int, view: NodesView) -> list[Act]:
-        plan = self._plan
-        cut = draw_partition(self._net, plan.partition_kinds, view.on_network)
-        again = self._course("partition", plan.partition_every_s, self._partition)
+        cut = draw_partition(self._net, self._plan.partition_kinds, view.on_network)
+        again = partial(self._next, "partition")
         if cut is None:
             again(now_ns)
             return []
-        return self._lasting(
-            now_ns, "partition", plan.partition_lasts_s, Storm(cut.pairs, cut.text), _CALM, again
-        )
+        return self._lasting(now_ns, "partition", Storm(cut.pairs, cut.text), _CALM, again)
 
-    def _reset(self, now_ns: int, view: NodesView) -> list[Act]:
-        self._next("reset", self._plan.reset_every_s, now_ns, self._reset)
-        pair = self._pair(view, "reset")
-        return [Reset(*pair)] if pair else []
-
-    def _slow(self, now_ns: int, view: NodesView) -> list[Act]:
-        plan = self._plan
-        self._next("slow", plan.slow_every_s, now_ns, self._slow)
-        pair = self._pair(view, "slow")
+    def _link_fault(self, fault: str, now_ns: int, view: NodesView) -> list[Act]:
+        pair = self._pair(view, fault)
         if pair is None:
             return []
-        slow, fast = Slow(*pair, plan.slow_factor), Slow(*pair, 1.0)
-        return self._lasting(now_ns, "slow", plan.slow_lasts_s, slow, fast)
+        if fault == "reset":
+            return [Reset(*pair)]
+        if fault == "clog":
+            return self._lasting(now_ns, fault, Clog(*pair), Unclog(*pair))
+        return self._lasting(now_ns, fault, Slow(*pair, self._plan.slow_factor), Slow(*pair, 1.0))
 
-    def _clog(self, now_ns: int, view: NodesView) -> list[Act]:
-        plan = self._plan
-        self._next("clog", plan.clog_every_s, now_ns, self._clog)
-        pair = self._pair(view, "clog")
-        if pair is None:
-            return []
-        return self._lasting(now_ns, "clog", plan.clog_lasts_s, Clog(*pair), Unclog(*pair))
-
-    def _crash(self, now_ns: int, view: NodesView) -> list[Act]:
-        plan = self._plan
-        self._next("crash", plan.crash_every_s, now_ns, self._crash)
-        node = self._victim(view, "crash")
+    def _outage(self, fault: str, now_ns: int, view: NodesView) -> list[Act]:
+        node = self._victim(view, fault)
         if node is None:
             return []
-        return self._lasting(now_ns, "crash", plan.crash_lasts_s, Crash(node), Restart(node))
+        start, end = _OUTAGES[fault]
+        return self._lasting(now_ns, fault, start(node), end(node))
 
-    def _pause(self, now_ns: int, view: NodesView) -> list[Act]:
+    def _skew(self, view: NodesView) -> list[Act]:
         plan = self._plan
-        self._next("pause", plan.pause_every_s, now_ns, self._pause)
-        node = self._victim(view, "pause")
-        if node is None:
-            return []
-        return self._lasting(now_ns, "pause", plan.pause_lasts_s, Pause(node), Resume(node))
-
-    def _busy(self, now_ns: int, view: NodesView) -> list[Act]:
-        plan = self._plan
-        self._next("busy", plan.busy_every_s, now_ns, self._busy)
-        node = self._victim(view, "busy")
-        if node is None:
-            return []
-        return self._lasting(now_ns, "busy", plan.busy_lasts_s, Busy(node), Resume(node))
-
-    def _skew(self, now_ns: int, view: NodesView) -> list[Act]:
-        plan = self._plan
-        self._next("skew", plan.skew_every_s, now_ns, self._skew)
         if not view.nodes:
             return []
         node = pick(self._clock, "skew node", view.nodes)
@@ -237,27 +218,16 @@ class FaultPlanner:
 
     # Helpers
 
-    def _next(
-        self,
-        fault: str,
-        every_s: float | None,
-        now_ns: int,
-        course: Callable[[int, NodesView], list[Act]],
-    ) -> None:
+    def _next(self, fault: str, now_ns: int) -> None:
+        every_s = getattr(self._plan, f"{fault}_every_s")
         if every_s is not None:
             wait_ns = Exponential(every_s).draw_ns(self._stream(fault), f"{fault} after")
-            self._at(now_ns + wait_ns, course)
-
-    def _course(
-        self, fault: str, every_s: float | None, course: Callable[[int, NodesView], list[Act]]
-    ) -> Callable[[int], None]:
-        return lambda now_ns: self._next(fault, every_s, now_ns, course)
+            self._at(now_ns + wait_ns, partial(self._happen, fault))
 
     def _lasting(
         self,
         now_ns: int,
         fault: str,
-        lasts_s: float,
         act: Act,
         undo: Act,
         after: Callable[[int], None] | None = None,
@@ -272,6 +242,7 @@ class FaultPlanner:
                 after(now_ns)
             return [undo]
 
+        lasts_s = getattr(self._plan, f"{fault}_lasts_s")
         lasts_ns = Exponential(lasts_s).draw_ns(self._stream(fault), f"{fault} lasts")
         self._at(now_ns + lasts_ns, over)
         return [act]
@@ -281,7 +252,7 @@ class FaultPlanner:
         heappush(self._agenda, (time_ns, self._number, course))
 
     def _stream(self, fault: str) -> Stream:
-        return self._clock if fault in {"crash", "pause", "busy", "skew"} else self._net
+        return self._clock if fault in _OUTAGES or fault == "skew" else self._net
 
     def _pair(self, view: NodesView, fault: str) -> tuple[str, str] | None:
         nodes = view.on_network
