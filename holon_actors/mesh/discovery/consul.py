@@ -5,13 +5,14 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import AsyncGenerator, AsyncIterator
+from functools import partial
 from ssl import SSLContext
 from typing import Any
 from urllib.parse import quote
 
 from holon_actors.errors import ConfigError, MissingExtra
 from holon_actors.mesh.discovery.base import Change, NodeAddress
-from holon_actors.mesh.discovery.following import Announcement, NodeSets, SourceFailed, follow
+from holon_actors.mesh.discovery.following import Announcer, NodeSets, SourceFailed, follow
 from holon_actors.mesh.discovery.host_port import tcp_url
 from holon_actors.mesh.discovery.node_facts import facts_of, node_of, tcp_parts
 from holon_actors.runtime.rate_limit import RateLimit, TokenBucket
@@ -27,7 +28,7 @@ QUESTIONS = RateLimit(1, interval=5.0, burst=2)
 _logger = logging.getLogger("holon_actors")
 
 
-class ConsulDiscovery:
+class ConsulDiscovery(Announcer):
     """Finds the healthy nodes in Consul: `ConsulDiscovery("http://127.0.0.1:8500")`.
 
     - `url`: the agent on this machine, with which a node registers.
@@ -58,19 +59,18 @@ class ConsulDiscovery:
             raise ConfigError(f"ConsulDiscovery(ttl={ttl}): must be more than 0 seconds")
         if token and not (token.isascii() and token.isprintable()):
             raise ConfigError("ConsulDiscovery(token): must be one line of ASCII characters")
+        super().__init__(http_client.HTTP_ERRORS, "Consul")
         self._client = http_client.HttpClient(url, "ConsulDiscovery", ssl)
-        self._errors = http_client.HTTP_ERRORS
         self._check_status = http_client.check_status
         self._headers = self._client.basic_auth | ({"X-Consul-Token": token} if token else {})
         self._service = service
         self._ttl_s = ttl
-        self._announcements: dict[str, Announcement] = {}  # by address
 
     # --- watching ---
 
     def watch(self) -> AsyncIterator[Change]:
         """See `Discovery`."""
-        return follow(self._read, self._errors, "Consul")
+        return follow(self._read, self._errors, self._source)
 
     async def _read(self) -> NodeSets:
         path = f"/v1/health/service/{quote(self._service, safe='')}"
@@ -114,15 +114,10 @@ class ConsulDiscovery:
             },
         }
 
-        def register() -> AsyncGenerator[None, None]:
-            return self._register(entry)
-
         async def remove() -> None:
             await self._put(f"service/deregister/{quote(name, safe='')}")
 
-        announcement = Announcement(register, remove, self._errors, "Consul")
-        self._announcements[node.url] = announcement
-        await announcement.start()
+        await self._start(node, partial(self._register, entry), remove)
 
     async def _register(self, entry: dict[str, Any]) -> AsyncGenerator[None, None]:
         if not await self._put("service/register", json=entry):
@@ -135,11 +130,6 @@ class ConsulDiscovery:
                 _logger.warning("Consul does not know this node's entry: registering again")
                 return
 
-    def why_not_announced(self, node: NodeAddress) -> str | None:
-        """See `Discovery`."""
-        announcement = self._announcements.get(node.url)
-        return None if announcement is None else announcement.problem
-
     async def _put(self, path: str, unknown: tuple[int, ...] = (404,), **options: Any) -> bool:
         """Make a request to the agent. Returns False if it does not know what the path names."""
         async with (
@@ -149,12 +139,6 @@ class ConsulDiscovery:
             if response.status not in unknown:
                 self._check_status(response)
             return bool(response.status == 200)
-
-    async def withdraw(self, node: NodeAddress) -> None:
-        """See `Discovery`."""
-        announcement = self._announcements.pop(node.url, None)
-        if announcement is not None:
-            await announcement.end()
 
 
 def next_index(last: int, returned: int) -> int:

@@ -11,12 +11,13 @@ import logging
 from base64 import b64decode, b64encode
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from contextlib import aclosing
+from functools import partial
 from ssl import SSLContext
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.errors import ConfigError, MissingExtra
 from holon_actors.mesh.discovery.base import Change, NodeAddress
-from holon_actors.mesh.discovery.following import Announcement, NodeSets, SourceFailed, follow
+from holon_actors.mesh.discovery.following import Announcer, NodeSets, SourceFailed, follow
 from holon_actors.mesh.discovery.node_facts import facts_of, node_of
 
 if TYPE_CHECKING:
@@ -32,7 +33,7 @@ SILENCE_S = 60.0
 _logger = logging.getLogger("holon_actors")
 
 
-class EtcdDiscovery:
+class EtcdDiscovery(Announcer):
     """Finds the nodes in etcd: `EtcdDiscovery("http://127.0.0.1:2379")`.
 
     - `url`: the URL of a member, optionally with `user:password@` before the host. Name several
@@ -60,17 +61,16 @@ class EtcdDiscovery:
             raise ConfigError('EtcdDiscovery(prefix=""): must not be empty')
         if ttl < 1:
             raise ConfigError(f"EtcdDiscovery(ttl={ttl}): must be at least 1 second")
+        super().__init__(http_client.HTTP_ERRORS, "etcd")
         self._client = etcd_client.EtcdClient(url, ssl, ttl)
-        self._errors = http_client.HTTP_ERRORS
         self._prefix = prefix.encode()
         self._ttl_s = ttl
-        self._announcements: dict[str, Announcement] = {}  # by address
 
     # --- watching ---
 
     def watch(self) -> AsyncIterator[Change]:
         """See `Discovery`."""
-        return follow(self._read, self._errors, "etcd")
+        return follow(self._read, self._errors, self._source)
 
     async def _read(self) -> NodeSets:
         # The first key behind all that start with the prefix; no byte of UTF-8 is 255.
@@ -115,17 +115,12 @@ class EtcdDiscovery:
         entry = {"key": _text(key), "value": _text(value)}
         leases: list[str] = []  # the last one holds the entry
 
-        def register() -> AsyncGenerator[None, None]:
-            return self._register(entry, leases)
-
         async def revoke() -> None:
             if leases:
                 async with self._client.session() as session:
                     await session.call("lease/revoke", {"ID": leases[-1]})
 
-        announcement = Announcement(register, revoke, self._errors, "etcd")
-        self._announcements[node.url] = announcement
-        await announcement.start()
+        await self._start(node, partial(self._register, entry, leases), revoke)
 
     async def _register(
         self, entry: dict[str, str], leases: list[str]
@@ -145,17 +140,6 @@ class EtcdDiscovery:
                 if not int(found.get("count", 0)):
                     _logger.warning("this node's key was deleted from etcd: writing it again")
                     await session.call("kv/put", leased)
-
-    def why_not_announced(self, node: NodeAddress) -> str | None:
-        """See `Discovery`."""
-        announcement = self._announcements.get(node.url)
-        return None if announcement is None else announcement.problem
-
-    async def withdraw(self, node: NodeAddress) -> None:
-        """See `Discovery`."""
-        announcement = self._announcements.pop(node.url, None)
-        if announcement is not None:
-            await announcement.end()
 
 
 def _text(data: bytes) -> str:

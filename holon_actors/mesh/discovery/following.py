@@ -7,6 +7,7 @@ import logging
 import random
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable
 from contextlib import aclosing
+from dataclasses import dataclass
 from typing import TypeVar
 
 from holon_actors.mesh.discovery.base import Change, NodeAddress
@@ -18,6 +19,8 @@ RETRY_MAX_S = 15.0
 ANNOUNCE_S = 2.0  # how long the start of a node may wait for a source
 
 NodeSets = AsyncGenerator[Iterable[NodeAddress], None]
+Register = Callable[[], AsyncGenerator[None, None]]
+Remove = Callable[[], Awaitable[None]]
 T = TypeVar("T")
 
 _logger = logging.getLogger("holon_actors")
@@ -43,30 +46,25 @@ async def follow(
                 yield change
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class Announcement:
     """A node that is registered at a remote source, from `start` to `end`.
 
-    `register()` registers the node, yields, and goes on so that the registration stays. It is
-    treated as `read()` in `follow`. `remove()` ends the registration. `errors` include OSError,
+    `_register()` registers the node, yields, and goes on so that the registration stays. It is
+    treated as `read()` in `follow`. `_remove()` ends the registration. `_errors` include OSError,
     as a time-out is one.
     """
 
-    def __init__(
-        self,
-        register: Callable[[], AsyncGenerator[None, None]],
-        remove: Callable[[], Awaitable[None]],
-        errors: tuple[type[Exception], ...],
-        source: str,
-    ) -> None:
-        self._register = register
-        self._remove = remove
-        self._errors = errors
-        self._source = source
-        self._task: asyncio.Task[None] | None = None
-        self.problem: str | None = f"not registered in {source} yet"  # None while it is registered
+    _register: Register
+    _remove: Remove
+    _errors: tuple[type[Exception], ...]
+    _source: str
+    _task: asyncio.Task[None] | None = None
+    problem: str | None = None  # from `start` on, None only while it is registered
 
     async def start(self) -> None:
         """Register the node. If that takes long, it goes on beside the caller."""
+        self.problem = f"not registered in {self._source} yet"
         loop = asyncio.get_running_loop()
         registered = loop.create_future()
         self._task = loop.create_task(self._keep(registered))
@@ -98,6 +96,31 @@ class Announcement:
             _logger.warning(
                 "could not deregister this node from %s: %s", self._source, _reason(error)
             )
+
+
+class Announcer:
+    """The part of a discovery that keeps an `Announcement` for each of its nodes."""
+
+    def __init__(self, errors: tuple[type[Exception], ...], source: str) -> None:
+        self._errors = errors
+        self._source = source
+        self._announcements: dict[str, Announcement] = {}  # by address
+
+    async def _start(self, node: NodeAddress, register: Register, remove: Remove) -> None:
+        announcement = Announcement(register, remove, self._errors, self._source)
+        self._announcements[node.url] = announcement
+        await announcement.start()
+
+    def why_not_announced(self, node: NodeAddress) -> str | None:
+        """See `Discovery`."""
+        announcement = self._announcements.get(node.url)
+        return None if announcement is None else announcement.problem
+
+    async def withdraw(self, node: NodeAddress) -> None:
+        """See `Discovery`."""
+        announcement = self._announcements.pop(node.url, None)
+        if announcement is not None:
+            await announcement.end()
 
 
 async def _persist(
