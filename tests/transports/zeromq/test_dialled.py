@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import random
 from contextvars import copy_context
+from functools import partial
 from io import BytesIO
 from types import SimpleNamespace
 
@@ -15,6 +16,7 @@ from holon_transports.errors import InvalidEndpoint
 from holon_transports.keys import KeyPair
 from holon_transports.zeromq import ZmqSettings, ZmqTransport, _dialled
 from holon_transports.zeromq._dialled import DialKeys, DialledChannel
+from holon_transports.zeromq._driver import Driver
 from holon_transports.zeromq._liveness import hang_up
 
 from tests.support.ports import free_ports
@@ -187,6 +189,7 @@ class Blocked:
         transport_context = SimpleNamespace(
             loop=self.loop,
             run_in=copy_context(),
+            driver=partial(Driver, self.loop, copy_context()),
             settings=SETTINGS,
             receiver=self,
             socket=lambda kind, measured: self.socket,

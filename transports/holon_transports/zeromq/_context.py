@@ -12,6 +12,7 @@ import zmq
 
 from holon_actors.util.throttle import Throttle
 from holon_transports.transport import Receiver
+from holon_transports.zeromq._driver import Driver
 from holon_transports.zeromq.settings import ZmqSettings
 
 # An upper bound of what encryption adds to a frame; libzmq counts it towards the limit.
@@ -58,6 +59,15 @@ class TransportContext:
         socket.heartbeat_ttl = _ms(min(settings.probe_s + settings.probe_patience_s, _TTL_MAX_S))
         socket.tcp_keepalive = 1
         return socket
+
+    def driver(
+        self,
+        socket: zmq.Socket[bytes],
+        take: Callable[[], int],
+        on_capacity: Callable[[], bool] = lambda: False,
+    ) -> Driver:
+        """Start to drive a socket on the event loop of the transport. See `Driver`."""
+        return Driver(self.loop, self.run_in, socket, take, on_capacity)
 
     def end(self) -> None:
         """End the context after its sockets are closed.

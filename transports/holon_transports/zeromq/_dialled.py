@@ -20,7 +20,7 @@ from holon_transports.errors import InvalidEndpoint
 from holon_transports.keys import KeyPair
 from holon_transports.transport import Frames
 from holon_transports.zeromq._context import TransportContext
-from holon_transports.zeromq._driver import NOW, Driver, content, receive_rest, send_frames, send_of
+from holon_transports.zeromq._driver import NOW, content, receive_rest, send_frames, send_of
 from holon_transports.zeromq._identity import new_identity
 from holon_transports.zeromq._liveness import is_measured, traffic_of
 from holon_transports.zeromq._monitor import Monitor, SocketEvent, refusal
@@ -73,13 +73,7 @@ class DialledChannel:
             self._socket.curve_secretkey = dial_keys.own_keys.secret
             self._socket.curve_serverkey = dial_keys.peer_key
         self._monitor = Monitor(transport_context, self._socket, self._on_event)
-        self._driver = Driver(
-            transport_context.loop,
-            transport_context.run_in,
-            self._socket,
-            self._take,
-            self._on_capacity,
-        )
+        self._driver = transport_context.driver(self._socket, self._take, self._on_capacity)
         self._send = send_of(self._socket)
         self._zero_copy_bytes = transport_context.settings.zero_copy_bytes
         try:

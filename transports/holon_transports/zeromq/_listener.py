@@ -7,10 +7,10 @@ import errno
 import math
 import os
 import socket
-import socket as sockets
 import stat
 import time
 from collections.abc import Callable, Collection, Iterator
+from dataclasses import dataclass
 from pathlib import Path
 
 import zmq
@@ -30,7 +30,6 @@ from holon_transports.zeromq._context import TransportContext
 from holon_transports.zeromq._driver import (
     NOW,
     NOW_AND_MORE,
-    Driver,
     content,
     receive_rest,
     send_frames,
@@ -56,6 +55,7 @@ _RELEASE_S = 1.0  # the longest wait for the port of a closed socket; usually it
 _SOURCE = int(zmq.SRCFD)
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class AcceptedChannel:
     """A connection that the peer opened.
 
@@ -65,32 +65,16 @@ class AcceptedChannel:
 
     copies_frames = True  # received frames share no memory with the sender
 
-    __slots__ = (
-        "_listener",
-        "active",
-        "active_at",
-        "connected",
-        "descriptor",
-        "identity",
-        "name",
-        "pending",
-        "refused",
-        "user",
-    )
-
-    def __init__(
-        self, listener: Listener, identity: bytes, name: str, user: str | None, now: float
-    ) -> None:
-        self.name = name
-        self.user = user
-        self.identity = identity
-        self.descriptor = 0  # of the connection that last delivered a frame, which may have ended
-        self.connected = True  # as far as is known
-        self.active = True  # since `active_at`; the listener's housekeeping updates both
-        self.active_at = now  # on the clock of the loop
-        self.pending: Frames | None = None
-        self.refused = False
-        self._listener: Listener | None = listener
+    _listener: Listener | None  # None once the channel is closed
+    identity: bytes
+    name: str
+    user: str | None
+    active_at: float  # on the clock of the loop
+    active: bool = True  # since `active_at`; the listener's housekeeping updates both
+    descriptor: int = 0  # of the connection that last delivered a frame, which may have ended
+    connected: bool = True  # as far as is known
+    pending: Frames | None = None
+    refused: bool = False
 
     def send(self, frames: Frames) -> bool:
         if self._listener is None:
@@ -272,13 +256,7 @@ class Listener:
             else None
         )
         self._monitor = Monitor(transport_context, self._socket, self._on_event)
-        self._driver = Driver(
-            transport_context.loop,
-            transport_context.run_in,
-            self._socket,
-            self._take,
-            self._on_capacity,
-        )
+        self._driver = transport_context.driver(self._socket, self._take, self._on_capacity)
 
     def close(self) -> None:
         if self._file is not None:
@@ -514,11 +492,11 @@ def _wait_until_free(endpoint: TcpEndpoint) -> None:
     after the socket was closed.
     """
     ends = time.monotonic() + _RELEASE_S
-    family = sockets.AF_INET6 if ":" in endpoint.host else sockets.AF_INET
+    family = socket.AF_INET6 if ":" in endpoint.host else socket.AF_INET
     while time.monotonic() < ends:
         try:
-            with sockets.socket(family) as probe:
-                probe.setsockopt(sockets.SOL_SOCKET, sockets.SO_REUSEADDR, 1)
+            with socket.socket(family) as probe:
+                probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
                 probe.bind((endpoint.host.replace(EVERYWHERE, ""), endpoint.port))
         except OSError as error:
             if error.errno == errno.EADDRINUSE:

@@ -9,7 +9,6 @@ from dataclasses import dataclass
 import zmq
 
 from holon_transports.zeromq._context import TransportContext
-from holon_transports.zeromq._driver import Driver
 
 _WATCHED = (
     zmq.EVENT_ACCEPTED
@@ -57,9 +56,7 @@ class Monitor:
         # come and go.
         self._pair.rcvhwm = 0
         self._pair.connect(address)
-        self._driver = Driver(
-            transport_context.loop, transport_context.run_in, self._pair, self._take, lambda: False
-        )
+        self._driver = transport_context.driver(self._pair, self._take)
 
     def close(self) -> None:
         # The order matters: an event for a pair whose other end is closed would block for ever.

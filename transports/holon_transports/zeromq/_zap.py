@@ -7,7 +7,6 @@ from zmq.utils import z85
 
 from holon_transports.keys import KeyFolder
 from holon_transports.zeromq._context import TransportContext
-from holon_transports.zeromq._driver import Driver
 
 ZAP_DOMAIN = b"holon"
 _ENDPOINT = "inproc://zeromq.zap.01"
@@ -24,13 +23,7 @@ class Gatekeeper:
         # A ROUTER and not a REP: several connections ask at once, and some end before the reply.
         self._socket = transport_context.context.socket(zmq.ROUTER)
         self._socket.bind(_ENDPOINT)
-        self._driver = Driver(
-            transport_context.loop,
-            transport_context.run_in,
-            self._socket,
-            self._take,
-            lambda: False,
-        )
+        self._driver = transport_context.driver(self._socket, self._take)
 
     def close(self) -> None:
         self._driver.close(0)
