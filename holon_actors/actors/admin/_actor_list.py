@@ -1,4 +1,4 @@
-"""Walks over the living actors, picks some of them, and describes each in a row.
+"""Picks some of the living actors from a walk, and describes each in a row.
 
 The module only reads the cells. A walk over a million actors is affordable: rows are made only for
 the picked actors, and the caller may pause the walk between any two actors.
@@ -7,7 +7,7 @@ the picked actors, and the caller may pause the walk between any two actors.
 from __future__ import annotations
 
 import heapq
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from typing import Any
 
 from holon_actors.actors.admin.messages import ActorPage, ActorRow
@@ -28,20 +28,6 @@ SORTS: dict[str, Callable[[Cell, float], float]] = {
 
 def _age(then: float | None, now: float) -> float:
     return -1.0 if then is None else now - then
-
-
-def walk(root: Cell, levels: int | None = None) -> Iterator[Cell]:
-    """Yield `root` and all actors below it, parents before children.
-
-    `levels` limits the depth below `root`. The tree may change during the walk.
-    """
-    pending = [(root, 0)]
-    while pending:
-        cell, level = pending.pop()
-        yield cell
-        if cell.child_cells and (levels is None or level < levels):
-            below = cell._ordered_children()
-            pending.extend((child, level + 1) for child in reversed(below))
 
 
 class Picker:

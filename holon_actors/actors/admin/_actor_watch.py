@@ -14,14 +14,14 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.actors.admin._actor_list import state_of, walk
+from holon_actors.actors.admin._actor_list import state_of
 from holon_actors.actors.admin._detail import class_name_of
 from holon_actors.actors.admin._processes import ProcessRows
 from holon_actors.actors.admin.change_table import ChangeTable
 from holon_actors.actors.admin.messages import ActorRow
 from holon_actors.actors.admin.watch_messages import ActorChanges, GetActorChanges
 from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._inspect import current_message, oldest_arrival, since
+from holon_actors.actors.kernel._inspect import current_message, oldest_arrival, since, walk
 
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 import holon_actors
 from holon_actors.actors.admin import _diagnostics, _stacks
-from holon_actors.actors.admin._actor_list import SORTS, Picker, row_of, walk
+from holon_actors.actors.admin._actor_list import SORTS, Picker, row_of
 from holon_actors.actors.admin._detail import detail_of
 from holon_actors.actors.admin._history import EventHistory
 from holon_actors.actors.admin._processes import levels_below, with_processes
@@ -38,7 +38,7 @@ from holon_actors.actors.admin.messages import (
     Stacks,
 )
 from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._inspect import current_message
+from holon_actors.actors.kernel._inspect import current_message, walk
 
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem

@@ -8,7 +8,7 @@ is exact to within one turn of the event loop.
 
 from __future__ import annotations
 
-from collections.abc import Sized
+from collections.abc import Iterator, Sized
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holon_actors.actors.kernel._flags import BUSY
@@ -131,3 +131,17 @@ def holdings(cell: Cell) -> Holdings:
         groups=list(rare.groups),
         error=rare.lifecycle.error,
     )
+
+
+def walk(root: Cell, levels: int | None = None) -> Iterator[Cell]:
+    """Yield `root` and all actors below it, parents before children.
+
+    `levels` limits the depth below `root`. The tree may change during the walk.
+    """
+    pending = [(root, 0)]
+    while pending:
+        cell, level = pending.pop()
+        yield cell
+        if cell.child_cells and (levels is None or level < levels):
+            below = cell._ordered_children()
+            pending.extend((child, level + 1) for child in reversed(below))
