@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from dataclasses import dataclass
 
 from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._inspect import current_message, oldest_arrival, since
+from holon_actors.actors.kernel._inspect import current_message, oldest_arrival, since, walk
 from holon_actors.util.wire_names import wire_named
 
 
@@ -53,16 +52,7 @@ class ActorSnapshot:
 
 def take_snapshot(root: Cell, now: float) -> list[ActorSnapshot]:
     """Return a snapshot of each actor below `root`: parents before children, siblings by age."""
-    return [_of(cell, now) for cell in _walk(root)]
-
-
-def _walk(root: Cell) -> Iterator[Cell]:
-    pending = list(reversed(root._ordered_children()))
-    while pending:
-        cell = pending.pop()
-        yield cell
-        if cell._children:
-            pending.extend(reversed(cell._ordered_children()))
+    return [_of(cell, now) for cell in walk(root) if cell is not root]
 
 
 def _of(cell: Cell, now: float) -> ActorSnapshot:
