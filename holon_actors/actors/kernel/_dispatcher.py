@@ -149,6 +149,18 @@ class LoopWatchdog:
         return f"{code.co_filename}:{frame.f_lineno} in {code.co_name}"
 
 
+class _NoWatchdog:
+    """Stands for the watchdog where no handler is ever reported as blocking."""
+
+    parked = False
+
+    def stop(self) -> None:
+        """Do nothing."""
+
+
+NO_WATCHDOG: Any = _NoWatchdog()
+
+
 class Dispatcher:
     """Runs the ready actors of one system on its event loop."""
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections import deque
-from functools import partial
+from functools import lru_cache, partial
 from typing import Any
 
 from holon_actors.actors.kernel import _lifecycle, _steps
@@ -20,6 +20,12 @@ from holon_actors.actors.kernel._flags import BUSY, SIGNALS, WAITING
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel.mailbox import Envelope, is_own_message, opened
 from holon_actors.actors.kernel.supervision import Strategy
+
+
+@lru_cache(maxsize=2048)
+def proxy_named(proxy: type, name: str) -> type:
+    """Return a class of proxies that has the name of the actor's class, as metrics go by that."""
+    return type(name, (proxy,), {"__module__": proxy.__module__})
 
 
 class ProxyCell(Cell):

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel import _lifecycle
 from holon_actors.actors.kernel._forwarding_cell import ForwardingCell
+from holon_actors.actors.kernel._proxy_cell import proxy_named
 from holon_actors.actors.kernel._running import is_of_holon
 from holon_actors.actors.kernel._shutdown_limit import shutdown_s
 from holon_actors.actors.kernel._state import State
@@ -77,12 +77,6 @@ class _Proxy(Actor):
             await stay.stop(is_killed=self._cell.stop_reason == KILLED)
 
 
-@lru_cache(maxsize=1024)
-def _proxy_named(name: str) -> type[_Proxy]:
-    """Return a class of proxies that has the name of the actor's class, as metrics go by that."""
-    return type(name, (_Proxy,), {"__module__": _Proxy.__module__})
-
-
 class RemoteCell(ForwardingCell):
     """The cell of an actor with `dispatcher=Remote(...)`. It has at most one `stay` at a time."""
 
@@ -111,7 +105,7 @@ class RemoteCell(ForwardingCell):
         self._watched: dict[str, ActorRef[Any]] = {}
         self._watched_as: dict[ActorRef[Any], str] = {}
         self._has_no_host = False  # all candidates have replied
-        proxy = _proxy_named(cls.__name__)
+        proxy = proxy_named(_Proxy, cls.__name__)
         super().__init__(system, parent, name, proxy, (), None, mailbox, policy)
         self._hosts = system._placement.hosts(spec, cls, self)
 

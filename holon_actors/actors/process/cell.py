@@ -8,13 +8,12 @@ actors of the process, unknown to this system, may live below the cell.
 from __future__ import annotations
 
 from contextvars import copy_context
-from functools import lru_cache
 from typing import TYPE_CHECKING, Any
 
 from holon_transports import CodecError
 
 from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._proxy_cell import ProxyCell
+from holon_actors.actors.kernel._proxy_cell import ProxyCell, proxy_named
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.address import Address
@@ -150,12 +149,6 @@ class ProcessProxy(Actor):
         return child
 
 
-@lru_cache(maxsize=1024)
-def _proxy_named(name: str) -> type[ProcessProxy]:
-    """Return a class of proxies that has the name of the actor's class, as metrics go by that."""
-    return type(name, (ProcessProxy,), {"__module__": ProcessProxy.__module__})
-
-
 class ProcessCell(ProxyCell):
     """The cell of an actor that lives in a process of its own."""
 
@@ -182,7 +175,8 @@ class ProcessCell(ProxyCell):
         self._module = cls.__module__
         self._shutdown_s = cls._shutdown_s
         self._starts = 0
-        super().__init__(system, parent, name, _proxy_named(self._kind), (), None, mailbox, policy)
+        proxy = proxy_named(ProcessProxy, self._kind)
+        super().__init__(system, parent, name, proxy, (), None, mailbox, policy)
 
     @property
     def pid(self) -> int | None:

@@ -22,7 +22,7 @@ from holon_actors.actors._platform import RealPlatform
 from holon_actors.actors.errors import ActorNotFound
 from holon_actors.actors.kernel import _steps
 from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._dispatcher import Dispatcher
+from holon_actors.actors.kernel._dispatcher import NO_WATCHDOG, Dispatcher
 from holon_actors.actors.kernel._log import KernelLog
 from holon_actors.actors.kernel._proxy_cell import HostedCell
 from holon_actors.actors.kernel._state import State
@@ -87,17 +87,6 @@ class Upstream(Strategy):
         return ()
 
 
-class _NoWatchdog:
-    """Stands for a watchdog. A handler may block the loop of its own process for as long as it
-    likes.
-    """
-
-    parked = False
-
-    def stop(self) -> None:
-        """Do nothing."""
-
-
 class ChildPlatform(RealPlatform):
     """The real platform, for a process that runs a single actor."""
 
@@ -108,8 +97,8 @@ class ChildPlatform(RealPlatform):
         report_slow: Callable[[Cell, float, int], None],
         log: KernelLog,
     ) -> Dispatcher:
-        watchdog: Any = _NoWatchdog()
-        return Dispatcher(system.loop, context, math.inf, report_slow, watchdog)
+        # A handler may block the loop of its own process for as long as it likes.
+        return Dispatcher(system.loop, context, math.inf, report_slow, NO_WATCHDOG)
 
 
 class ChildSystem(CallingSystem):
@@ -281,13 +270,12 @@ class _ForwardingCell(Cell):
     """A cell that only the kernel uses as such. Messages to it are sent to the parent process."""
 
     __slots__ = ()
+    system: ChildSystem
 
     @property
     def process_ref(self) -> ParentRef:
         """The reference to the actor in the parent process."""
-        system = self.system
-        assert isinstance(system, ChildSystem)
-        return ParentRef(system, self.address, system.parent_rpc)
+        return ParentRef(self.system, self.address, self.system.parent_rpc)
 
     def tell(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
         self.process_ref.tell(message, sender)
@@ -321,9 +309,7 @@ class ParentCell(_ForwardingCell):
 
     @property
     def address(self) -> Address:
-        system = self.system
-        assert isinstance(system, ChildSystem)
-        return system._parent_address
+        return self.system._parent_address
 
     def _add_watcher(self, watcher: Cell) -> None:
         self.process_ref._add_watcher(watcher)
@@ -340,15 +326,11 @@ class ChildCell(_ForwardingCell, HostedCell):
     @property
     def connection(self) -> ParentConnection:
         """The connection to the parent process."""
-        system = self.system
-        assert isinstance(system, ChildSystem)
-        return system.connection
+        return self.system.connection
 
     @property
     def address(self) -> Address:
-        system = self.system
-        assert isinstance(system, ChildSystem)
-        return system._actor_address
+        return self.system._actor_address
 
     def _after_messages(self) -> None:
         super()._after_messages()
@@ -377,9 +359,7 @@ class ChildCell(_ForwardingCell, HostedCell):
                 self.system.dead_letter(message, self, self, CODEC)
 
     def _check_new_child(self) -> None:
-        system = self.system
-        assert isinstance(system, ChildSystem)
-        system._reject_children()
+        self.system._reject_children()
 
     def _unstash(self) -> None:
         self.connection.unstash()

@@ -14,7 +14,7 @@ from threading import get_ident
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._dispatcher import Dispatcher
+from holon_actors.actors.kernel._dispatcher import NO_WATCHDOG, Dispatcher
 from holon_actors.actors.kernel._simulated import single_turn
 from holon_actors.actors.kernel._tasks import StartsFirst
 from holon_actors.actors.kernel.mailbox import Envelope
@@ -27,17 +27,6 @@ if TYPE_CHECKING:
 
 
 T = TypeVar("T")
-
-
-class _NoWatchdog:
-    """A watchdog that never reports a slow handler, as virtual time stands still while a handler
-    runs.
-    """
-
-    parked = False
-
-    def stop(self) -> None:
-        """Do nothing."""
 
 
 class _ReadyQueue:
@@ -76,8 +65,8 @@ class SimDispatcher(Dispatcher, TurnGiver):
     askers = 0
 
     def __init__(self, loop: SimLoop, context: Context, recorder: RunRecorder) -> None:
-        watchdog = cast("Any", _NoWatchdog())
-        super().__init__(loop, context, 1.0, lambda *_: None, watchdog)
+        # No handler is slow, as virtual time stands still while it runs.
+        super().__init__(loop, context, 1.0, lambda *_: None, NO_WATCHDOG)
         self.life = context.get(NODE)
         # The node's own clock, even when code outside of the node calls one of its references.
         self.clock = loop.clock_of(self.life)
