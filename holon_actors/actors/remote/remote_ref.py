@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 import threading
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.errors import NodeUnreachable
@@ -106,10 +107,7 @@ class RemoteRef(ActorRef[Any]):
         system = self.system
         loop = system._loop
         if asyncio.get_running_loop() is not loop:
-            home = self._open_loop()
-            asking = self.ask(message, timeout, sender=sender)
-            crossing = asyncio.run_coroutine_threadsafe(asking, home)
-            return await asyncio.wrap_future(crossing)
+            return await self._across(self.ask, message, timeout, sender=sender)
         conversation = self._reach()
         reply: asyncio.Future[Any] = ReplyFuture(loop=loop)
         limit = system.ask_timeout if timeout is None else timeout
@@ -162,9 +160,7 @@ class RemoteRef(ActorRef[Any]):
         """Send a message after waiting for the acceptance of earlier ones, or for its own."""
         loop = self.system.loop
         if asyncio.get_running_loop() is not loop:
-            sending = self.send(message, sender)
-            crossing = asyncio.run_coroutine_threadsafe(sending, self._open_loop())
-            await asyncio.wrap_future(crossing)
+            await self._across(self.send, message, sender)
             return
         pipeline, task = self._pipeline, asyncio.current_task()
         row = pipeline.row(task)
@@ -199,8 +195,7 @@ class RemoteRef(ActorRef[Any]):
         if asyncio.get_running_loop() is self.system.loop:
             await self._confirm(self._pipeline)
         else:
-            crossing = asyncio.run_coroutine_threadsafe(self.flush(), self._open_loop())
-            await asyncio.wrap_future(crossing)
+            await self._across(self.flush)
 
     async def _confirm(self, pipeline: SendPipeline) -> Any:
         """Wait until all that was sent ahead is accepted, and return the new capacity. Raises once
@@ -224,11 +219,13 @@ class RemoteRef(ActorRef[Any]):
         pipeline.confirm(ahead)
         return free_slots
 
-    def _open_loop(self) -> asyncio.AbstractEventLoop:
+    async def _across(self, verb: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
+        """Await a method on the system's event loop, for a caller on another."""
         release_loop()
         if self.system.loop.is_closed():
             raise NodeUnreachable(self._address, "the local system has been shut down")
-        return self.system.loop
+        crossing = asyncio.run_coroutine_threadsafe(verb(*args, **kwargs), self.system.loop)
+        return await asyncio.wrap_future(crossing)
 
     def stop(self, *, drain: bool = False) -> None:
         self.system._on_loop(self._order, envelopes.STOP, drain)
