@@ -147,25 +147,19 @@ def lively(scenario: Scenario[Any], check: Liveness, within: float = 60.0) -> Sc
     return with_liveness
 
 
+@dataclass(eq=False, repr=False)
 class _Explorer:
-    def __init__(
-        self,
-        scenario: Scenario[Any],
-        name: str,
-        faults: Any,
-        options: dict[str, Any],
-        shrink_s: float,
-        again: str | None,
-    ) -> None:
-        self._scenario = scenario
-        self._name = name
-        self._faults = faults
-        self._options = options
-        self._shrink_s = shrink_s
-        self._again = again
-        self._runs = 0
-        self._virtual_s = 0.0
-        asked = faults.active if isinstance(faults, FaultPlan) else ()
+    _scenario: Scenario[Any]
+    _name: str
+    _faults: Any
+    _options: dict[str, Any]
+    _shrink_s: float
+    _again: str | None
+    _runs: int = 0
+    _virtual_s: float = 0.0
+
+    def __post_init__(self) -> None:
+        asked = self._faults.active if isinstance(self._faults, FaultPlan) else ()
         self.missing_faults = dict.fromkeys(asked, "more virtual time")  # with what each one needs
 
     # --- strategies ---

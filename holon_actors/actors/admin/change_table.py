@@ -30,16 +30,14 @@ class Changes:
     removed: list[int] = field(default_factory=list)
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class _Row:
-    __slots__ = ("born", "fixed", "number", "revision", "seen", "values")
-
-    def __init__(self, number: int, revision: int, fixed: tuple[Any, ...]) -> None:
-        self.number = number
-        self.born = revision
-        self.fixed = fixed
-        self.revision = revision  # of the last change
-        self.seen = revision  # the last update that had this row
-        self.values: tuple[Any, ...] = ()
+    number: int
+    fixed: tuple[Any, ...]
+    values: tuple[Any, ...]
+    born: int
+    revision: int  # of the last change
+    seen: int  # the last update that had this row
 
 
 class ChangeTable:
@@ -75,8 +73,8 @@ class ChangeTable:
         row = self._rows.get(key)
         if row is None:
             self._numbers += 1
-            row = self._rows[key] = _Row(self._numbers, self.revision, fixed())
-            row.values = values
+            now = self.revision
+            self._rows[key] = _Row(self._numbers, fixed(), values, now, now, now)
             self._put += 1
             return
         if row.seen != self.revision:

@@ -62,14 +62,12 @@ def is_marker(item: Any) -> bool:
     return type(item) is tuple and len(item) == 4 and item[3] is None
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class OwnSource:
     """A timer or a pipe, as the mailbox knows it. It has at most one message there."""
 
-    __slots__ = ("generation", "is_queued")
-
-    def __init__(self, generation: int) -> None:
-        self.generation = generation  # of the instance that owns it
-        self.is_queued = False
+    generation: int  # of the instance that owns it
+    is_queued: bool = False
 
 
 def is_own_message(item: Any) -> bool:

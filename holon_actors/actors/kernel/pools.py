@@ -19,7 +19,7 @@ import math
 import threading
 from collections.abc import Awaitable, Callable, Generator
 from concurrent.futures import Future
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import count, islice
 from numbers import Integral
@@ -112,17 +112,15 @@ class PoolRef(ActorRef[M_contra]):
         raise NotImplementedError
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class Worker:
     """A worker, with its name and load for `routing`."""
 
-    __slots__ = ("cell", "name", "over_limit_at", "removed_at", "waits")
-
-    def __init__(self, cell: Cell, name: str) -> None:
-        self.cell = cell
-        self.name = name
-        self.over_limit_at = -math.inf  # when it last exceeded its restart limit
-        self.removed_at = math.inf  # by `resize`
-        self.waits: dict[asyncio.Timeout, None] = {}  # of the pool's `send`, for room
+    cell: Cell
+    name: str
+    over_limit_at: float = -math.inf  # when it last exceeded its restart limit
+    removed_at: float = math.inf  # by `resize`
+    waits: dict[asyncio.Timeout, None] = field(default_factory=dict)  # of `send`, for room
 
     @property
     def load(self) -> int:

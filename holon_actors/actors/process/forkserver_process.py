@@ -20,6 +20,7 @@ import subprocess
 import sys
 import threading
 from collections.abc import Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
@@ -39,24 +40,17 @@ _EXIT_S = 5.0
 _INHERITED = ("Cap", "Cpus_allowed:", "NoNewPrivs", "Seccomp", "Umask")
 
 
+@dataclass(eq=False, repr=False)
 class ForkServerProcess:
     """A fork server process that this process can use."""
 
-    def __init__(
-        self,
-        pid: int,
-        connector: socket.socket,
-        inherited: list[object],
-        lifeline: socket.socket | None = None,
-        process: subprocess.Popen[bytes] | None = None,
-    ) -> None:
-        """`lifeline` and `process` are None if this process was forked by the fork server."""
-        self.pid = pid
-        self.inherited = inherited
-        self.clients = 0
-        self._connector = connector
-        self._lifeline = lifeline
-        self._process = process
+    pid: int
+    _connector: socket.socket
+    inherited: list[object]
+    # Both are None if this process was forked by the fork server.
+    _lifeline: socket.socket | None = None
+    _process: subprocess.Popen[bytes] | None = None
+    clients: int = 0
 
     def connect(self, descriptors: Sequence[int]) -> None:
         """Announce a system. Raises `OSError` if the fork server has ended."""

@@ -13,7 +13,7 @@ has not found there what it expects.
 from __future__ import annotations
 
 from collections import Counter
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from holon_transports import Channel, TransportError
@@ -49,14 +49,12 @@ class _Check:
         self.channel, self.nonce = None, 0
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class AddressChecks:
     """The checks of one node's links."""
 
-    __slots__ = ("_checks", "_node")
-
-    def __init__(self, node: Node) -> None:
-        self._node = node
-        self._checks: dict[Conversation, _Check] = {}
+    _node: Node
+    _checks: dict[Conversation, _Check] = field(default_factory=dict)
 
     def doubt(self, endpoint: str) -> None:
         """Have the link to an endpoint checked soon, as the expected actor was not found there."""

@@ -44,16 +44,14 @@ _SMALL = 1_024
 UNREAD_MAX = 2_048
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class DatagramRoute:
     """The route from an actor of this node to another actor, which may be on any node."""
 
-    __slots__ = ("_datagrams", "_names", "_sender", "to")
-
-    def __init__(self, to: ActorRef[Any], sender: ActorRef[Any]) -> None:
-        self.to = to
-        self._sender = sender
-        self._datagrams: Datagrams | None = None  # of the present conversation
-        self._names = b""
+    to: ActorRef[Any]
+    _sender: ActorRef[Any]
+    _datagrams: Datagrams | None = None  # of the present conversation
+    _names: bytes = b""
 
     def send(self, data: bytes) -> None:
         """Send `data`, as a datagram if possible."""

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import io
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from typing import Any, Final
 
@@ -136,19 +136,15 @@ def _grouped(
     yield pieces, COMPLETE
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class Assembly:
     """Joins the parts that a peer sends. `limits` are those of `received_limits`."""
 
-    __slots__ = ("_ending", "_frames", "_limits", "_size", "_unfinished")
-
-    def __init__(self, limits: Limits) -> None:
-        self._limits = limits
-        self._frames: list[Buffer] = []
-        self._size = 0
-        self._unfinished: io.BytesIO | None = (
-            None  # it grows in place, and is not copied at the end
-        )
-        self._ending = COMPLETE  # of the last part
+    _limits: Limits
+    _frames: list[Buffer] = field(default_factory=list)
+    _size: int = 0
+    _unfinished: io.BytesIO | None = None  # it grows in place, and is not copied at the end
+    _ending: int = COMPLETE  # of the last part
 
     def add(self, pieces: Sequence[Buffer], ending: int, is_last: bool) -> list[Buffer] | None:
         """Take in a part. Returns the body and the buffers after the last part, else None. Raises

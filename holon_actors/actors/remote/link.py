@@ -7,6 +7,7 @@ only when its own session is up, which takes a live peer.
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from holon_transports import Channel
@@ -18,19 +19,17 @@ if TYPE_CHECKING:
     from holon_actors.actors.remote.packets import Greeting, Packet
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class Link:
     """The link to the peer at `endpoint`."""
 
-    __slots__ = ("candidate", "current", "dialled", "endpoint", "expected", "heard_by", "key")
-
-    def __init__(self, key: str, endpoint: str) -> None:
-        self.key = key  # its key in `LinkTable`
-        self.endpoint = endpoint
-        self.expected = ""  # the name of the system that should be there
-        self.dialled: Channel | None = None
-        self.heard_by: Channel | None = None  # carried the last packet of a session that is up
-        self.current: Conversation | None = None
-        self.candidate: Conversation | None = None
+    key: str  # its key in `LinkTable`
+    endpoint: str
+    expected: str = ""  # the name of the system that should be there
+    dialled: Channel | None = None
+    heard_by: Channel | None = None  # carried the last packet of a session that is up
+    current: Conversation | None = None
+    candidate: Conversation | None = None
 
     @property
     def empty(self) -> bool:

@@ -11,6 +11,7 @@ import asyncio
 import logging
 import math
 from collections.abc import Callable
+from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
@@ -58,16 +59,14 @@ _logger = logging.getLogger("holon_actors.remote")
 # the kernel's log.
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class LinkLog:
     """The link log of one node."""
 
-    __slots__ = ("_down", "_kernel", "_system", "lost")
-
-    def __init__(self, system: str, kernel: KernelLog) -> None:
-        self._system = system
-        self._down: dict[str, None] = {}  # nodes whose links were reported as lost
-        self.lost = 0  # links that were reported as lost
-        self._kernel = kernel
+    _system: str
+    _kernel: KernelLog
+    _down: dict[str, None] = field(default_factory=dict)  # nodes whose links were reported as lost
+    lost: int = 0  # links that were reported as lost
 
     def up(self, up: LinkUp) -> None:
         """Note that a link is up."""
@@ -153,15 +152,13 @@ def _unknown(down: LinkDown) -> str:
     return f" ({count} {'message' if count == 1 else 'messages'} may not have arrived)"
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class Transports:
     """The transports of a node, by scheme. They pass received packets to `receiver`."""
 
-    __slots__ = ("_receiver", "_system", "_transports")
-
-    def __init__(self, system: ActorSystem, receiver: Receiver) -> None:
-        self._system = system
-        self._receiver = receiver
-        self._transports: dict[str, Transport] = {}
+    _system: ActorSystem
+    _receiver: Receiver
+    _transports: dict[str, Transport] = field(default_factory=dict)
 
     def bind(self, url: str) -> str:
         """Listen at an endpoint. Returns the bound endpoint in the form that addresses carry.
@@ -269,9 +266,8 @@ class Node:
         self._flushed: asyncio.Future[None] | None = None
         self._sweep_at = 0.0  # when expired asks are removed next
         self._closed = False
-        self.busy_peers: dict[
-            Conversation, float
-        ] = {}  # as reported; with the start of the silence
+        # As reported; with the start of the silence.
+        self.busy_peers: dict[Conversation, float] = {}
         # Endpoints of nodes that were busy for too long. They get no more time until they respond.
         self._overdue: dict[str, None] = {}
         self.address_checks = AddressChecks(self)

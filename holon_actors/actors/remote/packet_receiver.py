@@ -6,6 +6,7 @@ conversation gets the reply GONE, so that the peer need not wait for a timeout.
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from holon_transports import Buffer, Channel, CodecError
@@ -24,14 +25,12 @@ if TYPE_CHECKING:
     from holon_actors.actors.remote.node import Node
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class Admission:
     """The checks on an incoming HELLO."""
 
-    __slots__ = ("_links", "_node")
-
-    def __init__(self, node: Node, links: LinkTable) -> None:
-        self._node = node
-        self._links = links
+    _node: Node
+    _links: LinkTable
 
     def objection(self, channel: Channel, greeting: Greeting) -> str | None:
         """Return the reason to reject the node that sent `greeting`, or None."""

@@ -17,6 +17,7 @@ Pure. Senders are opaque objects, compared by identity.
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Any
 
 # The most messages to grant with one reply. More would save little, and the event loop does not
@@ -26,25 +27,23 @@ AHEAD_MAX = 256
 _WAITING = 8
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class SendPipeline:
     """The sends through one reference. A message may go ahead if there are `free_slots`, and
     `sender` is its sender.
     """
 
-    __slots__ = ("_confirmed", "_row", "ahead", "conversation", "free_slots", "number", "sender")
-
-    def __init__(self, conversation: Any = None, number: int = 0) -> None:
-        # The link that the messages take, and the number by which the peer knows this pipeline.
-        self.conversation = conversation
-        self.number = number
-        # The sender whose send has returned in this turn of the event loop, the number of sends in
-        # its row, and the number of messages that it may send ahead.
-        self.sender: object = None
-        self._row = 0
-        self.free_slots = 0
-        # Invariant: confirmed <= ahead. Both count the messages that were ever sent ahead.
-        self.ahead = 0
-        self._confirmed = 0
+    # The link that the messages take, and the number by which the peer knows this pipeline.
+    conversation: Any = None
+    number: int = 0
+    # The sender whose send has returned in this turn of the event loop, the number of sends in its
+    # row, and the number of messages that it may send ahead.
+    sender: object = None
+    _row: int = 0
+    free_slots: int = 0
+    # Invariant: confirmed <= ahead. Both count the messages that were ever sent ahead.
+    ahead: int = 0
+    _confirmed: int = 0
 
     @property
     def unconfirmed(self) -> bool:

@@ -38,15 +38,13 @@ _LAST = 0.1  # the weight of the last call in a moving average
 # share of the window. The balancer compares ranks, and needs no `exp` for it.
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class PeakLatency:
     """Learns what one more call would take."""
 
-    __slots__ = ("_at", "_value_s", "_window_s")
-
-    def __init__(self, window_s: float) -> None:
-        self._window_s = window_s
-        self._value_s = 0.0
-        self._at = -inf
+    _window_s: float
+    _value_s: float = 0.0
+    _at: float = -inf
 
     def observe(self, latency_s: float, now: float) -> float:
         """Record the latency of a call that has ended. Returns the rank: the endpoint with the

@@ -30,22 +30,17 @@ class Attempt:
     failure: Any
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class Shrinker:
-    """Searches for the simplest failing run, starting from `found`.
+    """Searches for the simplest failing run, starting from `best`.
 
-    `attempt(faults, source)` runs the program with a tape or a seed. It returns the attempt if that
-    fails in the same way, else None. The search ends when `expired()` returns True.
+    `_attempt(faults, source)` runs the program with a tape or a seed. It returns the attempt if
+    that fails in the same way, else None. The search ends when `_expired()` returns True.
     """
 
-    def __init__(
-        self,
-        attempt: Callable[[Any, Tape | int], Attempt | None],
-        expired: Callable[[], bool],
-        found: Attempt,
-    ) -> None:
-        self._attempt = attempt
-        self._expired = expired
-        self.best = found
+    _attempt: Callable[[Any, Tape | int], Attempt | None]
+    _expired: Callable[[], bool]
+    best: Attempt
 
     def run(self) -> Attempt:
         """Return the simplest attempt that was found."""

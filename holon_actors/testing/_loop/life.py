@@ -19,15 +19,13 @@ CRASHED = "crashed"
 _PARTS = 1_000_000_000
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class Clock:
     """The clock of a node, relative to the true virtual time. All times are whole nanoseconds."""
 
-    __slots__ = ("_local_ns", "_rate", "_true_ns")
-
-    def __init__(self) -> None:
-        self._true_ns = 0
-        self._local_ns = 0
-        self._rate = _PARTS
+    _true_ns: int = 0
+    _local_ns: int = 0
+    _rate: int = _PARTS
 
     @property
     def drift(self) -> float:
