@@ -9,8 +9,8 @@ from typing import Any, TypeVar
 import click
 
 from holon_actors.actors.admin import Asked, Deliver
-from holon_actors.cli.attach.connection import Access, Attached
-from holon_actors.cli.attach.session import run_attached
+from holon_actors.cli.attach.connection import Access
+from holon_actors.cli.attach.session import ask_attached
 from holon_actors.cli.attach.targets import Words, split_words
 from holon_actors.cli.errors import InputRejected
 from holon_actors.cli.formats import Format, format_of, parse_text, text_of
@@ -59,12 +59,8 @@ def read_message(words: tuple[str, ...], form: Format | None, limit: int) -> Mes
 def deliver(message: Message, access: Access, *, ask: bool) -> Any:
     """Send a message. Returns the response to an ask. Raises the errors of `run_attached`."""
     request = Deliver(message.path, message.text, ask, access.timeout_s)
-
-    async def send(system: Attached) -> Any:
-        answer: Asked = await system.ask(request, access.timeout_s + _TRANSIT_S)
-        return answer.value
-
-    return run_attached(message.words, access, send)
+    answer: Asked = ask_attached(message.words, access, request, access.timeout_s + _TRANSIT_S)
+    return answer.value
 
 
 def _extra(rest: tuple[str, ...]) -> str:

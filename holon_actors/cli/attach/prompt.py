@@ -12,6 +12,7 @@ import json
 import shlex
 import sys
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from importlib import import_module
 
 import click
@@ -44,7 +45,7 @@ def _command(verb: str) -> click.Command:
         found: click.Command = import_module(f"holon_actors.cli.commands.{verb}").command
         return found
     if verb in PROMPT_VERBS:
-        return PROMPT_VERBS[verb]()
+        return PROMPT_VERBS[verb]
     raise click.UsageError(f"unknown command {verb!r}; try 'help'")
 
 
@@ -63,21 +64,19 @@ def split_line(line: str) -> list[str]:
     return [*before, (brace + rest)[:end], *shlex.split((brace + rest)[end:], comments=True)]
 
 
+@dataclass
 class Prompt:
     """Reads lines and runs them as commands."""
 
-    def __init__(
-        self, label: str, fixed: Sequence[str], settings: Settings, complete: Complete
-    ) -> None:
-        self._label = label
-        self._fixed = fixed
-        self._settings = settings
-        self._complete = complete
+    label: str
+    fixed: Sequence[str]
+    settings: Settings
+    complete: Complete
 
     def run(self) -> int:
         """Run lines until there are no more. Returns the exit code."""
         interactive = sys.stdin.isatty()
-        typed = typed_lines(lambda: self._label, self._completions)
+        typed = typed_lines(lambda: self.label, self._completions)
         for line in typed if interactive else sys.stdin:
             code = self._line(line)
             if code is None:
@@ -91,7 +90,7 @@ class Prompt:
         try:
             words = split_line(line)
         except ValueError as error:
-            return report(click.UsageError(str(error).lower()), self._settings)
+            return report(click.UsageError(str(error).lower()), self.settings)
         if not words:
             return ExitCode.OK
         verb, *rest = words
@@ -104,17 +103,17 @@ class Prompt:
 
     def _run(self, verb: str, rest: Sequence[str]) -> int:
         try:
-            run_verb(verb, rest, self._fixed, self._settings)
+            run_verb(verb, rest, self.fixed, self.settings)
         except click.exceptions.Exit as ended:
             return ended.exit_code
         except BrokenPipeError:
             raise
         except (Exception, KeyboardInterrupt) as error:  # noqa: BLE001  # reported like in `main`
-            return report(error, self._settings)
+            return report(error, self.settings)
         return ExitCode.OK
 
     def _completions(self, before: str, text: str) -> list[str]:
-        return _paths(text, self._complete) if before.strip() else _verbs(text)
+        return _paths(text, self.complete) if before.strip() else _verbs(text)
 
 
 def _help() -> str:
@@ -122,7 +121,7 @@ def _help() -> str:
     from holon_actors.cli.main import COMMANDS  # noqa: PLC0415
 
     lines = [f"  {verb:<12}{COMMANDS[verb]}" for verb in VERBS]
-    lines += [f"  {verb:<12}{PROMPT_VERBS[verb]().get_short_help_str(80)}" for verb in PROMPT_VERBS]
+    lines += [f"  {verb:<12}{PROMPT_VERBS[verb].get_short_help_str(80)}" for verb in PROMPT_VERBS]
     return "\n".join([*lines, "  help, quit", "Run 'COMMAND --help' for more information."])
 
 

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
-from functools import partial
 from typing import Any
 
 import click
@@ -13,7 +11,7 @@ from holon_actors.actors import admin
 from holon_actors.cli.attach.connection import Access, Attached
 from holon_actors.cli.attach.errors import Declined
 from holon_actors.cli.attach.options import access_options, is_chosen, words_argument
-from holon_actors.cli.attach.session import run_attached
+from holon_actors.cli.attach.session import ask_attached, run_attached
 from holon_actors.cli.attach.targets import actor_in, no_more, split_words
 from holon_actors.cli.attach.views import as_data, event_text
 from holon_actors.cli.options.params import DURATION
@@ -110,16 +108,9 @@ def _step(words: tuple[str, ...], access: Access, as_json: bool) -> None:
 def _resume(words: tuple[str, ...], access: Access, as_json: bool) -> None:
     """Resume a paused actor."""
     given, path = actor_in(words)
-
-    async def resume(system: Attached) -> None:
-        await system.ask(admin.ResumeActor(path))
-
-    run_attached(given, access, resume)
+    ask_attached(given, access, admin.ResumeActor(path))
     if as_json:
         click.echo(json_line({"resumed": path}))
-
-
-PAUSE_VERBS = {"pause": _pause, "mailbox": _mailbox, "step": _step, "resume": _resume}
 
 
 def _facts_command(name: str, help_text: str) -> click.Command:
@@ -165,11 +156,14 @@ def _events(words: tuple[str, ...], access: Access, as_json: bool) -> None:
     run_attached(given, access, look)
 
 
-PROMPT_VERBS: dict[str, Callable[[], click.Command]] = {
-    **{name: partial(PAUSE_VERBS.__getitem__, name) for name in PAUSE_VERBS},
-    "events": lambda: _events,
-    "links": lambda: _facts_command("links", "Show the links to other nodes."),
-    "members": lambda: _facts_command("members", "Show the members of the cluster."),
-    "settings": lambda: _facts_command("settings", "Show the settings of the system."),
-    "statistics": lambda: _facts_command("statistics", "Show the counters of the system."),
+PROMPT_VERBS = {
+    "pause": _pause,
+    "mailbox": _mailbox,
+    "step": _step,
+    "resume": _resume,
+    "events": _events,
+    "links": _facts_command("links", "Show the links to other nodes."),
+    "members": _facts_command("members", "Show the members of the cluster."),
+    "settings": _facts_command("settings", "Show the settings of the system."),
+    "statistics": _facts_command("statistics", "Show the counters of the system."),
 }

@@ -7,7 +7,7 @@ import sys
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
-from typing import TypeVar
+from typing import Any, TypeVar
 
 import click
 
@@ -56,6 +56,11 @@ def run_attached(words: Words, access: Access, body: Callable[[Attached], Awaita
 
     with _hide_own_logs():
         return run_interruptible(run())
+
+
+def ask_attached(words: Words, access: Access, request: Any, timeout_s: float | None = None) -> Any:
+    """Send one request to the system that `words` name, and return the response."""
+    return run_attached(words, access, lambda system: system.ask(request, timeout_s))
 
 
 @contextmanager

@@ -8,11 +8,11 @@ from typing import Any
 import click
 
 from holon_actors.actors.admin import ActorPage, GetIdentity, Identity, ListActors
-from holon_actors.cli.attach.connection import Access, Attached
+from holon_actors.cli.attach.connection import Access
 from holon_actors.cli.attach.options import access_of, node_options
 from holon_actors.cli.attach.prompt import VERBS, Prompt, run_verb
 from holon_actors.cli.attach.prompt_commands import PROMPT_VERBS
-from holon_actors.cli.attach.session import run_attached
+from holon_actors.cli.attach.session import ask_attached
 from holon_actors.cli.attach.targets import AttachTarget, Words, find_target, split_words
 from holon_actors.cli.attach.views import age_text
 from holon_actors.cli.options.command_group import DetailedCommand
@@ -93,7 +93,7 @@ def command(
         run_verb(verb[0], verb[1:], fixed, settings)
         return
 
-    who = run_attached(given, access, _identity)
+    who: Identity = ask_attached(given, access, GetIdentity())
     _show_identity(who, as_json)
     prompt = Prompt(
         printable(who.system), fixed, settings, lambda path: _paths_below(given, access, path)
@@ -129,11 +129,6 @@ def _options(access: Access, timeout: float | None, as_json: bool) -> list[str]:
     return options
 
 
-async def _identity(system: Attached) -> Identity:
-    identity: Identity = await system.ask(GetIdentity())
-    return identity
-
-
 def _show_identity(who: Identity, as_json: bool) -> None:
     at = "" if who.endpoint is None else f" at {who.endpoint}"
     text = f"attached to {who.system}{at}: pid {who.pid}, {counted(who.actors, 'actor')}"
@@ -148,15 +143,11 @@ def _paths_below(given: Words, access: Access, path: str) -> list[str]:
     """Return the paths directly below `path` for completion, or none if the system responds
     slowly.
     """
-    quick = replace(access, timeout_s=COMPLETION_S)
-
-    async def look(system: Attached) -> list[str]:
-        page: ActorPage = await system.ask(ListActors(path, "path", 0, COMPLETIONS_MAX, 1))
-        return [f"{row.path}/" if row.children else row.path for row in page.rows]
-
     if path == "/":
         return ["/user/", "/system/"]
+    request = ListActors(path, "path", 0, COMPLETIONS_MAX, 1)
     try:
-        return run_attached(given, quick, look)
+        page: ActorPage = ask_attached(given, replace(access, timeout_s=COMPLETION_S), request)
     except (HolonError, OSError):
         return []
+    return [f"{row.path}/" if row.children else row.path for row in page.rows]

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import click
 
-from holon_actors.cli.attach.connection import Access, Attached
+from holon_actors.cli.attach.connection import Access
 from holon_actors.cli.attach.dumping import Dump, gather
 from holon_actors.cli.attach.errors import Declined
 from holon_actors.cli.attach.options import access_options, words_argument
@@ -41,11 +41,7 @@ def command(words: tuple[str, ...], alone: bool, access: Access, as_json: bool) 
     endpoint, file = _words(words)
     check_writable(None if file == "-" else file, "FILE")
     given = split_words(() if endpoint is None else (endpoint,), path=False)
-
-    async def take(system: Attached) -> Dump:
-        return await gather(system, access, cluster=not alone)
-
-    dump = run_attached(given, access, take)
+    dump = run_attached(given, access, lambda system: gather(system, access, cluster=not alone))
     for each in dump.missing:
         note(
             f"{each['node']} did not return {each['what']} ({each['after_s']:g}s): {each['reason']}"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import asdict
 from functools import partial
 
@@ -153,8 +154,7 @@ def _add(words: Words, learner: bool, force: bool, access: Access, as_json: bool
         new = {name: absolute_url(address)}
         return _change(force, learn=new) if learner else _change(force, add=new)
 
-    group, _ = run_at_leader(words, access, request, needs=("NAME", "ADDRESS"))
-    _report_done(group, as_json)
+    _carry_out(words, access, as_json, request, "NAME", "ADDRESS")
 
 
 @command.command(name="remove")
@@ -166,11 +166,7 @@ def _remove(words: Words, force: bool, access: Access, as_json: bool) -> None:
 
     The member's process keeps running until you stop it.
     """
-
-    group, _ = run_at_leader(
-        words, access, lambda name: _change(force, remove=[name]), needs=("NAME",)
-    )
-    _report_done(group, as_json)
+    _carry_out(words, access, as_json, lambda name: _change(force, remove=[name]), "NAME")
 
 
 @command.command(name="promote")
@@ -179,11 +175,7 @@ def _remove(words: Words, force: bool, access: Access, as_json: bool) -> None:
 @_long_timeout_access_options
 def _promote(words: Words, force: bool, access: Access, as_json: bool) -> None:
     """Promote a learner to voter once it has caught up."""
-
-    group, _ = run_at_leader(
-        words, access, lambda name: _change(force, promote=[name]), needs=("NAME",)
-    )
-    _report_done(group, as_json)
+    _carry_out(words, access, as_json, lambda name: _change(force, promote=[name]), "NAME")
 
 
 @command.command(name="transfer")
@@ -199,8 +191,7 @@ def _transfer(words: Words, target: str | None, access: Access, as_json: bool) -
     """Transfer leadership to another member."""
     if target == "":
         raise click.UsageError("--to requires the name of a member")
-    group, _ = run_at_leader(words, access, lambda: requests.HandOver(target or ""))
-    _report_done(group, as_json)
+    _carry_out(words, access, as_json, lambda: requests.HandOver(target or ""))
 
 
 @command.command(name="snapshot")
@@ -255,7 +246,10 @@ def _change(
     return requests.ChangeMembers(add or {}, learn or {}, promote or [], [], remove or [], force)
 
 
-def _report_done(group: str, as_json: bool) -> None:
+def _carry_out(
+    words: Words, access: Access, as_json: bool, request: Callable[..., object], *needs: str
+) -> None:
+    group, _ = run_at_leader(words, access, request, needs=needs)
     if as_json:
         click.echo(json_line({"group": group, "done": True}))
     else:

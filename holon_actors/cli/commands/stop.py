@@ -5,9 +5,9 @@ from __future__ import annotations
 import click
 
 from holon_actors.actors.admin import StopActor
-from holon_actors.cli.attach.connection import Access, Attached
+from holon_actors.cli.attach.connection import Access
 from holon_actors.cli.attach.options import access_options, words_argument
-from holon_actors.cli.attach.session import confirmed, run_attached, yes_option
+from holon_actors.cli.attach.session import ask_attached, confirmed, yes_option
 from holon_actors.cli.attach.targets import actor_in
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.writing import json_line
@@ -31,10 +31,7 @@ def command(words: tuple[str, ...], kill: bool, yes: bool, access: Access, as_js
     """
     given, path = actor_in(words)
     given = confirmed(given, f"stop {path}", yes=yes, as_json=as_json)
-
-    async def end(system: Attached) -> None:
-        await system.ask(StopActor(path, kill, access.timeout_s), access.timeout_s + TRANSIT_S)
-
-    run_attached(given, access, end)
+    request = StopActor(path, kill, access.timeout_s)
+    ask_attached(given, access, request, access.timeout_s + TRANSIT_S)
     if as_json:
         click.echo(json_line({"stopped": path}))

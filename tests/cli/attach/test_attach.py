@@ -222,7 +222,7 @@ def test_the_name_that_a_node_gives_itself_cannot_drive_the_terminal(monkeypatch
             return 0
 
     hostile = Identity("x\x1b]0;owned\x07", None, 1, "1", "3", 1.0, 1)
-    monkeypatch.setattr(attach, "run_attached", lambda *rest: hostile)
+    monkeypatch.setattr(attach, "ask_attached", lambda *rest: hostile)
     monkeypatch.setattr(attach, "Prompt", Silent)
     assert CliRunner().invoke(attach.command, ["bank"]).exit_code == 0
     assert labels == ["x\\x1b]0;owned\\x07"]
