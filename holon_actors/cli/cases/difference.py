@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator
 from dataclasses import dataclass
-from itertools import islice
+from itertools import islice, zip_longest
 from typing import Any
 
 from holon_actors.typed_values.setting_checks import is_number
@@ -61,31 +61,15 @@ def differences(
 def _walk(expected: Any, actual: Any, path: str, tolerance: Tolerance) -> Iterator[Difference]:
     match expected, actual:
         case dict(), dict():
-            yield from _walk_object(expected, actual, path, tolerance)
+            for key in dict.fromkeys([*expected, *actual]):
+                pair = expected.get(key, MISSING), actual.get(key, MISSING)
+                yield from _walk(*pair, f"{path}.{key}", tolerance)
         case list(), list():
-            yield from _walk_array(expected, actual, path, tolerance)
+            for index, pair in enumerate(zip_longest(expected, actual, fillvalue=MISSING)):
+                yield from _walk(*pair, f"{path}[{index}]", tolerance)
         case _:
             if not _same_scalar(expected, actual, tolerance):
                 yield Difference(path, expected, actual)
-
-
-def _walk_object(
-    expected: dict[str, Any], actual: dict[str, Any], path: str, tolerance: Tolerance
-) -> Iterator[Difference]:
-    for key in dict.fromkeys([*expected, *actual]):
-        here = f"{path}.{key}"
-        yield from _walk(expected.get(key, MISSING), actual.get(key, MISSING), here, tolerance)
-
-
-def _walk_array(
-    expected: list[Any], actual: list[Any], path: str, tolerance: Tolerance
-) -> Iterator[Difference]:
-    for index in range(max(len(expected), len(actual))):
-        yield from _walk(_at(expected, index), _at(actual, index), f"{path}[{index}]", tolerance)
-
-
-def _at(items: list[Any], index: int) -> Any:
-    return items[index] if index < len(items) else MISSING
 
 
 def _same_scalar(expected: Any, actual: Any, tolerance: Tolerance) -> bool:
