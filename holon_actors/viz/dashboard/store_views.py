@@ -36,7 +36,6 @@ from holon_actors.durable.admin import (
 from holon_actors.durable.client import (
     JobFilter,
     JobStore,
-    StoreConnection,
     check_id,
     fork_job,
     needs_force,
@@ -62,32 +61,28 @@ _RETENTION_S = 7 * 86_400.0  # of a job that is cancelled before it starts, as f
 # message or an event has only the name of its class.
 
 
-async def types(connection: StoreConnection) -> dict[str, Any]:
+async def _types(jobs: JobStore, _query: Query, _: bool) -> Data:
     """Return the entity types."""
-    found = await entity_queries.entity_types(connection, COUNT_MAX)
+    found = await entity_queries.entity_types(jobs.connection, COUNT_MAX)
     return {"types": [asdict(each) for each in found], "count_max": COUNT_MAX}
 
 
-async def entities(
-    connection: StoreConnection, entity_type: str, prefix: str, after: str | None
-) -> dict[str, Any]:
+async def _entities(jobs: JobStore, query: Query, _: bool) -> Data:
     """Return a page of the entities of a type."""
-    found = await entity_queries.list_entities(connection, entity_type, prefix, after, PAGE + 1)
+    entity_type, prefix, after = query.get("type", ""), query.get("prefix", ""), query.get("after")
+    found = await entity_queries.list_entities(
+        jobs.connection, entity_type, prefix, after, PAGE + 1
+    )
     return {
         "entities": [asdict(each) for each in found[:PAGE]],
         "next": found[PAGE - 1].key if len(found) > PAGE else None,
     }
 
 
-async def entity(
-    connection: StoreConnection,
-    entity_type: str,
-    key: str,
-    before: int | None,
-    *,
-    with_values: bool,
-) -> dict[str, Any]:
-    """Return an entity, with the events of its history below the number `before`, newest first."""
+async def _entity(jobs: JobStore, query: Query, with_values: bool) -> Data:
+    """Return an entity, with the events of its history below the number `after`, newest first."""
+    connection, entity_type, key = jobs.connection, query.get("type", ""), query.get("key", "")
+    before = _number(query, "after")
     found = await entity_queries.describe_entity(connection, entity_type, key)
     last = found.events if before is None else max(min(before - 1, found.events), 0)
     first = max(last - PAGE, 0)
@@ -117,11 +112,9 @@ async def entity(
     }
 
 
-async def letters(
-    connection: StoreConnection, after: str | None, *, with_values: bool
-) -> dict[str, Any]:
+async def _letters(jobs: JobStore, query: Query, with_values: bool) -> Data:
     """Return a page of the dead letters, oldest first."""
-    found = await dead_letters.list_dead_letters(connection, PAGE + 1, after)
+    found = await dead_letters.list_dead_letters(jobs.connection, PAGE + 1, query.get("after"))
     copied = ("id", "time", "type", "key", "kind", "attempts", "error", "traceback", "job", "flow")
     return {
         "letters": [
@@ -145,9 +138,7 @@ def _message(message: Plain, with_values: bool) -> dict[str, Any]:
 
 def search_of(query: Mapping[str, str], after: bytes = b"") -> Search:
     """Return the search for the filters of the page. Raises `ValueError`."""
-    status = query.get("status") or None
-    if status not in (None, *STATUSES):
-        raise ValueError(f"status must be one of {', '.join(STATUSES)}, not {status!r}")
+    status = _one_of(query, "status", STATUSES)
     flow, key, tag = (query.get(name) or None for name in ("flow", "key", "tag"))
     return Search(query.get("prefix", ""), status, flow, after, key=key, tag=tag)
 
@@ -315,20 +306,6 @@ async def _schedules(jobs: JobStore, query: Query, _: bool) -> Data:
     return await job_views.schedules(jobs, query.get("prefix", ""), query.get("after"))
 
 
-async def _entities(jobs: JobStore, query: Query, _: bool) -> Data:
-    entity_type, prefix = query.get("type", ""), query.get("prefix", "")
-    return await entities(jobs.connection, entity_type, prefix, query.get("after"))
-
-
-async def _entity(jobs: JobStore, query: Query, with_values: bool) -> Data:
-    name, before = (query.get("type", ""), query.get("key", "")), _number(query, "after")
-    return await entity(jobs.connection, *name, before, with_values=with_values)
-
-
-async def _letters(jobs: JobStore, query: Query, with_values: bool) -> Data:
-    return await letters(jobs.connection, query.get("after"), with_values=with_values)
-
-
 _VIEWS: Mapping[str, Callable[[JobStore, Query, bool], Awaitable[Data]]] = {
     "flows": lambda jobs, *_: job_views.flows(jobs),
     "jobs": _jobs,
@@ -338,7 +315,7 @@ _VIEWS: Mapping[str, Callable[[JobStore, Query, bool], Awaitable[Data]]] = {
     "step": _step,
     "engines": lambda jobs, *_: job_views.engines(jobs),
     "schedules": _schedules,
-    "types": lambda jobs, *_: types(jobs.connection),
+    "types": _types,
     "entities": _entities,
     "entity": _entity,
     "letters": _letters,
