@@ -9,6 +9,7 @@ import hashlib
 import logging
 from collections.abc import Mapping
 from contextlib import ExitStack
+from dataclasses import dataclass
 from functools import lru_cache, partial
 from math import inf
 from typing import Any
@@ -49,7 +50,7 @@ from holon_actors.integrations.http.messages import (
     Request,
     Response,
 )
-from holon_actors.integrations.http.problems import new_instance, problem, problem_of
+from holon_actors.integrations.http.problems import new_instance, other_method, problem, problem_of
 from holon_actors.integrations.http.routes import Endpoint, RouteTable
 from holon_actors.jobs import FINISHED
 from holon_actors.serving import Answer, Call, Code, FlowNotServed, FlowServer
@@ -131,39 +132,30 @@ async def with_digests(value: Any) -> Any:
     return value
 
 
+@dataclass
 class FlowApp:
-    """Maps requests to calls of a `FlowServer`, and their results to responses. `timeout` limits
-    all calls and streams; without it, `timeout_max` limits what a caller asks for.
+    """Maps requests to calls of a `FlowServer`, and their results to responses. `timeout_s` limits
+    all calls and streams; without it, `timeout_max_s` limits what a caller asks for.
     """
 
-    def __init__(
-        self,
-        server: FlowServer,
-        routes: RouteTable,
-        *,
-        timeout: float | None,
-        timeout_max: float,
-        job_events: JobEvents | None = None,
-        shares_keys: bool = False,
-    ) -> None:
-        self._shares_keys = shares_keys
-        self._job_events = job_events
-        self._server = server
-        self._routes = routes
-        self._timeout_s = timeout
-        self._timeout_max_s = timeout_max
+    server: FlowServer
+    routes: RouteTable
+    timeout_s: float | None
+    timeout_max_s: float
+    job_events: JobEvents | None
+    shares_keys: bool
 
     async def answer(self, request: Request) -> Response:
         """Return the response to a request. Raises `CallerLeft` if no client is left to read it."""
-        if self._job_events is not None and request.path.startswith(jobs.JOBS):
-            assert self._server.jobs is not None
-            response = await jobs.respond_about_job(self._server.jobs, self._job_events, request)
+        if self.job_events is not None and request.path.startswith(jobs.JOBS):
+            assert self.server.jobs is not None
+            response = await jobs.respond_about_job(self.server.jobs, self.job_events, request)
             return self.counted(
                 request, response, _CODES_OF_JOBS.get(response.status, Code.INVALID_INPUT)
             )
         files = None
         try:
-            found = self._routes.find(request.method, request.path, request.raw_path)
+            found = self.routes.find(request.method, request.path, request.raw_path)
             if found is None:
                 return self.counted(request, self._without_flow(request), Code.NOT_FOUND)
             endpoint, fields = found
@@ -202,33 +194,30 @@ class FlowApp:
         """Count a response for which no flow has run, if it is an error, and return it."""
         if response.status >= 400:
             try:
-                found = self._routes.find(request.method, request.path, request.raw_path)
+                found = self.routes.find(request.method, request.path, request.raw_path)
             except ContentError:
                 found = None
-            self._server.count_error(None if found is None else found[0].served.name, code)
+            self.server.count_error(None if found is None else found[0].served.name, code)
         return response
 
     def _without_flow(self, request: Request) -> Response:
-        methods = self._routes.methods_at(request.path, request.raw_path)
+        methods = self.routes.methods_at(request.path, request.raw_path)
         if not methods:
-            paths = sorted({endpoint.path.strip("/") for endpoint in self._routes})
+            paths = sorted({endpoint.path.strip("/") for endpoint in self.routes})
             error = FlowNotServed(request.path.strip("/"), None, paths)
             return problem(404, str(error), kind=Code.NOT_FOUND.value)
-        allowed = {"Allow": ", ".join((*methods, "OPTIONS"))}
-        if request.method == "OPTIONS":
-            return Response(status=204, headers=allowed)
-        text = f"{request.path} accepts {' and '.join(methods)}, not {request.method}"
-        return problem(405, text, headers=allowed)
+        rule = f"{request.path} accepts {' and '.join(methods)}"
+        return other_method(request.method, methods, rule)
 
     def _call_of(self, endpoint: Endpoint, request: Request) -> Call:
         """Return the call, without its input. Raises `ContentError`."""
         headers, served = request.headers, endpoint.served
         call = Call(flow=served.name, version=served.version)
         call.caller, call.origin = request.caller, request.origin()
-        limit_s = self._timeout_s if endpoint.timeout_s is None else endpoint.timeout_s
+        limit_s = self.timeout_s if endpoint.timeout_s is None else endpoint.timeout_s
         asked = headers.get("request-timeout")
         if asked is not None:
-            call.timeout = min(_seconds(asked), self._timeout_max_s if limit_s is None else limit_s)
+            call.timeout = min(_seconds(asked), self.timeout_max_s if limit_s is None else limit_s)
         else:
             call.timeout = inf if limit_s is None and served.streams else limit_s
         if (sent := headers.get("idempotency-key")) is not None:
@@ -238,7 +227,7 @@ class FlowApp:
                     f"Idempotency-Key must have 1 to {_KEY_MAX} printable characters"
                 )
             has_one_quote = len(sent.strip()) == len(key) + 1
-            if has_one_quote and not (self._shares_keys or is_durable(served.flow)):
+            if has_one_quote and not (self.shares_keys or is_durable(served.flow)):
                 call.idempotency_key = sent.strip()
             elif has_one_quote:  # 0.3.0 reads and writes the same records, and drops the quote
                 _log.warning("the Idempotency-Key %s counts as %s: put it in quotes", sent, key)
@@ -261,14 +250,14 @@ class FlowApp:
         if endpoint.served.streams:
             failed = partial(_problem, endpoint, request, call)
             owned = None if files is None else files.pop_all()
-            return await event_stream(self._server, call, endpoint, request, failed, owned)
-        if self._server.jobs is not None and is_durable(endpoint.served.flow):
+            return await event_stream(self.server, call, endpoint, request, failed, owned)
+        if self.server.jobs is not None and is_durable(endpoint.served.flow):
             return await self._respond_with_job(endpoint, request, call, writing)
         if call.idempotency_key is None:
-            answer, results = await self._server.answer(call), endpoint.results
+            answer, results = await self.server.answer(call), endpoint.results
         else:
             call.convert = partial(_to_store, endpoint)
-            running = self._server.detach(call)
+            running = self.server.detach(call)
             if files is not None:
                 owned = files.pop_all()
                 running.add_done_callback(lambda _: owned.close())
@@ -281,9 +270,9 @@ class FlowApp:
     async def _respond_with_job(
         self, endpoint: Endpoint, request: Request, call: Call, writing: Format
     ) -> Response:
-        limit_s = self._timeout_max_s if call.timeout is None else call.timeout
+        limit_s = self.timeout_max_s if call.timeout is None else call.timeout
         call.job_wait = min(jobs.preferred_wait(request), limit_s)
-        answer = await self._server.answer(call)
+        answer = await self.server.answer(call)
         if answer.code is not Code.OK:
             return _problem(endpoint, request, call, answer)
         state: JobState = answer.value
@@ -314,7 +303,7 @@ class FlowApp:
             else:
                 body = writing.write(results, value)
         except Exception as error:  # noqa: BLE001  # also of methods of the flow's own classes
-            self._server.count_error(endpoint.served.name, Code.FAILED)
+            self.server.count_error(endpoint.served.name, Code.FAILED)
             return _unsendable(endpoint, request, value, error)
         headers = {"Content-Type": writing.content_type}
         vary = f"Accept, {SINGLE_FIELDS}" if endpoint.binding.narrowed_schemas else "Accept"

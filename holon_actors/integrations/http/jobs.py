@@ -17,7 +17,7 @@ from holon_actors.integrations.content import UNTYPED
 from holon_actors.integrations.http.content import JSON, Format, wanted_format
 from holon_actors.integrations.http.job_events import JobEvents
 from holon_actors.integrations.http.messages import Request, Response
-from holon_actors.integrations.http.problems import new_instance, problem, problem_of
+from holon_actors.integrations.http.problems import new_instance, other_method, problem, problem_of
 from holon_actors.integrations.http.routes import RouteTable
 from holon_actors.jobs import FINISHED
 from holon_actors.serving import Code
@@ -61,11 +61,8 @@ async def respond_about_job(jobs: Jobs, streams: JobEvents, request: Request) ->
     job_id, is_stream = unquote(below.removesuffix(_STREAM)), below.endswith(_STREAM)
     methods = ("GET", "HEAD") if is_stream else ("GET", "HEAD", "DELETE")
     if request.method not in methods:
-        allowed = {"Allow": ", ".join((*methods, "OPTIONS"))}
-        if request.method == "OPTIONS":
-            return Response(status=204, headers=allowed)
         rule = "the stream of a job accepts GET" if is_stream else "a job accepts GET and DELETE"
-        return problem(405, f"{rule}, not {request.method}", headers=allowed)
+        return other_method(request.method, methods, rule)
     if is_stream:
         return await streams.answer(job_id, request)
     writing = wanted_format(request.headers.get("accept", ""), JSON)

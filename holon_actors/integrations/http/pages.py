@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import hashlib
 import json
+from dataclasses import dataclass
 from functools import cache, cached_property
 from html import escape
 from importlib.util import find_spec
@@ -15,7 +16,7 @@ from urllib.parse import quote
 from holon_actors.errors import MissingExtra
 from holon_actors.integrations.http.messages import Request, Response
 from holon_actors.integrations.http.openapi import openapi
-from holon_actors.integrations.http.problems import problem
+from holon_actors.integrations.http.problems import other_method, problem
 from holon_actors.integrations.http.routes import RouteTable
 from holon_actors.serving.jobs import Jobs
 from holon_actors.serving.lifecycle import DRAINING
@@ -120,47 +121,38 @@ class Observed(Protocol):
     async def _metrics_page(self) -> str: ...
 
 
+@dataclass
 class Pages:
     """Serves the requests for `PAGES`."""
 
-    def __init__(
-        self, title: str, version: str, routes: RouteTable, has_tokens: bool, server: Observed
-    ) -> None:
-        self._title = title
-        self._version = version
-        self._routes = routes
-        self._has_tokens = has_tokens
-        self._server = server
+    title: str
+    version: str
+    routes: RouteTable
+    has_tokens: bool
+    server: Observed
 
     @cached_property
     def _document(self) -> dict[str, Any]:
-        has_store = self._server._jobs is not None
+        has_store = self.server._jobs is not None
         return openapi(
-            self._title,
-            self._version,
-            self._routes,
-            has_tokens=self._has_tokens,
-            has_store=has_store,
+            self.title, self.version, self.routes, has_tokens=self.has_tokens, has_store=has_store
         )
 
     async def answer(self, request: Request) -> Response:
         """Return the response to a request."""
         path = request.path
         if request.method not in ("GET", "HEAD"):
-            allowed = {"Allow": "GET, HEAD, OPTIONS"}
-            if request.method == "OPTIONS":
-                return Response(status=204, headers=allowed)
-            return problem(405, f"{path} accepts GET, not {request.method}", headers=allowed)
+            return other_method(request.method, ("GET", "HEAD"), f"{path} accepts GET")
         if path in DOCS_PATHS:
-            return docs_response(path, self._title)
+            return docs_response(path, self.title)
         if path == "/openapi.json":
             prefix = quote(request.prefix.rstrip("/"), errors="replace")
             document = self._document | ({"servers": [{"url": prefix}]} if prefix else {})
             return _text(json.dumps(document), "application/json")
         if path == "/metrics":
             kind = "text/plain; version=0.0.4; charset=utf-8"
-            return _text(await self._server._metrics_page(), kind)
-        if path == "/readyz" and (reason := self._server.why_not_ready) is not None:
+            return _text(await self.server._metrics_page(), kind)
+        if path == "/readyz" and (reason := self.server.why_not_ready) is not None:
             if reason == DRAINING:
                 return problem(503, "the server is shutting down", kind="draining")
             return problem(503, reason)

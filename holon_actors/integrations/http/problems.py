@@ -83,6 +83,14 @@ def problem(
     return Response(status=status, headers=headers, body=body, instance=instance)
 
 
+def other_method(method: str, allowed: Sequence[str], rule: str) -> Response:
+    """Return the response to a method that a path does not have: 405, or 204 for OPTIONS."""
+    headers = {"Allow": ", ".join((*allowed, "OPTIONS"))}
+    if method == "OPTIONS":
+        return Response(status=204, headers=headers)
+    return problem(405, f"{rule}, not {method}", headers=headers)
+
+
 def problem_of(
     answer: Answer,
     flow: str,

@@ -432,8 +432,8 @@ class HttpServer(FlowServing):
         self._app = FlowApp(
             server,
             self._routes,
-            timeout=self._timeout_s,
-            timeout_max=self._max_timeout_s,
+            timeout_s=self._timeout_s,
+            timeout_max_s=self._max_timeout_s,
             job_events=self._job_events,
             shares_keys=self._store is not None,
         )
