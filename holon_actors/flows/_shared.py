@@ -110,7 +110,7 @@ class SharedRun:
         finally:
             goes_on = not self._task.done() and execution.host.loop is self._task.get_loop()
             if goes_on and (not execution.is_stopping or does_own_work()):
-                self._task.add_done_callback(execution.host.input_users.hold(execution))
+                execution.host.input_users.add(execution, self._task)
 
     async def _wait(self, on_leave: Check) -> Any:
         self._waiting += 1

@@ -134,7 +134,7 @@ class Offloader:
         if lease is not None:
             lease.offloads += 1
         if execution is not None:
-            done.add_done_callback(self._workload.input_users.hold(execution))
+            self._workload.input_users.add(execution, done)
         for permit in permits:
             permit.retain()
 
@@ -150,6 +150,7 @@ class Offloader:
         try:
             return await quiet_shield(done)
         except asyncio.CancelledError:
+            self._workload.input_users.abandon(done)
             stop()
             raise
 

@@ -10,11 +10,11 @@ from __future__ import annotations
 import asyncio
 import random
 import sys
-from collections import Counter, deque
+from collections import deque
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from contextvars import Context
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any, TypeVar
 from weakref import WeakKeyDictionary
 
@@ -47,20 +47,30 @@ class InputUsers:
     """Knows what still uses the input of an execution that is done, such as a thread or a batch."""
 
     def __init__(self) -> None:
-        self._holds: Counter[Execution[Any]] = Counter()
+        self._users: dict[Execution[Any], set[asyncio.Future[Any]]] = {}
         self._callbacks = WeakKeyDictionary[Execution[Any], list[Callable[[], object]]]()
+        self.abandoned: set[asyncio.Future[Any]] = set()
 
-    def hold(self, execution: Execution[Any]) -> Callable[..., None]:
-        """Count one more user, until the returned function is called."""
-        self._holds[execution] += 1
+    def add(self, execution: Execution[Any], user: asyncio.Future[Any]) -> None:
+        """Count one more user, until it is done."""
 
-        def release(*_: object) -> None:
-            self._holds[execution] -= 1
-            if not self._holds[execution]:
-                del self._holds[execution]
+        def remove(_: object) -> None:
+            users.discard(user)
+            if not users and self._users.pop(execution, None) is not None:
                 self.notify(execution)
 
-        return release
+        if user not in (users := self._users.setdefault(execution, set())):
+            users.add(user)
+            user.add_done_callback(remove)
+
+    def abandon(self, user: asyncio.Future[Any]) -> None:
+        """Note that a user goes on although its caller has left."""
+        self.abandoned.add(user)
+        user.add_done_callback(self.abandoned.discard)
+
+    def users_of(self, execution: Execution[Any]) -> set[asyncio.Future[Any]]:
+        """Return what has not finished yet."""
+        return {user for user in self._users.get(execution, ()) if not user.done()}
 
     def when_unused(self, execution: Execution[Any], callback: Callable[[], object]) -> None:
         """Call `callback` once the last user has finished, which may be now."""
@@ -70,7 +80,7 @@ class InputUsers:
     def notify(self, execution: Execution[Any]) -> None:
         """Note that a user has finished."""
         is_running = execution.withdrawn and execution.started and execution.lease is not None
-        if not is_running and execution not in self._holds:
+        if not is_running and execution not in self._users:
             for callback in self._callbacks.pop(execution, ()):
                 callback()
 
@@ -152,9 +162,9 @@ class SharedRuns:
             run.lease = None
             run._drop()
             workload.finish(lease, 0)
-            if lease.offloads:
+            for user in workload.input_users.users_of(run):
                 for caller in (each for each in callers if each and each.host is workload):
-                    workload.input_users.when_unused(run, workload.input_users.hold(caller))
+                    workload.input_users.add(caller, user)
 
 
 # The resources that an engine opens for all flows, and whether calls need anything around them.
@@ -434,7 +444,9 @@ class Workload:
             for parent in execution.waiters:
                 self.wait_ends(parent, execution)
                 if execution.withdrawn:
-                    self.input_users.when_unused(execution, self.input_users.hold(parent))
+                    self.input_users.add(parent, unused := self.loop.create_future())
+                    self.input_users.abandon(unused)
+                    self.input_users.when_unused(execution, partial(unused.set_result, None))
 
     def fail_all(self, error: BaseException) -> None:
         """End all remaining executions with `error`, as none can run any more."""

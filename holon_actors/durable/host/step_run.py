@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Collection, Iterable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -229,6 +229,7 @@ class StepRun:
         self._waits = 0  # for jobs
         self._is_interrupted = False
         self._is_stopped = False
+        self._lost: Collection[object] = ()  # stages that were abandoned before it was stopped
         assert call.context is not None
         self._context = context = call.context.copy()
         context.run(active_probe.set, None)
@@ -283,7 +284,7 @@ class StepRun:
         if execution is None:
             self.hold_back()
         elif not self._is_stopped and not execution.done():
-            self._is_stopped = True
+            self._is_stopped, self._lost = True, {*execution.host.input_users.abandoned}
             if execution.isolation == "loop" and execution.stop is not None:
                 execution._cancel_after_cleanup()
             elif execution.isolation != "thread" or not execution.started:
@@ -296,6 +297,7 @@ class StepRun:
         self.hold_back()
         if self._execution is not None and self._output is not None:
             self._execution.is_stopping = True
+            self._lost = {*self._execution.host.input_users.abandoned}
             for notify in self._output.on_stopping:
                 notify()
 
@@ -462,21 +464,20 @@ class StepRun:
                 raise
         if self._is_stopped and execution.isolation == "process":
             await execution.host.wait_for_process(execution)
-        if self.call.is_withdrawn and not self.call.has_lost:
+        if self.call.is_withdrawn and not self.call.has_lost and self._step.flow.is_async:
             await self._wait_for_stages(execution)
         return self._result_of(execution)
 
     async def _wait_for_stages(self, execution: Execution[Any]) -> None:
         """Wait for the threads and the batch that a cancelled async step has left running. A thread
-        that has lost to a timeout within the step may never end.
+        that a timeout within the step would have abandoned may never end.
         """
         bodies = [stage.body for stage in stages_of(self._step.flow)]
         limits = [body.limit_s for body in bodies if isinstance(body, TimeoutBody)]
-        have_ended = asyncio.Event()
-        execution.host.input_users.when_unused(execution, have_ended.set)
         with suppress(TimeoutError):
             async with asyncio.timeout(max(limits, default=None)):
-                await have_ended.wait()
+                while left := execution.host.input_users.users_of(execution).difference(self._lost):
+                    await asyncio.wait(left)
 
     # --- for both ---
 
