@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from functools import partial
+from itertools import pairwise
 from threading import get_ident
 from typing import TYPE_CHECKING, Any, Self
 
@@ -56,6 +57,8 @@ class Stop:
         """
         error = sys.exception() if self.thread else None
         if error is None or error is self._handled or error.__traceback__ is None:
+            return self.applies()
+        if isinstance(error, LookupError):  # such as a miss in a cache
             return self.applies()
         module = error.__traceback__.tb_frame.f_globals.get("__name__", "")
         return self.applies() or not module.startswith("holon_actors.")  # such as `fallback`
@@ -178,13 +181,16 @@ def raise_if_interrupted(error: Exception) -> None:
     """Raise `error` again if it has replaced a Ctrl-C. That does not hold for one which the user's
     code has converted on purpose, or which a caller is still handling.
     """
-    for each in _contexts(error):
-        if isinstance(lost := each.__context__, KeyboardInterrupt) and lost.__traceback__:
-            from traceback import walk_stack  # noqa: PLC0415
+    if not any(isinstance(each, KeyboardInterrupt) for each in _contexts(error)):
+        return
+    from traceback import walk_stack  # noqa: PLC0415
 
-            running = [frame for frame, _ in walk_stack(None)]
-            if not each.__suppress_context__ and lost.__traceback__.tb_frame not in running:
-                raise error
+    running = [frame for frame, _ in walk_stack(None)]
+    for later, each in pairwise(_contexts(error)):
+        if each.__traceback__ is None or each.__traceback__.tb_frame in running:
+            return
+        if isinstance(each, KeyboardInterrupt) and not later.__suppress_context__:
+            raise error
 
 
 def chain(error: BaseException, cancellation: BaseException) -> BaseException:

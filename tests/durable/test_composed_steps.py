@@ -164,8 +164,16 @@ async def test_cleanup_that_a_function_has_begun_runs_all_its_stages(isolation, 
     assert events(tmp_path) == ["start", "go", "return", "pay", "undo"]
 
 
-async def test_the_second_flow_of_a_fallback_is_no_cleanup(tmp_path):
-    order = job_of(flows.fallback(int, check_and_pay).memoize(), cancelled := [])
+def after_miss(directory: str) -> str:
+    try:
+        return {}[directory]
+    except KeyError:
+        return check_and_pay(directory)
+
+
+@pytest.mark.parametrize("step", [flows.fallback(int, check_and_pay).memoize(), after_miss])
+async def test_a_fallback_and_a_failed_lookup_are_no_cleanup(step, tmp_path):
+    order = job_of(step, cancelled := [])
     async with DurableEngine(":memory:", [order]) as engine:
         await cancel_in_first_stage(engine, order, tmp_path, cancelled)
     assert events(tmp_path) == ["start", "go", "return", "undo"]
@@ -202,3 +210,23 @@ async def test_a_cancelled_job_does_not_wait_for_a_batch_that_lacks_its_input():
             await job.cancel()
             with pytest.raises(JobCancelled):
                 await job
+
+
+async def test_a_cancelled_job_does_not_wait_for_a_thread_that_has_lost_a_race(tmp_path):
+    async def wins(directory):
+        await until(lambda: events(directory))
+        return directory
+
+    async def waits(directory):
+        note(directory, "wait")
+        await asyncio.Event().wait()
+
+    order = job_of((flows.race([isolated(check, "thread"), wins]) | waits).memoize(), [])
+    async with DurableEngine(":memory:", [order]) as engine:
+        job = await engine.submit(order, str(tmp_path))
+        try:
+            await until(lambda: "wait" in events(tmp_path))
+            await job.cancel()
+            await until(lambda: "undo" in events(tmp_path))
+        finally:
+            note(tmp_path, "go")

@@ -1,5 +1,7 @@
 """A Ctrl-C in a direct call, whose cleanup raises another error."""
 
+import sys
+
 import pytest
 
 from holon_actors import flow, flows
@@ -32,6 +34,19 @@ def test_the_cleanup_after_an_interrupt_still_recovers():
     try:
         raise KeyboardInterrupt
     except KeyboardInterrupt:
+        assert flows.fallback(lambda text: int(text), len)("tea") == 3
+
+
+def test_the_cleanup_after_an_interrupt_that_became_an_exit_still_recovers():
+    def main():
+        try:
+            raise KeyboardInterrupt
+        except KeyboardInterrupt:
+            sys.exit(130)
+
+    try:
+        main()
+    except SystemExit:
         assert flows.fallback(lambda text: int(text), len)("tea") == 3
 
 
