@@ -63,7 +63,7 @@ def kind_of(cls: Any) -> str | None:
     if any(each.__module__ == "holon_actors.typed_values.files" for each in cls.__mro__):
         return "upload" if hasattr(cls, "_append") else None
     is_file = cls.__module__ in ("_io", "tempfile") or hasattr(cls, "seekable")
-    if cls is FileReader or (is_file and hasattr(cls, "__iter__")):
+    if issubclass(cls, FileReader) or (is_file and hasattr(cls, "__iter__")):
         return "file"
     if issubclass(cls, Iterator | AsyncIterator) and cls not in ProxyTypes:
         if issubclass(cls, Reader) or cls.__module__.startswith(_OF_ITEMS):

@@ -25,6 +25,8 @@ if TYPE_CHECKING:
 ITEMS_MAX = 10_000
 BYTES_MAX = 32 * 2**20
 _READS = ("read", "fetch", "recv", "send", "asend", "iter_", "get_chunk")  # bypass the kept items
+_QUERIES = ("execute", "callproc", "copy", "stream")  # of a cursor
+_FETCHES = ("fetch", "all", "first", "one", "scalar", "mappings", "partitions", "scroll", "freeze")
 _LOST = (
     "the input can be read only once, and an earlier reader has used it up (at most"
     f" {ITEMS_MAX:,} items or {BYTES_MAX >> 20} MiB are kept); pass a list"
@@ -37,6 +39,7 @@ _INTERRUPTED = (
     "the input can be read only once, and a reader was cancelled while it waited for an item;"
     " pass a list"
 )
+_LOCKED = "a subprocess shares its position in a locked file with other readers; pass a path"
 _SIZED_EVERY = 16  # small items; those in between count as much as the last one that was measured
 _SAMPLE = 100  # of the parts on one level of an item
 
@@ -55,7 +58,7 @@ class Source:
         self.items, self.label, self.checks = items, label, checks
         self.kept: deque[_Kept] = deque()
         self.count = self.size = self._size_of_parts = 0
-        self._measured: dict[int, Any] = {}  # the parts of the last item that was measured, by id
+        self._measured: dict[int, Any] = {}  # large parts of the kept items, by id
         self._has_lines = items.__class__.__module__ in ("csv", "_csv")
         self._line = items.line_num if self._has_lines else None
         self.error: BaseException | None = None  # the latest of the iterator itself
@@ -91,8 +94,8 @@ class Source:
 
     def keep(self, item: Any, *, is_error: bool = False) -> None:
         """Keep a new item."""
-        is_small = self._size_of_parts < BYTES_MAX // ITEMS_MAX
-        if not (is_small and self.count > _SIZED_EVERY and self.count % _SIZED_EVERY):
+        is_large = self._size_of_parts > BYTES_MAX // ITEMS_MAX and self.count == len(self.kept)
+        if is_large or self.count < _SIZED_EVERY or not self.count % _SIZED_EVERY:
             self._size_of_parts = self._measure(item)
         kept, size = self.kept, sys.getsizeof(item, 0) + self._size_of_parts
         if kept and kept[-1].item is item and type(item).__hash__ is None:
@@ -101,21 +104,32 @@ class Source:
         self._line = self.items.line_num if self._has_lines else None
         self.count += 1
         self.size += size
-        while self.is_limited and len(kept) > (ITEMS_MAX if self.size <= BYTES_MAX else 1):
+        while self.is_limited and len(kept) > (1 if self._has_too_many_bytes() else ITEMS_MAX):
             self.size -= kept.popleft().size
+
+    def _has_too_many_bytes(self) -> bool:
+        """Items that others refer to, such as the rows of a list, take no further memory."""
+        if self.size <= BYTES_MAX or self.count > len(self.kept):
+            return self.size > BYTES_MAX
+        return sys.getrefcount(self.kept[(self.count - 1) // 2].item) <= 2  # `kept`, and the call
 
     def _measure(self, item: Any) -> int:
         """Estimate the bytes of an item's parts, without those that an earlier item has too."""
-        size, scale, level, seen = 0, 1, [item], dict[int, Any]()
+        size, scale, level, found = 0, 1, [item], dict[int, Any]()
         for _ in range(5):
             parts = gc.get_referents(*filter(self.checks.has_parts, level))
             scale *= (step := len(parts) // _SAMPLE + 1)
-            new = {id(each): each for each in parts[::step] if id(each) not in seen}
-            seen |= new
+            new = {id(each): each for each in parts[::step] if id(each) not in found}
             level = [each for key, each in new.items() if key not in self._measured]
             size += scale * sum(sys.getsizeof(each, 0) for each in level)
-        self._measured = seen
+            found |= {key: each for key, each in new.items() if self._may_be_large(each)}
+        if self.count > len(self.kept):
+            self._measured.clear()
+        self._measured |= found
         return size if self.count else 0
+
+    def _may_be_large(self, part: Any) -> bool:
+        return self.checks.has_parts(part) or sys.getsizeof(part, 0) > 1000
 
     def keep_error(self, error: BaseException) -> bool:
         """Note what the iterator has raised in place of an item. Returns whether it can go on."""
@@ -287,30 +301,42 @@ class SyncReader(Reader):
             return self._take(is_new=is_new)
 
 
+def _set_on_target(view: _View, name: str, value: Any) -> None:
+    if name.startswith("_"):
+        object.__setattr__(view, name, value)
+    else:
+        setattr(view._target, name, value)
+
+
 class CursorReader(SyncReader):
-    """The reader of a query's rows. Any method of the cursor may read them, or replace them."""
+    """The reader of a query's rows. The methods of the cursor may read them, or replace them."""
+
+    __setattr__ = _set_on_target
 
     def __getattr__(self, name: str) -> Any:
-        found, source = getattr(self._target, name), self._source
-        is_method = isinstance(found, MethodType | BuiltinMethodType)
-        if not is_method or name.startswith(("keys", "_")) or source.has_new_query:
-            return found
-        if name.startswith(("execute", "callproc", "copy", "stream")):
-            source.has_new_query = not source.count and source.owner is None
-            source.owner = None if source.has_new_query else self
-        else:
-            self._take_over()
-        return found
+        found = getattr(self._target, name)
+        is_method = isinstance(found, MethodType | BuiltinMethodType | partial)
+        return partial(self._call, name, found) if is_method else found
 
-    def __setattr__(self, name: str, value: Any) -> None:
-        if name.startswith("_"):
-            object.__setattr__(self, name, value)
-        else:
-            setattr(self._target, name, value)
+    def _call(self, name: str, method: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+        source = self._source
+        is_rewound = name == "scroll" and "absolute" in (*args, *kwargs.values())
+        if is_rewound or name.startswith(_QUERIES):
+            source.has_new_query |= not source.count and source.owner is None
+            source.owner = None if source.has_new_query else self
+        elif name.startswith(_FETCHES) and not self._is_direct():
+            self._take_over()
+        result = method(*args, **kwargs)
+        return self if result is self._target else result
+
+    def _is_direct(self) -> bool:
+        return self._source.has_new_query or self._source.owner is self
+
+    def close(self) -> None:
+        self._target.close()  # at once, as it may hold a lock; a later reader gets its error
 
     def __next__(self) -> Any:
-        is_direct = self._source.has_new_query or self._source.owner is self
-        return next(self._target) if is_direct else super().__next__()
+        return next(self._target) if self._is_direct() else super().__next__()
 
 
 class LazyReader(SyncReader):
@@ -349,8 +375,6 @@ class AsyncReader(Reader):
 class FileReader(_View):
     """A file with a position of its own. The latest one of a `Turns` has the real position."""
 
-    _descriptor: int | None = None  # of its own
-
     def __init__(self, file: Any, at: int | None, lock: RLock, turns: Any = None) -> None:
         self._target, self._at, self._lock, self._turns = file, at, lock, turns and ref(turns)
 
@@ -366,26 +390,30 @@ class FileReader(_View):
     def buffer(self) -> Any:
         """The bytes of a text file."""
         found = self._target.buffer
-        return found if self._at is None else FileReader(found, self._at, self._lock, self)
+        is_shared = self._at is None or self._target.writable()
+        return found if is_shared else FileReader(found, self._at, self._lock, self)
 
     def fileno(self) -> int:
-        """Return a descriptor that has a position of its own too, where the system has such."""
+        """Return the descriptor. For a subprocess, which would move the position of all readers, it
+        is another where the system has such. Other callers may need the one that holds their lock.
+        """
         shared: int = self._call(self._target.fileno)
-        if self._at is not None and self._descriptor is None:
+        if self._at is not None and sys._getframe(1).f_globals.get("__name__") == "subprocess":
             self._call(self._target.flush)
-            access = os.O_RDWR if self._target.writable() else os.O_RDONLY
-            with suppress(OSError):
-                self._descriptor = os.open(f"/proc/self/fd/{shared}", access)
-                finalize(self, os.close, self._descriptor)
-                os.lseek(self._descriptor, self._at, os.SEEK_SET)
-        return shared if self._descriptor is None else self._descriptor
+            with suppress(OSError, OverflowError, AttributeError, TypeError):
+                with FileIO(f"/proc/self/fdinfo/{shared}") as state:
+                    is_locked = b"lock:" in state.read()
+                if is_locked:
+                    import logging  # noqa: PLC0415
 
-    def seek(self, *position: int) -> Any:
-        """Move to a position."""
-        at = self._call(self._target.seek, *position)
-        if self._descriptor is not None:
-            os.lseek(self._descriptor, self.tell(), os.SEEK_SET)
-        return at
+                    logging.getLogger("holon_actors.flows").warning(_LOCKED)
+                    return shared  # closing another would release the lock
+                access = os.O_RDWR if self._target.writable() else os.O_RDONLY
+                access |= os.O_APPEND if "a" in self._target.mode else 0
+                finalize(self, os.close, own := os.open(f"/proc/self/fd/{shared}", access))
+                os.lseek(own, self._at, os.SEEK_SET)
+                return own
+        return shared
 
     def _is_last(self) -> bool:
         return self._at is None and self._turns() is None
@@ -413,29 +441,42 @@ class FileReader(_View):
 
 
 class OutputReader(FileReader):
-    """A file that was written up to its position. Its users share that position to write more,
-    and each has its own from a `seek` until it writes again.
+    """A file that was written up to its position. Its users share that position to write more. Each
+    has its own from a `seek` until it may write.
     """
 
-    def seek(self, *position: int) -> Any:
+    __setattr__ = _set_on_target
+
+    def seek(self, *position: Any, **named: Any) -> Any:
         self._at = self.tell()
-        return super().seek(*position)
+        return super()._call(self._target.seek, *position, **named)
 
     def close(self) -> None:
-        self._target.flush()
+        self._target.close()
+
+    def fileno(self) -> int:
+        return int(self._call(self._target.fileno))
 
     def _call(self, method: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
         result = super()._call(method, *args, **kwargs)
-        if getattr(method, "__name__", "").startswith("write"):
+        if getattr(method, "__name__", "").startswith(("write", "fileno")):
             self._at = None
         return result
+
+    @property
+    def buffer(self) -> Any:
+        """The bytes of a text file, which may be written."""
+        self._call(self._target.flush)
+        self._at = None
+        return self._target.buffer
 
 
 def rewind(file: Any, at: int) -> None:
     """Move a file to a position. Its descriptor moves too, which a program may read from."""
     binary = getattr(file, "buffer", file)
     if type(binary).__module__ == "tempfile" or type(getattr(binary, "raw", None)) is FileIO:
-        file.seek(0, os.SEEK_END)  # or the next `seek` may move only within the buffer
+        with suppress(OSError):  # a file of the kernel has no end
+            file.seek(0, os.SEEK_END)  # or the next `seek` may move only within the buffer
     file.seek(at)
 
 

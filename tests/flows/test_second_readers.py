@@ -2,13 +2,16 @@
 
 import asyncio
 import csv
+import fcntl
 import io
 import json
 import os
+import shutil
 import sqlite3
 import sys
 import tempfile
 from contextlib import closing, suppress
+from subprocess import PIPE, check_output
 
 import pytest
 
@@ -60,6 +63,16 @@ def test_readers_may_run_their_own_queries_on_a_cursor(again, cursor):
         return [next(used), *used.fetchall()]
 
     assert again(query)(cursor) == [[3, 4]] * 2
+
+
+def test_a_later_reader_may_run_its_own_query_and_close_the_cursor(cursor):
+    def query(used):
+        with closing(used):
+            return used.execute("SELECT 3").fetchone()
+
+    assert flows.parallel(rows=list, own=query)(cursor) == {"rows": [(1,), (2,)], "own": (3,)}
+    with pytest.raises(sqlite3.ProgrammingError, match="closed cursor"):
+        cursor.fetchone()
 
 
 def test_an_attempt_that_has_replaced_the_rows_that_it_read_is_not_repeated(cursor):
@@ -115,10 +128,16 @@ async def test_only_the_reader_that_has_cancelled_a_wait_for_an_item_goes_on():
 
 
 def test_the_limit_of_kept_bytes_counts_the_parts_of_items_but_not_a_table_that_they_share():
-    count, table = failing_once(lambda rows: sum(1 for _ in rows)), bytes(40 << 20)
-    assert count({"id": at, "table": table} for at in range(400)) == [400, 400]
+    count = failing_once(lambda rows: sum(1 for _ in rows))
+    tables = [bytes(40 << 20), bytes(1 << 20), {str(at): at for at in range(10_000)}]
+    assert count({"id": at, "table": tables[at % 3]} for at in range(400)) == [400, 400]
     with pytest.raises(ConnectionError, match="32 MiB"):
         failing_once(all)({"id": at, "pages": [bytes(100_000)]} for at in range(400))
+
+
+def test_items_that_are_in_memory_anyway_do_not_count_towards_the_limit_of_bytes():
+    rows = [{"id": at, "page": bytes(100_000)} for at in range(400)]
+    assert failing_once(lambda given: sum(1 for _ in given))(row for row in rows) == [400, 400]
 
 
 @pytest.mark.parametrize("reader", [csv.reader, csv.DictReader])
@@ -146,16 +165,39 @@ def test_each_branch_reads_all_bytes_of_a_text_file(text_file):
     assert twice(lambda file: file.buffer.read())(text_file) == [b"a\nb\n"] * 2
 
 
+@pytest.mark.system
 @pytest.mark.skipif(sys.platform != "linux", reason="it needs /proc")
-async def test_each_branch_has_a_descriptor_with_its_own_position(text_file):
+async def test_the_subprocess_of_each_branch_reads_the_whole_file(text_file):
     async def read(file):
-        start = os.read(file.fileno(), 2)
-        await asyncio.sleep(0)
-        rest = os.read(file.fileno(), 9)
-        file.seek(0)
-        return start + rest + os.read(file.fileno(), 1)
+        assert file.fileno() == text_file.fileno()
+        program = await asyncio.create_subprocess_exec("cat", stdin=file, stdout=PIPE)
+        return (await program.communicate())[0]
 
-    assert await twice(read)(text_file) == [b"a\nb\na"] * 2
+    assert await twice(read)(text_file) == [b"a\nb\n"] * 2
+
+
+@pytest.mark.system
+@pytest.mark.skipif(sys.platform != "linux", reason="it needs /proc")
+def test_a_subprocess_that_shares_a_locked_file_is_logged(text_file, caplog):
+    fcntl.lockf(text_file, fcntl.LOCK_SH)
+    twice(lambda file: check_output([shutil.which("cat")], stdin=file))(text_file)
+    assert "a locked file" in caplog.text
+
+
+def test_a_branch_writes_to_a_written_file_in_every_way_and_closes_it(tmp_path):
+    def finish(file):
+        with file:
+            file.seek(0, os.SEEK_END)
+            os.write(file.fileno(), b"b")
+            file.seek(0, os.SEEK_END)
+            file.buffer.write(b"c")
+            file.write("d")
+
+    with (tmp_path / "log").open("w+") as log:
+        log.write("a")
+        flows.parallel(finish=finish, name=lambda file: file.name)(log)
+        assert log.closed
+    assert (tmp_path / "log").read_text() == "abcd"
 
 
 @pytest.mark.parametrize("opened", [io.BytesIO, tempfile.TemporaryFile])
