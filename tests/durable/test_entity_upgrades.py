@@ -123,15 +123,12 @@ def test_unset_fields_are_kept_beside_shared_objects():
     assert found.model_fields_set == {"first", "second"}
 
 
-def test_a_load_does_not_let_a_model_append_to_its_stored_list_again():
-    class Account(BaseModel):
-        log: list[str] = []
-
-        def model_post_init(self, context):
-            self.log.append("opened")
-
-    accounts = kind(Account)
-    assert read(accounts, stored(accounts)).log == ["opened"]
+def test_a_copy_beside_its_original_or_in_a_field_without_its_hint_is_a_new_dict():
+    both = upgraded(list[Item], [Gift("cup")], lambda rows: [*rows, rows[0] | {"sku": "tea"}])
+    assert both == [Gift("cup"), Item("tea")]
+    data = stored(holding(Item), value=Item("cup"))
+    untyped = holding(Any, lambda state: {"value": [dict(state["value"])]})
+    assert read(untyped, data).value == [{"sku": "cup", "status": "new"}]
 
 
 def compare_with_load(of, state):
@@ -151,7 +148,7 @@ def test_a_load_that_changes_an_object_in_a_field_is_logged(caplog):
     compare_with_load(marked := kind(Marked), Marked())
     assert not caplog.messages
     compare_with_load(marked, Marked([Item("tea")]))
-    assert "a load changes an object in the field 'items'" in caplog.text
+    assert "a load changes the field 'items'" in caplog.text
 
 
 @pytest.mark.parametrize("seed", [7, None])
@@ -166,3 +163,14 @@ def test_a_random_generator_that_a_load_would_start_again_is_logged(seed, caplog
     game.dice.random()
     compare_with_load(games, game)
     assert ("the attribute 'dice'" in caplog.text) == (seed is not None)
+
+
+def test_a_model_that_appends_to_its_stored_list_at_each_load_is_logged(caplog):
+    class Account(BaseModel):
+        log: list[str] = []
+
+        def model_post_init(self, context):
+            self.log.append("opened")
+
+    compare_with_load(kind(Account), Account())
+    assert "a load changes the field 'log'" in caplog.text

@@ -30,8 +30,8 @@ _DIFFERS = (
     " handlers see; make it a field, or a property, or keep a cache in an attribute of the entity"
 )
 _CHANGED = (
-    "a load changes an object in the field {!r}, so the handlers see another value than the stored"
-    " one: make `__post_init__` or `model_post_init` leave the objects in its fields as they are"
+    "a load changes the field {!r}, so the handlers see another value than the stored"
+    " one: make `__post_init__` or `model_post_init` leave what its fields contain as it is"
 )
 
 

@@ -25,13 +25,15 @@ Origin = tuple[Any, Any]  # a stored value without its classes and with them, or
 class Origins:
     """Finds the stored classes of the dicts and lists that an upgrade has got, by identity.
 
-    Each dict gets keys that no other has, although they are equal. A copy of it has those too.
+    Each dict gets keys that no other has, although they are equal. A copy of it has those too,
+    and stands for it if it replaces it with all its keys.
     """
 
     def __init__(self) -> None:
         # Each value itself, so that no other gets its id; an unchanged copy; and its typed form.
         self._by_id: dict[int, tuple[Any, Any, Any]] = {}
         self._by_key: dict[int, tuple[str, int]] = {}  # each key, and the id of its dict
+        self._remaining: set[int] = set()  # the ids of all that the upgrade has returned
 
     def add(self, given: Any, plain: Any, typed: Any) -> None:
         """Note a value and all its parts."""
@@ -52,19 +54,30 @@ class Origins:
             self._by_key[id(key)] = key, id(owner)
         return key
 
-    def origin_of(self, value: Any) -> Origin:
-        """Return what was stored for a value, or for the dict of which it is a copy."""
-        keys = value if type(value) is dict and id(value) not in self._by_id else ()
+    def note_result(self, value: Any) -> None:
+        """Note what the upgrade has returned."""
+        self._remaining.add(id(value))
+        for part in parts_of(value).values():
+            self.note_result(part)
+
+    def origin_of(self, value: Any, hinted: tuple[type, ...] = ()) -> Origin:
+        """Return what was stored for a value, or for the `hinted` object that it copies."""
+        if id(value) in self._by_id:
+            return self._by_id[id(value)][1:]
+        keys = value if type(value) is dict else ()
         owners = {self._by_key[id(key)][1] for key in keys if id(key) in self._by_key}
-        found = self._by_id.get(owners.pop() if len(owners) == 1 else id(value))
-        return (None, None) if found is None else found[1:]
+        if len(owners) == 1 and owners.isdisjoint(self._remaining):
+            _, plain, typed = self._by_id[owners.pop()]
+            if isinstance(typed, hinted) and plain.keys() <= value.keys():
+                return plain, typed
+        return None, None
 
     def with_classes(self, value: Any, hinted: tuple[type, ...], place: Origin) -> Any:
         """Return an upgraded value in which untouched parts have their stored classes. A changed
         object keeps its class if it is one of `hinted`, and still valid for it. A new list or dict
         is taken for a copy of what was stored in its `place`.
         """
-        plain, typed = self.origin_of(value)
+        plain, typed = self.origin_of(value, hinted)
         if plain is not None and _is_same(value, plain):
             return typed
         if plain is None and type(place[1]) is type(value):

@@ -25,6 +25,7 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from enum import Enum
 from functools import cache, partial
+from itertools import product
 from types import FunctionType, ModuleType, UnionType
 from typing import Annotated, Any, NamedTuple, Optional, TypeVar, Union, cast, get_args, get_origin
 from zlib import crc32
@@ -322,6 +323,7 @@ class EntityType:
                 reason = f"its upgrade from version {version} returned {state!r:.40}, not a dict"
                 raise StateUnreadable(*entity, None, f"{reason} of fields")
         upgraded: Fields = {}
+        origins.note_result(state)
         for name, value in state.items():
             new = stored_form(value, any_class=True)
             moved = [old for old in given if given[old] is value is not state.get(old, _UNSET)]
@@ -478,13 +480,15 @@ def _stored_classes(stored: Any) -> Counter[type]:
 
 def _lost_subclass(name: str, old: Fields, upgraded: Any, found: Any) -> str | None:
     """Return a warning if an upgrade has removed objects of a class from a field, and validation
-    has made others of its base class from dicts.
+    has made others from dicts, of a base class with the same fields.
     """
     made = (classes := _classes_in(found)) - _stored_classes(upgraded)
-    bases = tuple(each for each in made if each in hinted_classes([each]))
+    bases = [each for each in made if each in hinted_classes([each])]
     removed = _stored_classes(old[name][1]) - classes if bases and name in old else ()
-    lost = next((cls for cls in removed if issubclass(cls, bases) and cls not in made), None)
-    return None if lost is None else _BASE_CLASS.format(name, lost.__name__)
+    for cls, base in product(removed, bases):
+        if issubclass(cls, base) and hints_by_field(cls) == hints_by_field(base):
+            return _BASE_CLASS.format(name, cls.__name__)
+    return None
 
 
 def _alike_classes(hint: Any) -> Iterator[tuple[type, type]]:

@@ -273,7 +273,7 @@ class _Dataclass(Record):
         if self._is_plain and self._takes_fields and len(values) == len(self.fields):
             return self.cls(**values)
         # The constructor runs for the attributes that it derives from the fields.
-        before = _copied_containers(values)
+        before = {name: item.copy() for name, item in values.items() if type(item) in _CONTAINERS}
         made = None
         if self._takes_fields:
             given = {name: values[name] for name in self._arguments & values.keys()}
@@ -285,8 +285,9 @@ class _Dataclass(Record):
         if made is None:
             made = self._with_defaults(values)
         hidden = {n: item for n, item in notes.get(_HIDDEN, {}).items() if n in self._hidden}
-        for name, item in (values | _changed(before, values) | hidden).items():
-            object.__setattr__(made, name, item)
+        for name, item in (values | hidden).items():
+            has_changed = name in before and not _has_same_items(before[name], item)
+            object.__setattr__(made, name, before[name] if has_changed else item)
         for derived in notes.get(_DERIVED, ()):
             self._set_derived(made, derived)
         return made
@@ -369,15 +370,6 @@ def _is_alike(one: Any, other: Any, left: int = _DATA_DEPTH_MAX) -> bool:
         return True
 
 
-def _copied_containers(values: dict[str, Any]) -> dict[str, Any]:
-    return {name: item.copy() for name, item in values.items() if type(item) in _CONTAINERS}
-
-
-def _changed(before: dict[str, Any], values: dict[str, Any]) -> dict[str, Any]:
-    """Return the copies of those containers that have changed since."""
-    return {name: item for name, item in before.items() if not _has_same_items(item, values[name])}
-
-
 def _has_same_items(before: Any, after: Any) -> bool:
     if type(before) is set:
         return bool(before == after)
@@ -448,9 +440,8 @@ class _Model(Record):
         }
 
     def _made(self, values: dict[str, Any], notes: dict[str, Any], checked: bool) -> Any:
-        before = _copied_containers(values) if self.cls.__pydantic_post_init__ else {}
         made = self.cls.model_construct(**values)
-        vars(made).update(values, **_changed(before, values))  # by `model_post_init`
+        vars(made).update(values)  # `model_post_init` may have changed them
         made.model_fields_set.difference_update(notes.get(_UNSET, ()))
         if made.model_extra is not None:
             made.model_extra.update(notes.get(_EXTRA, {}))
