@@ -75,7 +75,8 @@ def kind_of(cls: Any) -> str | None:
     has_fields = hasattr(cls, "__dataclass_fields__") or hasattr(cls, "__pydantic_fields__")
     if has_fields or issubclass(cls, (CallArguments, Ok, UserDict, UserList, ChainMap)):
         return "fields"
-    if hasattr(cls, "readany"):  # the body of a response in aiohttp
+    # The body of a response in aiohttp, or a cursor that is no iterator, as before psycopg 3.3.
+    if hasattr(cls, "readany") or all(hasattr(cls, name) for name in ("fetchall", "__iter__")):
         return "stream"
     is_plain = cls not in _CALLABLES and str(cls.__module__).partition(".")[0] in _WITHOUT_INPUTS
     if is_plain or issubclass(cls, type | Enum | BaseException | str | int | float):

@@ -11,6 +11,7 @@ from contextlib import suppress
 from copy import copy
 from functools import cached_property, partial
 from io import FileIO
+from itertools import filterfalse
 from threading import RLock
 from types import AsyncGeneratorType, BuiltinMethodType, GeneratorType, MethodType, coroutine
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -41,6 +42,7 @@ _INTERRUPTED = (
 )
 _LOCKED = "a subprocess shares its position in a locked file with other readers; pass a path"
 _SIZED_EVERY = 16  # small items; those in between count as much as the last one that was measured
+_HEADER_BYTES = 48  # of a string, which are no data
 _SAMPLE = 100  # of the parts on one level of an item
 
 
@@ -62,7 +64,8 @@ class Source:
         self._has_lines = items.__class__.__module__ in ("csv", "_csv")
         self._line = items.line_num if self._has_lines else None
         self.error: BaseException | None = None  # the latest of the iterator itself
-        self.has_new_query = False  # a cursor has lost its rows before any was read
+        self.new_query_at = sys.maxsize  # from there on, a cursor has the rows of another query
+        self.heirs: list[Reader] = []  # the parents of a cursor's `owner`, which go on after it
         self.is_limited = True
         self.end: BaseException | None = None  # what each reader gets after the last item
         self.users: WeakSet[object] = WeakSet()  # while it has any, no reader closes the iterator
@@ -111,17 +114,25 @@ class Source:
         """Items that others refer to, such as the rows of a list, take no further memory."""
         if self.size <= BYTES_MAX or self.count > len(self.kept):
             return self.size > BYTES_MAX
-        return sys.getrefcount(self.kept[(self.count - 1) // 2].item) <= 2  # `kept`, and the call
+        middle = self.kept[(self.count - 1) // 2]
+        if sys.getrefcount(middle.item) > 2:  # of `kept`, and of the call
+            return False
+        parts = gc.get_referents(middle.item)  # such as the pair of `enumerate`
+        large = [at for at in range(len(parts)) if sys.getsizeof(parts[at], 0) > middle.size / 2]
+        return not any(
+            sys.getrefcount(parts[at]) > 3 + (id(parts[at]) in self._measured) for at in large
+        )
 
     def _measure(self, item: Any) -> int:
-        """Estimate the bytes of an item's parts, without those that an earlier item has too."""
+        """Estimate the bytes of the data in an item, without what an earlier item has too."""
         size, scale, level, found = 0, 1, [item], dict[int, Any]()
         for _ in range(5):
             parts = gc.get_referents(*filter(self.checks.has_parts, level))
             scale *= (step := len(parts) // _SAMPLE + 1)
             new = {id(each): each for each in parts[::step] if id(each) not in found}
             level = [each for key, each in new.items() if key not in self._measured]
-            size += scale * sum(sys.getsizeof(each, 0) for each in level)
+            leaves = filterfalse(self.checks.has_parts, level)
+            size += scale * sum(max(sys.getsizeof(each, 0) - _HEADER_BYTES, 8) for each in leaves)
             found |= {key: each for key, each in new.items() if self._may_be_large(each)}
         if self.count > len(self.kept):
             self._measured.clear()
@@ -313,6 +324,11 @@ class CursorReader(SyncReader):
 
     __setattr__ = _set_on_target
 
+    def __init__(self, source: Source, at: int, parent: Any = None) -> None:
+        super().__init__(source, at, parent)
+        self._start = at
+        self._parents: list[Reader] = [] if parent is None else [parent, *parent._parents]
+
     def __getattr__(self, name: str) -> Any:
         found = getattr(self._target, name)
         is_method = isinstance(found, MethodType | BuiltinMethodType | partial)
@@ -321,16 +337,30 @@ class CursorReader(SyncReader):
     def _call(self, name: str, method: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
         source = self._source
         is_rewound = name == "scroll" and "absolute" in (*args, *kwargs.values())
-        if is_rewound or name.startswith(_QUERIES):
-            source.has_new_query |= not source.count and source.owner is None
-            source.owner = None if source.has_new_query else self
-        elif name.startswith(_FETCHES) and not self._is_direct():
-            self._take_over()
+        is_query = is_rewound or name.startswith(_QUERIES)
+        if (is_query or name.startswith(_FETCHES)) and not self._is_direct():
+            is_unread = self._start == source.count and not (source.owner or source.end)
+            if is_query and is_unread and source not in source.users:  # which it is for branches
+                source.new_query_at = source.count
+            else:
+                if not is_query:
+                    self._take_over()
+                source.owner, source.heirs = self, self._parents
         result = method(*args, **kwargs)
         return self if result is self._target else result
 
     def _is_direct(self) -> bool:
-        return self._source.has_new_query or self._source.owner is self
+        owners = (self._source.owner, *self._source.heirs)
+        return self._at >= self._source.new_query_at or any(each is self for each in owners)
+
+    def __eq__(self, other: object) -> bool:
+        return other is self or bool(self._target == other)
+
+    def __hash__(self) -> int:
+        return hash(self._target)
+
+    def __iter__(self) -> Any:
+        return self if self._is_direct() else super().__iter__()
 
     def close(self) -> None:
         self._target.close()  # at once, as it may hold a lock; a later reader gets its error

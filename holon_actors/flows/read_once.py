@@ -211,7 +211,7 @@ class Readers:
         parent = items if source.items is not items else None
         reader = SyncReader if hasattr(type(items), "__next__") else AsyncReader
         reader = LazyReader if is_lazy(type(items)) else reader
-        reader = CursorReader if is_cursor(items) else reader
+        reader = CursorReader if type(items) is CursorReader or is_cursor(items) else reader
 
         def make(is_last: bool) -> Any:
             is_unread = source.count == at and source.end is None and source.owner is None

@@ -17,6 +17,7 @@ import pytest
 
 from holon_actors import flow, flows
 from holon_actors.flows import FlowInputError
+from holon_actors.flows._input_search import warn_once
 
 
 def failing_once(function):
@@ -48,6 +49,32 @@ def test_each_reader_of_a_cursor_gets_all_rows(again, cursor):
     assert named(cursor) == [("n", [(1,), (2,)])] * 2
 
 
+@pytest.mark.services("postgres")
+@pytest.mark.parametrize("again", [failing_once, twice])
+def test_each_reader_of_a_psycopg_cursor_gets_all_rows(again, postgres_url):
+    def rewound(rows):
+        rows.scroll(0, mode="absolute")
+        return rows.fetchall()
+
+    import psycopg
+
+    with psycopg.connect(postgres_url) as connection:
+        for read in (list, rewound):
+            assert again(read)(connection.execute("VALUES (1), (2)")) == [[(1,), (2,)]] * 2
+
+
+def test_the_second_reader_of_a_cursor_that_is_no_iterator_is_logged(cursor, caplog):
+    class Rows:
+        description, execute, fetchall = cursor.description, cursor.execute, cursor.fetchall
+
+        def __iter__(self):
+            return cursor
+
+    warn_once.cache_clear()
+    twice(list)(Rows())
+    assert "a Rows can be read only once" in caplog.text
+
+
 def test_rows_that_were_fetched_are_not_missed_by_the_next_reader(cursor):
     with pytest.raises(ConnectionError, match="not retried"):
         failing_once(lambda rows: rows.fetchone())(cursor)
@@ -73,6 +100,22 @@ def test_a_later_reader_may_run_its_own_query_and_close_the_cursor(cursor):
     assert flows.parallel(rows=list, own=query)(cursor) == {"rows": [(1,), (2,)], "own": (3,)}
     with pytest.raises(sqlite3.ProgrammingError, match="closed cursor"):
         cursor.fetchone()
+
+
+def test_a_function_goes_on_after_the_rows_that_an_inner_retry_has_fetched(cursor):
+    first = flow(lambda rows: rows.fetchone(), retries=1)
+    both = flows.fallback(lambda rows: [first(rows), *rows.fetchall(), rows == cursor], repr)
+    assert both(cursor) == [(1,), (2,), True]
+
+
+def test_an_inner_retry_repeats_its_own_query_on_a_cursor_that_was_read(cursor):
+    inner = failing_once(lambda rows: rows.execute("SELECT 3").fetchone())
+    assert flow(lambda rows: [next(rows), *inner(rows)], retries=1)(cursor) == [(1,), (3,), (3,)]
+
+
+def test_a_branch_does_not_get_the_rows_of_another_branch_s_query(cursor):
+    with pytest.raises(FlowInputError, match="can be read only once"):
+        flows.parallel(own=lambda rows: rows.execute("SELECT 3"), rows=list)(cursor)
 
 
 def test_an_attempt_that_has_replaced_the_rows_that_it_read_is_not_repeated(cursor):
@@ -132,12 +175,21 @@ def test_the_limit_of_kept_bytes_counts_the_parts_of_items_but_not_a_table_that_
     tables = [bytes(40 << 20), bytes(1 << 20), {str(at): at for at in range(10_000)}]
     assert count({"id": at, "table": tables[at % 3]} for at in range(400)) == [400, 400]
     with pytest.raises(ConnectionError, match="32 MiB"):
+        failing_once(all)((at, bytes(100_000)) for at in range(400))
+    with pytest.raises(ConnectionError, match="32 MiB"):
         failing_once(all)({"id": at, "pages": [bytes(100_000)]} for at in range(400))
 
 
 def test_items_that_are_in_memory_anyway_do_not_count_towards_the_limit_of_bytes():
     rows = [{"id": at, "page": bytes(100_000)} for at in range(400)]
     assert failing_once(lambda given: sum(1 for _ in given))(row for row in rows) == [400, 400]
+    pages = [bytes(100_000) for _ in range(400)]
+    assert failing_once(lambda given: sum(1 for _ in given))(enumerate(pages)) == [400, 400]
+
+
+def test_the_limit_of_bytes_counts_the_text_of_cells_and_not_their_objects():
+    rows = csv.reader([",".join(["12.5"] * 80)] * 9_000)
+    assert failing_once(lambda given: sum(1 for _ in given))(rows) == [9_000, 9_000]
 
 
 @pytest.mark.parametrize("reader", [csv.reader, csv.DictReader])
