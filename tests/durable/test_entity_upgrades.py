@@ -4,7 +4,7 @@ from copy import deepcopy
 from dataclasses import dataclass, field
 from enum import Enum
 from random import Random
-from typing import Any
+from typing import Any, ClassVar
 
 import pytest
 from pydantic import BaseModel, PrivateAttr, model_validator
@@ -84,6 +84,21 @@ def test_an_upgrade_may_add_a_dict_beside_a_subclass_or_remove_that():
     added = upgraded(list[Item], [Gift("cup")], lambda rows: [{"sku": "tea"}, *rows])
     assert added == [Item("tea"), Gift("cup")]
     assert upgraded(list[Item], added, lambda rows: rows[:1]) == [Item("tea")]
+
+
+def test_an_upgrade_of_a_class_that_holds_an_instance_of_itself_ends():
+    @dataclass
+    class Money:
+        zero: ClassVar[Any]
+        cents: int = 0
+
+    Money.zero = Money()
+    assert upgraded(list[Money], [Money(1)], lambda rows: [{"cents": 2}]) == [Money(2)]
+
+
+def test_an_upgrade_that_returns_a_cycle_makes_the_state_unreadable():
+    with pytest.raises(StateUnreadable, match="deeper than"):
+        upgraded(list[Any], [1], lambda rows: rows.append(rows) or rows)
 
 
 def test_a_deep_copy_keeps_the_classes_that_no_hint_names():

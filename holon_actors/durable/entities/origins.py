@@ -56,9 +56,11 @@ class Origins:
 
     def note_result(self, value: Any) -> None:
         """Note what the upgrade has returned."""
-        self._remaining.add(id(value))
-        for part in parts_of(value).values():
-            self.note_result(part)
+        pending = [value]
+        while pending:
+            if id(part := pending.pop()) not in self._remaining:
+                self._remaining.add(id(part))
+                pending += parts_of(part).values()
 
     def origin_of(self, value: Any, hinted: tuple[type, ...] = ()) -> Origin:
         """Return what was stored for a value, or for the `hinted` object that it copies."""

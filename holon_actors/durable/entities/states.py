@@ -376,8 +376,8 @@ class EntityType:
 
     def _check_classes_known(self, entity: Name, name: str, found: Any, stored: Any) -> None:
         """Raise if validation has had to choose a class for a dict that an upgrade has returned."""
-        made, given = _classes_in(found), _stored_classes(stored)
         for pair in _alike_classes(self._hints[name]):
+            made, given = _classes_in(found), _stored_classes(stored)
             if sum(made[cls] - given[cls] for cls in pair) > 0:
                 reason = (
                     f"{pair[0].__name__} and {pair[1].__name__} have the same fields, and the"
@@ -467,7 +467,8 @@ def _classes_in(value: Any) -> Counter[type]:
             parts += [*each, *each.values()] if isinstance(each, dict) else each
         else:
             cls: Any = type(each)
-            fields = getattr(cls, "model_fields", None) or getattr(cls, "__dataclass_fields__", ())
+            own = dataclasses.fields(cls) if dataclasses.is_dataclass(cls) else ()  # no ClassVar
+            fields = getattr(cls, "model_fields", None) or [field.name for field in own]
             parts += parts_of(each, fields).values()
     return Counter(map(type, parts))
 
@@ -482,11 +483,12 @@ def _lost_subclass(name: str, old: Fields, upgraded: Any, found: Any) -> str | N
     """Return a warning if an upgrade has removed objects of a class from a field, and validation
     has made others from dicts, of a base class with the same fields.
     """
-    made = (classes := _classes_in(found)) - _stored_classes(upgraded)
-    bases = [each for each in made if each in hinted_classes([each])]
-    removed = _stored_classes(old[name][1]) - classes if bases and name in old else ()
+    classes = _classes_in(found)
+    bases = [each for each in classes if each in hinted_classes([each]) and each.__subclasses__()]
+    made = classes - _stored_classes(upgraded) if bases and name in old else ()
+    removed = _stored_classes(old[name][1]) - classes if made else ()
     for cls, base in product(removed, bases):
-        if issubclass(cls, base) and hints_by_field(cls) == hints_by_field(base):
+        if base in made and issubclass(cls, base) and hints_by_field(cls) == hints_by_field(base):
             return _BASE_CLASS.format(name, cls.__name__)
     return None
 
