@@ -124,8 +124,8 @@ class FileResponse:
 
     - `content_or_path`: the content as bytes, or a path as a `Path` or a string. The server sends a
       path in pieces, and honours `Range`. You may delete the file once this object exists. If you
-      overwrite it, the new content is sent, with a warning. Never pass a path that a caller has
-      chosen.
+      overwrite it, the new content is sent, with a warning. Either is a 500 while the object is on
+      its way from a worker process. Never pass a path that a caller has chosen.
     - `content_type`: by default it is guessed from `filename` or the path.
     - `filename`: makes a browser save the file under this name.
 
@@ -175,7 +175,7 @@ class FileResponse:
         assert self.path is not None
         if self._held is None:
             if self._identity is not None:
-                raise FileNotFoundError(f"{self.path} was deleted before it could be sent")
+                raise FileNotFoundError(f"{self.path} was gone before it could be sent")
             return _open_regular(self.path)
         if self._written[0] and self._written != (now := _size_and_time(self._held)):
             logging.getLogger("holon_actors").warning(_OVERWRITTEN, str(self.path))
