@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any
 from holon_actors.flows import FlowTimeout
 from holon_actors.flows.function_calls import thread_work
 from holon_actors.flows.stages import StageCancelled, waiting_for
-from holon_actors.flows.stopping import Stop, raise_if_stopped, stops
+from holon_actors.flows.stopping import Stop, main_task, raise_if_stopped, stops
 from holon_actors.runtime.errors import EngineClosed
 from holon_actors.runtime.execution import AttemptOutcome
 from holon_actors.runtime.nesting import current_execution, held_permits
@@ -75,11 +75,19 @@ class Offloader:
 
     @staticmethod
     async def on_loop(call: Callable[[Any], Awaitable[Any]], value: Any) -> AttemptOutcome:
-        """Await a call."""
+        """Await a call. It starts no further stage once the thread that it is for may not."""
+        task, inherited = asyncio.current_task(), [stop for stop in stops.get() if stop.thread]
+
+        def is_stopped() -> bool:
+            with suppress(RuntimeError):  # in another thread
+                is_own = main_task(asyncio.current_task()) is task
+                return is_own and any(map(Stop.is_due, inherited))
+            return False
+
         try:
-            return True, await call(value)
+            with Stop(bool, is_stopped):
+                return True, await call(value)
         except BaseException as error:
-            task = asyncio.current_task()
             is_cancelled = isinstance(error, asyncio.CancelledError) and task and task.cancelling()
             if is_cancelled or is_from_user(error) or isinstance(error, GeneratorExit):
                 raise

@@ -70,6 +70,9 @@ STEPS = {
     "direct call": lambda where: isolated(check_and_pay, where),
     "batch": lambda _: flows.batch(flows.map(flow(check) | pay), 1, 0.001),
     "debounce": lambda _: flows.debounce(flow(check) | pay, 0.001),
+    "on the loop for a thread": lambda where: isolated(
+        (isolated(isolated(check, where) | pay_async, "loop") | str).memoize(), "thread"
+    ),
     "async in a thread": lambda where: isolated(
         (isolated(check, where) | pay_async).memoize(), "thread"
     ),
