@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from enum import Enum
 from random import Random
 from typing import Any, ClassVar
+from uuid import uuid4
 
 import pytest
 from pydantic import BaseModel, PrivateAttr, model_validator
@@ -189,3 +190,16 @@ def test_a_model_that_appends_to_its_stored_list_at_each_load_is_logged(caplog):
 
     compare_with_load(kind(Account), Account())
     assert "a load changes the field 'log'" in caplog.text
+
+
+@pytest.mark.parametrize("is_assigned", [True, False])
+def test_a_generated_private_attribute_is_logged_once_a_handler_sets_it(is_assigned, caplog):
+    class Session(BaseModel):
+        _token: str = PrivateAttr(default_factory=lambda: uuid4().hex)
+
+    sessions, state = kind(Session), Session()
+    before = sessions.attributes.digests(state)
+    if is_assigned:
+        state._token = "chosen"
+    sessions.attributes.check(state, before, lambda: read(sessions, stored(sessions)), str)
+    assert ("the attribute '_token'" in caplog.text) == is_assigned

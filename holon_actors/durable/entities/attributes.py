@@ -12,9 +12,11 @@ import logging
 from collections import Counter
 from collections.abc import Callable, Iterable
 from contextlib import suppress
+from datetime import datetime
 from functools import cache
 from random import Random
 from typing import Any
+from uuid import UUID
 
 from holon_transports.errors import CodecError
 
@@ -24,6 +26,7 @@ from holon_actors.typed_values.hints import resolved_hints
 
 Digests = dict[tuple[int, str], tuple[Any, bytes | None]]  # (id, attribute): (object, digest)
 
+_SIMPLE = (str, int, float, UUID, datetime)  # private values that are watched, under the id 0
 _COMPARED_TURNS = 16  # for each class of messages; later ones at growing intervals
 _DIFFERS = (
     "the attribute {!r} of {} is not stored, and a load would give it another value than the"
@@ -47,6 +50,7 @@ class Attributes:
         self.has_nested = False  # public ones, in a dumped state
         self._derived = _unhinted_containers(cls)  # and the public ones that are known
         self._private: set[str] = set()
+        self._assigned: set[str] = set()  # private ones that a handler has given another value
         self._of_classes = {  # all entities share these
             (each, own): _digest_of(getattr(each, own), wire_digest)
             for each in nested
@@ -88,14 +92,18 @@ class Attributes:
         found = [(owner, name, getattr(owner, name, None)) for owner, name in places]
         distinct = {id(value): value for *_, value in found}  # many may refer to their parent
         digests = {key: _digest_of(value, wire_digest) for key, value in distinct.items()}
-        return {(id(owner), name): (owner, digests[id(value)]) for owner, name, value in found}
+        private = {name: getattr(state, name, None) for name in self._private}
+        simple = {(0, n): (state, _digest_of(v)) for n, v in private.items() if type(v) in _SIMPLE}
+        return simple | {(id(of), name): (of, digests[id(value)]) for of, name, value in found}
 
     def check(self, state: Any, before: Digests, load: Callable[[], Any], handled: type) -> Digests:
         """Return the `digests` after a turn. Raises `CodecError` if it has changed an attribute to
         a value that `load` would not derive again.
         """
         after = self.digests(state)
-        if changed := [key for key in after if after[key][1] != before.get(key, (None, b""))[1]]:
+        changed = [key for key in after if after[key][1] != before.get(key, (None, b""))[1]]
+        self._assigned.update(name for at, name in changed if not at and (at, name) in before)
+        if changed := [key for key in changed if key[0]]:
             derived = self._places_in(loaded := load())
             for key in changed:
                 (owner, own), name = after[key], key[1]
@@ -137,7 +145,8 @@ class Attributes:
         }
         # One that is derived from the time, for example, differs between any two loads.
         varying = loaded ^ self._places_in(second(), self._private) if differing else set()
-        for name in sorted(differing.keys() - {name for _, name, _ in varying}):
+        ignored = {name for _, name, _ in varying} - self._assigned
+        for name in sorted(differing.keys() - ignored):
             self.warn_once(_DIFFERS.format(name, differing[name]))
 
     def warn_once(self, text: str) -> None:
