@@ -162,19 +162,17 @@ class Reservation(NamedTuple):
     queue: Hashable
 
 
+@dataclass(eq=False, repr=False)
 class Reservations:
     """Waits for slots on behalf of jobs that are still in the store. So such a job competes with
     the steps in memory, and is claimed only when it can start. `on_grant` is called for each slot.
     """
 
-    def __init__(
-        self, limits: JobLimits, tasks: BackgroundTasks, on_grant: Callable[[], None]
-    ) -> None:
-        self._limits = limits
-        self._tasks = tasks
-        self._on_grant = on_grant
-        self._waiting: dict[Reservation, list[asyncio.Task[None]]] = {}
-        self._granted: dict[Reservation, list[Release]] = {}
+    _limits: JobLimits
+    _tasks: BackgroundTasks
+    _on_grant: Callable[[], None]
+    _waiting: dict[Reservation, list[asyncio.Task[None]]] = field(default_factory=dict)
+    _granted: dict[Reservation, list[Release]] = field(default_factory=dict)
 
     def count(self, limit: Limit) -> int:
         """Return the number of reservations for a limit, with or without a slot."""

@@ -7,6 +7,7 @@ import threading
 from collections.abc import Callable
 from contextlib import suppress
 from contextvars import Context
+from dataclasses import dataclass, field
 
 from holon_actors.durable.codec import OutputCodec
 from holon_actors.durable.replay import JobCall, Replay, is_running_job_code
@@ -20,6 +21,7 @@ _REPEATED_BYTES = 256 << 10
 _FUNCTION = Source(step=None, attempt=1)
 
 
+@dataclass(eq=False, repr=False)
 class JobOutput:
     """The values of one job that wait for a write. It is the `OutputSink` of the durable function.
 
@@ -27,27 +29,20 @@ class JobOutput:
     result that the code has received, and the number of calls since.
     """
 
-    def __init__(
-        self,
-        job_id: str,
-        loop: asyncio.AbstractEventLoop,
-        context: Context,
-        write: Callable[[], None],
-    ) -> None:
-        self.has_values = False  # or has had; the journal of another job need not ask
-        self._job_id = job_id
-        self._loop = loop
-        self._context = context
-        self._write: Callable[[], None] | None = write  # None once nothing is stored any more
-        self._replay: Replay | None = None
-        self._state: OutputState | None = None
-        self._made_buffer: OutputBuffer | None = None
-        self._position = 0, 0
-        self._lock = threading.RLock()  # a signal handler may emit
-        self._loop_thread = threading.get_ident()
-        self._is_write_due = False
-        self._timer: asyncio.TimerHandle | None = None
-        self._has_caught_up: threading.Event | None = None  # while threads wait for the store
+    _job_id: str
+    _loop: asyncio.AbstractEventLoop
+    _context: Context
+    _write: Callable[[], None] | None  # None once nothing is stored any more
+    has_values: bool = False  # or has had; the journal of another job need not ask
+    _replay: Replay | None = None
+    _state: OutputState | None = None
+    _made_buffer: OutputBuffer | None = None
+    _position: tuple[int, int] = (0, 0)
+    _lock: threading.RLock = field(default_factory=threading.RLock)  # a signal handler may emit
+    _loop_thread: int = field(default_factory=threading.get_ident)
+    _is_write_due: bool = False
+    _timer: asyncio.TimerHandle | None = None
+    _has_caught_up: threading.Event | None = None  # while threads wait for the store
 
     @property
     def _buffer(self) -> OutputBuffer:
