@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections import deque
+from collections.abc import Callable
 from contextvars import Context, copy_context
 
 from holon_transports.endpoints import InprocEndpoint, parse_endpoint
@@ -106,17 +107,13 @@ class InprocTransport:
         self._channels[channel] = None
         return channel
 
-    def _report_capacity_soon(self, channel: InprocChannel) -> None:
-        if self._loop is not None and self._receiver is not None:
-            self._loop.call_soon(self._report_capacity, channel, context=self._context)
-
     def _report_capacity(self, channel: InprocChannel) -> None:
         if self._receiver is not None and not channel._closed:
             self._receiver.drained(channel)
 
-    def _run_soon(self, pump: _Pump, channel: InprocChannel) -> None:
+    def _call_soon(self, callback: Callable[[InprocChannel], None], channel: InprocChannel) -> None:
         if self._loop is not None and self._receiver is not None:
-            self._loop.call_soon(pump.run, channel, context=self._context)
+            self._loop.call_soon(callback, channel, context=self._context)
 
 
 class InprocChannel:
@@ -188,7 +185,7 @@ class _Pump:
         other = self._sender._peer_end
         if other is not None and self._queue and not self._scheduled:
             self._scheduled = True
-            other._transport._run_soon(self, other)
+            other._transport._call_soon(self.run, other)
 
     def clear(self) -> None:
         self._queue.clear()
@@ -213,7 +210,8 @@ class _Pump:
     def _check_capacity(self) -> None:
         if self._refused and len(self._queue) <= self._capacity // 2:
             self._refused = False
-            self._sender._transport._report_capacity_soon(self._sender)
+            transport = self._sender._transport
+            transport._call_soon(transport._report_capacity, self._sender)
 
 
 def _read_only(frame: Buffer) -> Buffer:

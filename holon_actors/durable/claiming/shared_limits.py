@@ -386,7 +386,8 @@ class GlobalRate(SharedLimit):
         now = snapshot.now
         read_at = connection.local_time()
         row, stored = (rows[0] if rows else None for rows in snapshot.rows)
-        bucket = _bucket_in(row).drained(rate, now)
+        last_bucket = Bucket(0.0, 0.0) if row is None else Bucket(*unpack(row.value)[:2])
+        bucket = last_bucket.drained(rate, now)
         self._is_scarce = bucket.free(rate) < len(self._priorities)
         others = self._other_demands(stored, now)
         demands = [*self._own_demands(now), *others]
@@ -465,7 +466,3 @@ class _Start(Grant):
         if batch is not None:
             self._rate._note_gone()
         return batch
-
-
-def _bucket_in(row: Row | None) -> Bucket:
-    return Bucket(0.0, 0.0) if row is None else Bucket(*unpack(row.value)[:2])

@@ -80,9 +80,8 @@ class SingleStepRun:
         if self._state != "starting" or written.cancelled() or not written.result():
             self.drop()
             return
-        self._output = JobOutput(
-            self.head.id, written.get_loop(), services.context, self._on_output
-        )
+        write_output = self.confirm_ownership  # that write has the output
+        self._output = JobOutput(self.head.id, written.get_loop(), services.context, write_output)
         if self._is_released or self._markers or services.steps.engine.state != "running":
             services.context.copy().run(self._hand_over_unstarted)
             return
@@ -182,9 +181,6 @@ class SingleStepRun:
             run.note_inbox_marker(key)
         if self._is_released:
             run.release()
-
-    def _on_output(self) -> None:
-        self.confirm_ownership()  # that write has the output
 
     def note_inbox_marker(self, key: bytes) -> None:
         """See `JobRun`. Once the job has finished, a later poll deletes the marker."""

@@ -173,10 +173,6 @@ def _limits_of(flow: Flow[Any, Any]) -> Iterator[Limit]:
     yield from (each for each in global_limits_of(flow) if each.rate is None)
 
 
-def _rates_of(flow: Flow[Any, Any]) -> Iterator[Limit]:
-    return (each for stage in stages_of(flow) for each in global_limits_of(stage) if each.rate)
-
-
 def _pacing_limit(name: str, pacing: Sequence[Flow[Any, Any]]) -> Limit | None:
     """Return the limit in front of the pacers of a step."""
     if not pacing:
@@ -236,7 +232,7 @@ def _step_of(flow: Flow[Any, Any], inherited: _Inherited) -> Step:
         )
     limits = [limit for each in (*pacing, inner) for limit in _limits_of(each)]
     limits += [limit for each in stages_of(inner) for limit in _limits_of(each) if limit.is_global]
-    limits += _rates_of(flow)
+    limits += [limit for each in stages_of(flow) for limit in global_limits_of(each) if limit.rate]
     isolation = inherited.isolation if inner.settings.isolation == "auto" else None
     if isolation == "inline" and inner.is_async:
         isolation = "loop"
