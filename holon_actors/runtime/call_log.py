@@ -12,7 +12,7 @@ import reprlib
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
-from dataclasses import asdict, dataclass, is_dataclass
+from dataclasses import asdict, dataclass, field, is_dataclass
 from enum import Enum
 from functools import cached_property
 from itertools import count, islice
@@ -60,16 +60,14 @@ _FRAMES_MAX = 60
 _took = attrgetter("took_s")
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class CallCounts:
     """The calls of one interval. `calls` includes those that failed or were rejected."""
 
-    __slots__ = ("buckets", "calls", "failed", "rejected")
-
-    def __init__(self, calls: int = 0, failed: int = 0, rejected: int = 0) -> None:
-        self.calls = calls
-        self.failed = failed
-        self.rejected = rejected
-        self.buckets: dict[int, int] = {}
+    calls: int = 0
+    failed: int = 0
+    rejected: int = 0
+    buckets: dict[int, int] = field(default_factory=dict)
 
     def add(self, took_s: float, calls: int = 1) -> None:
         """Count calls that took `took_s` each."""
@@ -108,9 +106,7 @@ class CallCounts:
     def unpack(cls, text: str) -> Self:
         """Return the counts that `packed` has described."""
         calls, failed, rejected, *pairs = map(int, text.split())
-        found = cls(calls, failed, rejected)
-        found.buckets = dict(zip(pairs[::2], pairs[1::2], strict=True))
-        return found
+        return cls(calls, failed, rejected, dict(zip(pairs[::2], pairs[1::2], strict=True)))
 
 
 # A failed or slow call that is kept for the dashboard.

@@ -6,6 +6,7 @@ nodes run.
 
 from __future__ import annotations
 
+from dataclasses import asdict, dataclass
 from math import inf
 from typing import Any
 
@@ -35,16 +36,14 @@ class Sampler:
         return True
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class Timing:
     """How often something ran, and how long it took lately."""
 
-    __slots__ = ("failed", "max_s", "mean_s", "runs")
-
-    def __init__(self) -> None:
-        self.runs = 0
-        self.failed = 0
-        self.mean_s = 0.0
-        self.max_s = 0.0
+    failed: int = 0
+    max_s: float = 0.0
+    mean_s: float = 0.0
+    runs: int = 0
 
     def add(self, took_s: float, failed: bool) -> None:
         """Count a run."""
@@ -63,7 +62,7 @@ class Timing:
 
     def plain(self) -> dict[str, Any]:
         """Return the numbers by name."""
-        return {name: getattr(self, name) for name in self.__slots__}
+        return asdict(self)
 
 
 class NodeTimings(Trace):

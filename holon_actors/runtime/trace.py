@@ -169,16 +169,14 @@ class _Applicable(Protocol):
     def apply(self) -> Callable[[Any], Any]: ...
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class _OpenSpan:
     """A span that has not ended."""
 
-    __slots__ = ("enclosing", "id", "outer", "start")
-
-    def __init__(self, number: int, start: float, enclosing: _OpenSpan | None) -> None:
-        self.id = number
-        self.start = start
-        self.enclosing = enclosing
-        self.outer: TraceContext | None = None  # `current_trace` before the span, if it changed
+    id: int
+    start: float
+    enclosing: _OpenSpan | None
+    outer: TraceContext | None = None  # `current_trace` before the span, if it changed
 
 
 _innermost: ContextVar[_OpenSpan | None] = ContextVar("holon_open_span", default=None)

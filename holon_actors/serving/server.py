@@ -14,7 +14,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextvars import Context as VariableContext
 from contextvars import copy_context
 from copy import deepcopy
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from math import inf
 from typing import Any, Generic, TypeVar
@@ -580,6 +580,7 @@ class OpenStreams(Generic[S]):
         return stream
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class DropLimit:
     """Decides which expired calls of one flow are dropped.
 
@@ -587,12 +588,9 @@ class DropLimit:
     wrong clock sends nothing else, and would never get a response.
     """
 
-    __slots__ = ("_calls_before", "_dropped", "_since")
-
-    def __init__(self) -> None:
-        self._since = -inf
-        self._calls_before = 0
-        self._dropped = 0
+    _since: float = -inf
+    _calls_before: int = 0
+    _dropped: int = 0
 
     def may_drop(self, calls: int, now: float) -> bool:
         """Return whether to drop an expired call, and count it. `calls` is the number of all calls
