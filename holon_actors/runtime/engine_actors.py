@@ -239,10 +239,6 @@ class EngineActor(Actor):
         execution.add_done_callback(partial(_send_reply, reply))
 
 
-async def _wait_for(task: Any) -> None:
-    await asyncio.wait([task])
-
-
 def _send_reply(reply: DeferredReply, execution: asyncio.Future[Any]) -> None:
     if execution.cancelled():
         reply.fail(ExecutionCancelled(repr(execution)))
@@ -276,7 +272,8 @@ class EngineSupervisor(Actor):
         match message:
             case AddExecutors(count=count):
                 for _ in range(count):
-                    self._add_executor()
+                    self._executors += 1
+                    self._start(Executor, f"executor-{self._executors}", self._engine_state)
             case RemoveExecutor(executor=executor):
                 self._leaving[executor] = None
                 executor.stop()
@@ -290,8 +287,9 @@ class EngineSupervisor(Actor):
         engine = self._engine
         engine._collapse()
         # `Engine.shutdown` waits for them by itself, without a time limit.
-        has_to_wait = engine._releasing is not None and engine._closing is None
-        return _wait_for(engine._releasing) if has_to_wait else None
+        if engine._releasing is None or engine._closing is not None:
+            return None
+        return asyncio.wait([engine._releasing])
 
     def _start(self, cls: type[Actor], name: str, *args: Any) -> ActorRef[Any]:
         ref = self.spawn(cls, *args, name=name)
@@ -303,10 +301,6 @@ class EngineSupervisor(Actor):
 
     def _start_scheduler(self) -> None:
         self._engine_state.scheduler = self._start(Scheduler, "scheduler", self._engine_state)
-
-    def _add_executor(self) -> None:
-        self._executors += 1
-        self._start(Executor, f"executor-{self._executors}", self._engine_state)
 
     def _replace(self, ref: ActorRef[Any]) -> None:
         engine_state = self._engine_state

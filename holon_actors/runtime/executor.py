@@ -79,17 +79,14 @@ class Executor(Actor):
     async def stopped(self) -> None:
         """Clean up after a stop or kill. A stop waits for a lease of `start_in_thread`."""
         thread, lease = self._thread, self._lease
+        is_killed = self._cell.stop_reason == KILLED
         try:
-            if lease and thread and thread.is_busy and self._is_direct and not self._is_killed:
+            if lease and thread and thread.is_busy and self._is_direct and not is_killed:
                 freed = self._engine_state.workload.loop.create_future()
                 thread.on_free = partial(_set_unless_cancelled, freed)
                 self._finished(lease, await freed)
         finally:
             await self._clean_up(_STOPPED)
-
-    @property
-    def _is_killed(self) -> bool:
-        return self._cell.stop_reason == KILLED
 
     async def _clean_up(self, reason: str) -> None:
         """End the thread and the process, and settle the current lease."""

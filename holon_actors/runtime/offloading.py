@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
+import operator
 import queue
 import threading
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
@@ -65,9 +66,8 @@ class Offloader:
         self._processes = processes
         name = f"holon-{workload.name}-stage"
         self._threads = OffloadThreads(name, self._loop, max(slots, _IDLE_THREADS_MIN), exiting)
-        self._running: dict[
-            asyncio.Future[AttemptOutcome], Callable[[], object]
-        ] = {}  # how to stop each
+        # The stages that are running, and how to stop each.
+        self._running: dict[asyncio.Future[AttemptOutcome], Callable[[], object]] = {}
         self._is_closed = False
         self.was_used = False
 
@@ -280,25 +280,23 @@ class Offloader:
         of `concurrent_parts` get threads, at most `most` at a time, and the others run here.
         """
         branches = _Branches()
+        in_thread = partial(self.in_thread, operator.call)
         here = []
         try:
             for position, (part, piece) in enumerate(branches.until_failure(work)):
                 if part in concurrent_parts:
                     branches.wait_for_fewer_than(most)
                     if branches.is_needed(position):
-                        branches.add(position, self._start(self._branch, piece))
+                        branches.add(position, self._start(in_thread, piece))
                 else:
                     here.append((position, piece))
             for position, piece in here:
                 if branches.is_needed(position):
-                    branches.settle(position, attempt(_run_piece, piece))
+                    branches.settle(position, attempt(operator.call, piece))
             branches.wait_for_fewer_than(1)
         finally:
             branches.cancel_after(-1)
         return branches.results()
-
-    async def _branch(self, piece: Callable[[], Any]) -> AttemptOutcome:
-        return await self.in_thread(_run_piece, piece)
 
 
 class _Branches:
@@ -361,10 +359,6 @@ class _Branches:
         if self._failure is not None:
             raise self._failure[1]
         return [self._results[position] for position in range(len(self._results))]
-
-
-def _run_piece(piece: Callable[[], Any]) -> Any:
-    return piece()
 
 
 def _in(scope: CancelScope, work: Call, value: Any) -> Any:

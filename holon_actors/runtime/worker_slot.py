@@ -96,9 +96,7 @@ class WorkerSlot:
         self._rss_at_start = 0
         self._resources = 0  # that the process has open
         self._loaded: set[Resource[Any]] = set()  # that a request to prepare has opened
-        self._loading: asyncio.Task[AttemptOutcome] | None = (
-            None  # it outlasts a caller who gives up
-        )
+        self._loading: asyncio.Task[AttemptOutcome] | None = None  # outlasts a caller who gives up
         self._being_loaded: set[Resource[Any]] = set()
         self._is_shut_down = False
         self._settings = engine_state.process_settings
@@ -379,8 +377,9 @@ class WorkerSlot:
         self, execution: Call, worker: WorkerProcess, request: WorkerRequest, reply: WorkerReply
     ) -> AttemptOutcome:
         flow = execution.flow.meta.name
-        if request.memory_bytes is not None:
-            await self._retire_bloated(worker, request.memory_bytes)
+        limit_bytes = request.memory_bytes
+        if limit_bytes is not None and _rss(worker.pid) - self._rss_at_start > limit_bytes / 2:
+            await self.close()  # earlier flows have left much memory in use
         match reply.kind:
             case "ok":
                 return _result(flow, reply)
@@ -390,9 +389,9 @@ class WorkerSlot:
                     add_note(error, ADVICE)
                 return False, error
             case "memory":
-                assert request.memory_bytes is not None
+                assert limit_bytes is not None
                 await self.close()  # its peak would count for the next flow
-                return False, MemoryLimitExceeded(flow, request.memory_bytes, reply.value)
+                return False, MemoryLimitExceeded(flow, limit_bytes, reply.value)
             case "cpu":
                 assert request.cpu_time_s is not None
                 await self.close()  # its threads and tasks would go on, and count for the next flow
@@ -405,11 +404,6 @@ class WorkerSlot:
                     return False, UnpicklableInput(flow, type(execution.value).__name__, reason)
                 worker.flows.unknown(request.flow_key)
                 return False, UnpicklableFlow(flow, type(execution.flow).__name__, reason)
-
-    async def _retire_bloated(self, worker: WorkerProcess, limit_bytes: int) -> None:
-        """End the worker if earlier flows have left much memory in use."""
-        if _rss(worker.pid) - self._rss_at_start > limit_bytes / 2:
-            await self.close()
 
 
 async def _wait_unless_withdrawn(call: Call, task: asyncio.Task[AttemptOutcome]) -> None:

@@ -90,9 +90,8 @@ class Part(BatchResult):
 
     results: list[Any]
     error: Exception | None = None  # of the input after those
-    seconds: float | None = field(
-        default=None, compare=False
-    )  # that the flow ran, if all went well
+    # How long the flow ran, if all went well.
+    seconds: float | None = field(default=None, compare=False)
 
     def __reduce__(self) -> tuple[Any, ...]:
         error = None if self.error is None else SentError(self.error)

@@ -89,9 +89,8 @@ class ResultFitting:
         schema = self.innermost(schema)
         kind = schema["type"]
         if kind in _RECORDS:
-            return (
-                self._root_model(schema, value) if _is_root(schema) else self._record(schema, value)
-            )
+            fit = self._root_model if schema.get("root_model") else self._record
+            return fit(schema, value)
         if "choices" in schema:
             return self.member_for(schema, value)[1]
         if "values_schema" in schema:
@@ -201,7 +200,7 @@ class ResultFitting:
     def _record_score(self, schema: Schema, value: Any) -> tuple[int, ...]:
         if schema["type"] != "typed-dict" and isinstance(value, schema["cls"]):
             return 4, len(schema["cls"].__mro__)
-        if _is_root(schema):
+        if schema.get("root_model"):
             return self._score(schema["schema"], value)
         fields = self.fields_of(schema)
         found = _found(fields, value)
@@ -210,10 +209,6 @@ class ResultFitting:
         missing = sum(is_required(field) for name, field in fields.items() if name not in found)
         is_related = bool(found) or (_has_keys(value) and not missing)
         return (2, -wrong, -missing, len(found)) if is_related else (0,)
-
-
-def _is_root(schema: Schema) -> bool:
-    return bool(schema.get("root_model"))
 
 
 def _has_keys(value: Any) -> bool:
