@@ -149,7 +149,7 @@ def test_a_copy_beside_its_original_or_in_a_field_without_its_hint_is_a_new_dict
 
 def compare_with_load(of, state):
     assert of.attributes.are_watched
-    of.attributes.compare(state, lambda: read(of, of.dump(state, {})))
+    of.attributes.compare(state, of.attributes.watch(state), lambda: read(of, of.dump(state, {})))
 
 
 def test_a_load_that_changes_an_object_in_a_field_is_logged(caplog):
@@ -198,7 +198,7 @@ def test_a_generated_private_attribute_is_logged_once_a_handler_sets_it(is_assig
         _token: str = PrivateAttr(default_factory=lambda: uuid4().hex)
 
     sessions, state = kind(Session), Session()
-    before = sessions.attributes.digests(state)
+    before = sessions.attributes.watch(state)
     if is_assigned:
         state._token = "chosen"
     sessions.attributes.check(state, before, lambda: read(sessions, stored(sessions)), str)

@@ -7,6 +7,7 @@ from collections import deque
 from dataclasses import InitVar, dataclass, field, make_dataclass
 from decimal import Decimal
 from functools import cached_property
+from itertools import count
 from random import Random
 from typing import Annotated, Any, NamedTuple
 from uuid import UUID, uuid4
@@ -692,6 +693,54 @@ async def test_a_rare_change_of_a_private_attribute_is_logged_before_it_is_lost(
         await world.client.ref(Gate, "g").ask(visits)
     await world.stop(node)
     assert ["'_visits'" in text for text in warned] == [True]
+
+
+class Gauge:
+    def __init__(self, label=""):
+        self.label, self._reading, self._lock = label, 0, threading.Lock()
+
+    def advance(self):
+        self._reading += 1
+
+
+@pytest.mark.parametrize("is_nested", [True, False])
+@pytest.mark.parametrize(
+    ("make", "use", "is_lost"),
+    [
+        (Gauge, Gauge.advance, True),
+        (lambda: Gauge(uuid4().hex), Gauge.advance, True),
+        (count, next, True),
+        (lambda: iter(range(9)), next, True),
+        (lambda: (each for each in "abc"), next, True),
+        (lambda: Random(7), Random.random, True),
+        (Random, Random.random, False),
+        (threading.Lock, lambda lock: lock.locked(), False),
+        (lambda: logging.getLogger("meters"), lambda log: log.debug("used"), False),
+    ],
+)
+@simulated
+async def test_a_private_object_is_logged_once_a_handler_changes_it(
+    world, warned, make, use, is_lost, is_nested
+):
+    @dataclass
+    class Line:
+        def __post_init__(self):
+            self._part = make()
+
+    @dataclass
+    class Lines:
+        line: Line = field(default_factory=Line)
+
+    class Factory(Entity[Lines if is_nested else Line]):
+        def receive(self, message, sender):
+            if message:
+                use((self.state.line if is_nested else self.state)._part)
+
+    await world.start(entities=[Factory])
+    await world.client.ref(Factory, "a").ask(False)
+    assert not warned
+    await world.client.ref(Factory, "b").ask(True)
+    assert ["'_part' of Line" in text for text in warned] == [True] * is_lost
 
 
 @simulated

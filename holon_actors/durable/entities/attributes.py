@@ -12,21 +12,19 @@ import logging
 from collections import Counter
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from datetime import datetime
 from functools import cache
-from random import Random
-from typing import Any
-from uuid import UUID
+from typing import Any, NamedTuple
 
+from holon_transports.codec.stored import is_data
 from holon_transports.errors import CodecError
 
 from holon_actors.durable.codec import value_digest, wire_digest
-from holon_actors.durable.entities.shared_objects import objects_in, public_attributes
+from holon_actors.durable.entities.object_contents import values_in
+from holon_actors.durable.entities.shared_objects import Objects, objects_in, other_attributes
 from holon_actors.typed_values.hints import resolved_hints
 
 Digests = dict[tuple[int, str], tuple[Any, bytes | None]]  # (id, attribute): (object, digest)
 
-_SIMPLE = (str, int, float, UUID, datetime)  # private values that are watched, under the id 0
 _COMPARED_TURNS = 16  # for each class of messages; later ones at growing intervals
 _DIFFERS = (
     "the attribute {!r} of {} is not stored, and a load would give it another value than the"
@@ -38,6 +36,24 @@ _CHANGED = (
 )
 
 
+class _Content(NamedTuple):
+    """What is in an attribute, also where a digest does not look."""
+
+    owner: Any
+    values: object
+    random_states: object
+
+
+Contents = dict[tuple[int, str], _Content]  # by the id of the owner, and the attribute
+
+
+class Watched(NamedTuple):
+    """The attributes of one state."""
+
+    digests: Digests  # of the public ones, after the latest turn
+    contents: Contents  # of all, after the load or the latest comparison
+
+
 class Attributes:
     """The attributes that the states of one entity type have had besides their `fields`. `nested`
     are the classes that the hints of those name.
@@ -47,10 +63,9 @@ class Attributes:
         self._name = name
         self._fields = (*fields, "__pydantic_extra__")
         self.known = {*self._fields}  # and the private ones, and those that a constructor derives
-        self.has_nested = False  # public ones, in a dumped state
+        self._has_nested = self._has_nested_public = False  # in a dumped state
         self._derived = _unhinted_containers(cls)  # and the public ones that are known
         self._private: set[str] = set()
-        self._assigned: set[str] = set()  # private ones that a handler has given another value
         self._of_classes = {  # all entities share these
             (each, own): _digest_of(getattr(each, own), wire_digest)
             for each in nested
@@ -63,7 +78,7 @@ class Attributes:
     @property
     def are_watched(self) -> bool:
         """True if there is something to check after a turn."""
-        has_attributes = self._derived or self.has_nested or self._of_classes or self._private
+        has_attributes = self._derived or self._has_nested or self._of_classes or self._private
         return bool(has_attributes or self._has_post_init)
 
     def note(self, state: Any) -> None:
@@ -72,6 +87,12 @@ class Attributes:
         self.known |= added
         self._private |= {name for name in added if name.startswith("_")}
         self._derived |= added - self._private
+
+    def note_nested(self, objects: Objects) -> None:
+        """Note the attributes of the objects in a state."""
+        for _, name in other_attributes(objects) if objects else ():
+            self._has_nested = True
+            self._has_nested_public |= not name.startswith("_")
 
     def check_added(self, state: Any) -> None:
         """Raise `CodecError` if a state has a public attribute that no constructor has made."""
@@ -83,28 +104,23 @@ class Attributes:
             self.known.add(name)
             self._private.add(name)
 
-    def digests(self, state: Any, others: Iterable[str] = ()) -> Digests:
-        """Return the digests of the public attributes at any depth, and of `others` at the top."""
-        places = [(state, name) for name in sorted({*self._derived, *others})]
-        if self.has_nested:
-            parts = [getattr(state, name, None) for name in self._fields]
-            places += public_attributes(objects_in(parts))
-        found = [(owner, name, getattr(owner, name, None)) for owner, name in places]
-        distinct = {id(value): value for *_, value in found}  # many may refer to their parent
-        digests = {key: _digest_of(value, wire_digest) for key, value in distinct.items()}
-        private = {name: getattr(state, name, None) for name in self._private}
-        simple = {(0, n): (state, _digest_of(v)) for n, v in private.items() if type(v) in _SIMPLE}
-        return simple | {(id(of), name): (of, digests[id(value)]) for of, name, value in found}
+    def watch(self, state: Any) -> Watched:
+        """Return the attributes of a state before its first turn."""
+        watched = Watched(self._digests(state), {})
+        with suppress(Exception):  # of the user's classes; a warning must not fail the turn
+            watched.contents.update(self._contents(state) if self.are_watched else ())
+        return watched
 
-    def check(self, state: Any, before: Digests, load: Callable[[], Any], handled: type) -> Digests:
-        """Return the `digests` after a turn. Raises `CodecError` if it has changed an attribute to
+    def check(
+        self, state: Any, watched: Watched, load: Callable[[], Any], handled: type
+    ) -> Watched:
+        """Return the attributes after a turn. Raises `CodecError` if it has changed a public one to
         a value that `load` would not derive again.
         """
-        after = self.digests(state)
-        changed = [key for key in after if after[key][1] != before.get(key, (None, b""))[1]]
-        self._assigned.update(name for at, name in changed if not at and (at, name) in before)
-        if changed := [key for key in changed if key[0]]:
-            derived = self._places_in(loaded := load())
+        before, after = watched.digests, self._digests(state)
+        if changed := [key for key in after if after[key][1] != before.get(key, (None, b""))[1]]:
+            of_load = self._digests(loaded := load()).items()
+            derived = {(_digest_of(owner), name, own) for (_, name), (owner, own) in of_load}
             for key in changed:
                 (owner, own), name = after[key], key[1]
                 is_of_class = owner is state and name not in attributes_of(loaded)
@@ -112,42 +128,77 @@ class Attributes:
                     raise self._not_a_field(owner, name)
         self._turns[handled] = count = self._turns[handled] + 1
         if count <= _COMPARED_TURNS or count.bit_count() == 1:  # a constructor may be slow
-            self.compare(state, load)
-        return after
+            self.compare(state, watched, load)
+        return Watched(after, watched.contents)
 
-    def compare(self, state: Any, load: Callable[[], Any]) -> None:
+    def compare(self, state: Any, watched: Watched, load: Callable[[], Any]) -> None:
         """Log the attributes that `load` would give other values."""
-        with suppress(Exception):  # of the user's classes; a warning must not fail the turn
-            self._warn_of_differences(state, load)
+        with suppress(Exception):  # as in `watch`
+            for (cls, name), digest in self._of_classes.items():
+                if _digest_of(getattr(cls, name), wire_digest) != digest:
+                    self.warn_once(_DIFFERS.format(name, cls.__name__))
+            first = load()
+            for name in self._fields if self._has_post_init else ():
+                if len({_digest_of(getattr(each, name, None)) for each in (state, first)}) > 1:
+                    self.warn_once(_CHANGED.format(name))
+            now, before = self._contents(state), watched.contents.copy()
+            watched.contents.clear()
+            watched.contents.update(now)
+            changed = {key for key in now if before.get(key, now[key]).values != now[key].values}
+            loads = self._contents(first), cache(lambda: self._contents(load()))
+            self._warn_of_differences("values", now, *loads, changed)
+            self._warn_of_differences("random_states", now, *loads, set())
 
-    def _places_in(self, state: Any, others: Iterable[str] = ()) -> set[tuple[object, ...]]:
-        """Return the attributes with their digests, in a form that an equal state has too."""
-        found = self.digests(state, others).items()
-        return {(_digest_of(owner), name, own) for (_, name), (owner, own) in found}
+    def _warn_of_differences(
+        self,
+        part: str,
+        now: Contents,
+        first: Contents,
+        second: Callable[[], Contents],
+        changed: Any,
+    ) -> None:
+        """Log the attributes that differ from those of a load. Some differ between any two loads,
+        such as one that is derived from the time. Those count only if a handler has `changed` them.
+        """
 
-    def _warn_of_differences(self, state: Any, load: Callable[[], Any]) -> None:
-        for (cls, name), digest in self._of_classes.items():
-            if _digest_of(getattr(cls, name), wire_digest) != digest:
-                self.warn_once(_DIFFERS.format(name, cls.__name__))
-        first, second = load(), cache(load)
-        for name in self._fields if self._has_post_init else ():
-            if len({_digest_of(getattr(each, name, None)) for each in (state, first)}) > 1:
-                self.warn_once(_CHANGED.format(name))
-        for name in self._derived | self._private:
-            own, made = (_numbers_of(getattr(each, name, None)) for each in (state, first))
-            if own != made and made == _numbers_of(getattr(second(), name, None)):  # it has a seed
-                self.warn_once(_DIFFERS.format(name, type(state).__name__))
-        found, loaded = self.digests(state, self._private), self._places_in(first, self._private)
-        differing = {
-            name: type(owner).__name__
-            for (_, name), (owner, own) in found.items()
-            if (_digest_of(owner), name, own) not in loaded
-        }
-        # One that is derived from the time, for example, differs between any two loads.
-        varying = loaded ^ self._places_in(second(), self._private) if differing else set()
-        ignored = {name for _, name, _ in varying} - self._assigned
-        for name in sorted(differing.keys() - ignored):
-            self.warn_once(_DIFFERS.format(name, differing[name]))
+        def places(contents: Contents) -> dict[tuple[int, str], tuple[object, str, object]]:
+            used = {key: each for key, each in contents.items() if getattr(each, part)}
+            return {k: (_digest_of(v.owner), k[1], getattr(v, part)) for k, v in used.items()}
+
+        loaded = {*places(first).values()}
+        differing = [key for key, place in places(now).items() if place not in loaded]
+        varying = loaded ^ {*places(second()).values()} if differing else set()
+        ignored = {name for _, name, _ in varying}
+        for key in differing:
+            if key[1] not in ignored or key in changed:
+                self.warn_once(_DIFFERS.format(key[1], type(now[key].owner).__name__))
+
+    def _places(self, state: Any, *, with_private: bool) -> list[tuple[Any, str, Any]]:
+        """Return the owner, the name and the value of the attributes at any depth."""
+        names = sorted(self._derived | self._private if with_private else self._derived)
+        found = [(state, name, getattr(state, name, None)) for name in names]
+        if self._has_nested if with_private else self._has_nested_public:
+            objects = objects_in([getattr(state, name, None) for name in self._fields])
+            for alike, name in other_attributes(objects):
+                places = ((each, name, getattr(each, name, None)) for each in alike)
+                if not name.startswith("_"):
+                    found += places
+                elif with_private:  # data is stored
+                    found += (each for each in places if not is_data(each[2]))
+        return found
+
+    def _digests(self, state: Any) -> Digests:
+        found = self._places(state, with_private=False)
+        distinct = {id(value): value for *_, value in found}  # many may refer to their parent
+        digests = {key: _digest_of(value, wire_digest) for key, value in distinct.items()}
+        return {(id(of), name): (of, digests[id(value)]) for of, name, value in found}
+
+    def _contents(self, state: Any) -> Contents:
+        found, made = self._places(state, with_private=True), dict[int, tuple[object, object]]()
+        for key, value in {id(value): value for *_, value in found}.items():
+            values, random_states = ((), ()) if is_data(value) else values_in(value)
+            made[key] = (_digest_of(value, wire_digest), values), random_states
+        return {(id(of), name): _Content(of, *made[id(value)]) for of, name, value in found}
 
     def warn_once(self, text: str) -> None:
         """Log a warning about the entity type, unless it was logged before."""
@@ -179,13 +230,6 @@ def _digest_of(value: Any, digest: Callable[[Any], bytes] = value_digest) -> byt
 
 def _has_post_init(cls: type) -> bool:
     return hasattr(cls, "__post_init__") or bool(getattr(cls, "__pydantic_post_init__", None))
-
-
-def _numbers_of(value: Any) -> object:
-    """Return what decides the next numbers of a random generator, or None for another value."""
-    if type(value) is Random:
-        return value.getstate()
-    return str(value.bit_generator.state) if hasattr(type(value), "bit_generator") else None
 
 
 def _unhinted_containers(cls: type) -> set[str]:

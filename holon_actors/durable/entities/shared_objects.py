@@ -69,13 +69,18 @@ def objects_in(parts: list[Any]) -> Objects:
 
 def public_attributes(objects: Objects) -> list[tuple[Any, str]]:
     """Return the owner and the name of each public attribute that is no field."""
-    found = []
-    for cls, alike in objects.items():
-        for name in _other_names(alike) if _kind_of(cls)[0] or is_dataclass(cls) else ():
-            is_cached = ismethoddescriptor(getattr(cls, name, None))  # a cached property
-            if not (name.startswith("_") or is_cached):
-                found += [(each, name) for each in alike]
-    return found
+    public = [(alike, name) for alike, name in other_attributes(objects) if name[0] != "_"]
+    return [(each, name) for alike, name in public for each in alike]
+
+
+def other_attributes(objects: Objects) -> list[tuple[list[Any], str]]:
+    """Return the attributes that are no fields, each with the objects of its class."""
+    return [
+        (alike, name)
+        for cls, alike in objects.items()
+        for name in (_other_names(alike) if _kind_of(cls)[0] or is_dataclass(cls) else ())
+        if not ismethoddescriptor(getattr(cls, name, None))  # a cached property
+    ]
 
 
 def _other_names(alike: list[Any]) -> set[str]:

@@ -47,7 +47,7 @@ from holon_actors.durable.entities.attributes import Attributes
 from holon_actors.durable.entities.entity import Entity
 from holon_actors.durable.entities.origins import Origins, lost_field, parts_of, with_dict_classes
 from holon_actors.durable.entities.refs import allow_reply
-from holon_actors.durable.entities.shared_objects import objects_in, public_attributes
+from holon_actors.durable.entities.shared_objects import objects_in
 from holon_actors.durable.entities.stored_leaves import (
     INLINE,
     Forms,
@@ -201,7 +201,7 @@ class EntityType:
 
     def _with_shared_paths(self, data: bytes, items: list[Any], fields: dict[str, Any]) -> bytes:
         objects = objects_in([*fields.values()])
-        self.attributes.has_nested |= bool(objects and public_attributes(objects))
+        self.attributes.note_nested(objects)
         if objects and (shared := shared_objects.shared_paths(fields, objects)):
             with suppress(values.ValueTooLarge):
                 with_paths = pack(items[0], _SHARED, values.dump(shared), *items)

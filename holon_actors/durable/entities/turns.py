@@ -28,7 +28,7 @@ from holon_actors.actors import HandlerCancelled, HandlerExited
 from holon_actors.actors.kernel._tasks import steps_in
 from holon_actors.durable.codec import values
 from holon_actors.durable.connection import StoreConnection, current_engine
-from holon_actors.durable.entities.attributes import Digests
+from holon_actors.durable.entities.attributes import Watched
 from holon_actors.durable.entities.effects import Effects, current_turn
 from holon_actors.durable.entities.entity import Entity
 from holon_actors.durable.entities.refs import EntityEngine, allow_reply, bound_ref
@@ -167,7 +167,7 @@ class Turns:
         # The instance's state between turns. After a reload its bytes may differ from `state`,
         # for example in the order of a set.
         self._expected = self.state
-        self._derived: Digests = {}  # of that state's attributes that are no fields
+        self._watched = Watched({}, {})  # that state's attributes that are no fields
         self._marker: Callable[[], _Marker | None] = _no_marker
         self._needs_check = False  # the state may have been changed since the last turn
 
@@ -194,7 +194,7 @@ class Turns:
                 instance, "started", await self._host.resources_of(self._kind, "started")
             )
             await self._host.resources_of(self._kind, "receive")  # opens them
-            self._derived = self._kind.attributes.digests(instance.state)
+            self._watched = self._kind.attributes.watch(instance.state)
         except BaseException as error:  # noqa: BLE001
             return self._error_of(error, "started")
         self._instance, self._retired = instance, None
@@ -206,7 +206,8 @@ class Turns:
         """
         instance = self._retired if self._instance is None else self._instance
         if self._instance is not None and self._kind.attributes.are_watched:
-            self._kind.attributes.compare(self._instance.state, partial(self._state_in, self.state))
+            load = partial(self._state_in, self.state)
+            self._kind.attributes.compare(self._instance.state, self._watched, load)
         self._instance = self._retired = None
         if instance is None:
             return
@@ -260,7 +261,7 @@ class Turns:
         """Give an instance the state after the last turn that succeeded."""
         instance.state = self._state_in(self.state)
         self._expected = self._kind.dump(instance.state, self._unknown, max_bytes=inf)
-        self._derived = self._kind.attributes.digests(instance.state)
+        self._watched = self._kind.attributes.watch(instance.state)
 
     def _state_in(self, data: bytes) -> Any:
         return self._kind.load(self._name, data, self._kind.version).state
@@ -383,7 +384,7 @@ class Turns:
         before, after = self.state, self._kind.dump(instance.state, self._unknown, max_bytes=limit)
         if (attributes := self._kind.attributes).are_watched:
             load = partial(self._state_in, after)
-            self._derived = attributes.check(instance.state, self._derived, load, handled)
+            self._watched = attributes.check(instance.state, self._watched, load, handled)
         self.state = self._expected = after
         return Handled(data, None if self.state == before else self.state, effects)
 
