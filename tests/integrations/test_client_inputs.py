@@ -508,7 +508,7 @@ async def test_nan_in_a_query_does_not_become_the_default():
 
 
 @both
-async def test_a_retry_matches_the_key_of_an_earlier_client_that_sent_unset_fields(way):
+async def test_a_retry_matches_the_key_of_an_earlier_client_that_sent_unset_fields(way, caplog):
     runs = []
 
     class Dated(Patch):
@@ -524,6 +524,7 @@ async def test_a_retry_matches_the_key_of_an_earlier_client_that_sent_unset_fiel
         earlier = patch.model_dump(mode="json" if way is HTTP else "python")  # "Z" or "+00:00"
         assert await client.call("update", earlier, idempotency_key="k") == 1
         assert await client.call("update", patch, idempotency_key="k") == 1
+        assert ("'k' matches only in the encoding of 0.3.0" in caplog.text) == (way is HTTP)
         for other in (Dated(at=patch.at), Args(Dated(at=patch.at))):
             with pytest.raises((HttpCallError, GrpcCallError)) as raised:
                 await client.call("update", other, idempotency_key="k")

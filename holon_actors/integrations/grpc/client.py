@@ -16,6 +16,7 @@ from holon_actors.integrations.closing import ClosedByBlock
 from holon_actors.integrations.grpc.errors import GrpcCallError, GrpcCallTimeout
 from holon_actors.integrations.grpc.proto_file import SERVICE
 from holon_actors.serving import Code, StreamNeeded
+from holon_actors.serving.stored_answers import earlier_form
 from holon_actors.telemetry.tracer import hop
 from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.requests import has_unset, request_value, with_unset_where
@@ -93,7 +94,8 @@ class GrpcClient(ClosedByBlock):
             may_match = error.code is Code.KEY_REUSED and type(data) is not Args
             if not may_match or may_be_used(data) or (earlier := _as_earlier(data)) is None:
                 raise
-        return await self._call(flow, earlier, idempotency_key, timeout, ends)
+        with earlier_form(idempotency_key):
+            return await self._call(flow, earlier, idempotency_key, timeout, ends)
 
     async def _call(self, flow: str, data: Any, key: str | None, limit: float, ends: float) -> Any:
         with self._service.errors_of(flow):

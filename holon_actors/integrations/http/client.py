@@ -33,6 +33,7 @@ from holon_actors.integrations.http.errors import (
 )
 from holon_actors.integrations.http.problems import code_of
 from holon_actors.serving import Code
+from holon_actors.serving.stored_answers import earlier_form
 from holon_actors.telemetry.tracer import hop
 from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.requests import has_bytes, has_unset, json_input
@@ -286,7 +287,8 @@ class HttpClient(ClosedByBlock):
             may_match = error.code is Code.KEY_REUSED and again and request.left_s
             if not (may_match and request.take_as_earlier_release(data)):
                 raise
-        return await self._call(request)
+        with earlier_form(idempotency_key):
+            return await self._call(request)
 
     async def _get(self, path: str, timeout_s: float, *, again: bool = True) -> Any:
         """Return a page of the server itself, which runs no flow."""
