@@ -6,11 +6,11 @@ from collections import OrderedDict
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from holon_actors.flows._input_search import warn_once
 from holon_actors.flows.inputs import CallArguments
 from holon_actors.flows.read_once import readers_of
 from holon_actors.flows.results import Ok
 from holon_actors.typed_values.responses import Response
+from holon_actors.util.flow_warnings import warn_once
 
 
 class Missing:

@@ -8,7 +8,6 @@ from inspect import isasyncgen, isgenerator
 from types import AsyncGeneratorType, GeneratorType
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.flows._input_search import warn_once
 from holon_actors.flows._opening import Instance
 from holon_actors.flows.function_calls import RunningFunction, running_function
 from holon_actors.flows.resource_set import (
@@ -19,6 +18,7 @@ from holon_actors.flows.resource_set import (
 )
 from holon_actors.flows.resources import OVERRIDES, Resource
 from holon_actors.flows.stopping import is_stopped, raise_if_stopped
+from holon_actors.util.flow_warnings import warn_once
 
 if TYPE_CHECKING:
     from holon_actors.flows._function import FunctionBody

@@ -8,7 +8,7 @@ from copy import copy
 from typing import Any, NamedTuple
 
 from holon_actors.flows._input_kinds import attributes_of, entries_of, is_input, kind_of
-from holon_actors.flows._input_search import warn_once
+from holon_actors.util.flow_warnings import warn_once
 
 # Takes `is_last`. None refers to its `Readers`, as a cycle would keep a generator open.
 Maker = Callable[[bool], Any]

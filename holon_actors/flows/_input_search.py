@@ -9,7 +9,6 @@ from __future__ import annotations
 import gc
 import sys
 from collections import deque
-from functools import lru_cache
 from itertools import compress, islice
 from typing import Any
 
@@ -22,6 +21,7 @@ from holon_actors.flows._input_kinds import (
     kind_of,
 )
 from holon_actors.flows.errors import FlowInputError
+from holon_actors.util.flow_warnings import warn_once
 
 _TABLES_MAX = 32
 _BUDGET = 5_000_000  # values, for the searches of one table
@@ -36,14 +36,6 @@ _MISSED = (
     "an iterator or a file was put into a large container that is passed again and again, so"
     " earlier readers may have got only a part of it; pass it beside that container"
 )
-
-
-@lru_cache(1024)
-def warn_once(message: str, *values: str) -> None:
-    """Log a warning, unless the same one was logged before."""
-    import logging  # noqa: PLC0415
-
-    logging.getLogger("holon_actors.flows").warning(message, *values)
 
 
 class Search:

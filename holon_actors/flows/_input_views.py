@@ -15,10 +15,12 @@ from itertools import filterfalse
 from threading import RLock
 from types import AsyncGeneratorType, BuiltinMethodType, GeneratorType, MethodType, coroutine
 from typing import TYPE_CHECKING, Any, NamedTuple
-from weakref import WeakSet, finalize, ref
+from weakref import WeakSet, ref
 
 from holon_actors.flows._input_classes import may_restart
+from holon_actors.flows._input_descriptors import LOCKING, Descriptor, reopened
 from holon_actors.flows.errors import FlowInputError
+from holon_actors.util.flow_warnings import warn_once
 
 if TYPE_CHECKING:
     from holon_actors.flows.read_once import ItemChecks
@@ -40,7 +42,7 @@ _INTERRUPTED = (
     "the input can be read only once, and a reader was cancelled while it waited for an item;"
     " pass a list"
 )
-_LOCKED = "a subprocess shares its position in a locked file with other readers; pass a path"
+_SHARED = "the %s of a file shares its position with the other readers of that file; pass a path"
 _SIZED_EVERY = 16  # small items; those in between count as much as the last one that was measured
 _HEADER_BYTES = 48  # of a string, which are no data
 _SAMPLE = 100  # of the parts on one level of an item
@@ -405,11 +407,17 @@ class AsyncReader(Reader):
 class FileReader(_View):
     """A file with a position of its own. The latest one of a `Turns` has the real position."""
 
+    _descriptor: Descriptor | None = None
+    _shared = ""  # the part of the file itself that it has given out, which bypasses its position
+
     def __init__(self, file: Any, at: int | None, lock: RLock, turns: Any = None) -> None:
         self._target, self._at, self._lock, self._turns = file, at, lock, turns and ref(turns)
+        self._file: Any = file._file if issubclass(type(file), FileReader) else file
 
     def __getattr__(self, name: str) -> Any:
         found = getattr(self._target, name)
+        if hasattr(found, "seekable"):  # such as `raw`
+            self._share(f"attribute {name!r}")
         return partial(self._call, found) if callable(found) else found
 
     def __reduce_ex__(self, protocol: Any) -> Any:
@@ -419,47 +427,61 @@ class FileReader(_View):
     @cached_property
     def buffer(self) -> Any:
         """The bytes of a text file."""
-        found = self._target.buffer
-        is_shared = self._at is None or self._target.writable()
-        return found if is_shared else FileReader(found, self._at, self._lock, self)
+        if self._at is None or self._target.writable():
+            return self.__getattr__("buffer")
+        return FileReader(self._target.buffer, self._at, self._lock, self)
 
     def fileno(self) -> int:
-        """Return the descriptor. For a subprocess, which would move the position of all readers, it
-        is another where the system has such. Other callers may need the one that holds their lock.
-        """
-        shared: int = self._call(self._target.fileno)
-        if self._at is not None and sys._getframe(1).f_globals.get("__name__") == "subprocess":
-            self._call(self._target.flush)
-            with suppress(OSError, OverflowError, AttributeError, TypeError):
-                with FileIO(f"/proc/self/fdinfo/{shared}") as state:
-                    is_locked = b"lock:" in state.read()
-                if is_locked:
-                    import logging  # noqa: PLC0415
+        """Return a descriptor that has the position of this reader, if the system can make one."""
+        with self._lock:
+            shared: int = self._file.fileno()
+            if self._needs_descriptor() and LOCKING.isdisjoint(sys._getframe(1).f_code.co_names):
+                if self._descriptor is None:
+                    self._descriptor = reopened(self._file)
+                if self._descriptor is not None:
+                    self._call(self._file.fileno)  # which moves it
+                    return self._descriptor
+            self._share_descriptor()
+            return shared
 
-                    logging.getLogger("holon_actors.flows").warning(_LOCKED)
-                    return shared  # closing another would release the lock
-                access = os.O_RDWR if self._target.writable() else os.O_RDONLY
-                access |= os.O_APPEND if "a" in self._target.mode else 0
-                finalize(self, os.close, own := os.open(f"/proc/self/fd/{shared}", access))
-                os.lseek(own, self._at, os.SEEK_SET)
-                return own
-        return shared
+    def _needs_descriptor(self) -> bool:
+        return not self._is_last()
+
+    def _share_descriptor(self) -> None:
+        if self._at is not None and not self._shared:  # later calls would undo its reads
+            self._call(rewind, self._target, self.tell())
+        self._share("descriptor")
+
+    def _share(self, part: str) -> None:
+        self._shared = part
+        if self._at is not None:
+            warn_once(_SHARED, part)
 
     def _is_last(self) -> bool:
         return self._at is None and self._turns() is None
 
     def _call(self, method: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
         with self._lock:
-            if self._at is None:
-                return method(*args, **kwargs)
-            if (real := self._target.tell()) != self._at:
-                self._target.seek(self._at)
+            if (own := self._descriptor) is not None and own.has_moved():
+                self._at_position(self._target.seek, own.at)
             try:
-                return method(*args, **kwargs)
+                return self._at_position(method, *args, **kwargs)
             finally:
-                self._at = self._target.tell()
-                if self._turns:
-                    self._target.seek(real)
+                if own is not None:
+                    with suppress(OSError):  # a text file has no position while it is iterated
+                        own.move(self._target.tell() if self._at is None else self._at)
+
+    def _at_position(self, method: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
+        if self._at is None:
+            return method(*args, **kwargs)
+        if (real := self._target.tell()) != self._at:
+            self._target.seek(self._at)
+        try:
+            return method(*args, **kwargs)
+        finally:
+            self._at = self._target.tell()
+            if self._turns:
+                self._target.seek(real)
 
     def __iter__(self) -> Any:
         return self
@@ -484,20 +506,33 @@ class OutputReader(FileReader):
     def close(self) -> None:
         self._target.close()
 
-    def fileno(self) -> int:
-        return int(self._call(self._target.fileno))
+    def _needs_descriptor(self) -> bool:
+        """Before the end of the file, a descriptor is probably there to read."""
+        if self._at is None or self._descriptor is not None:
+            return self._at is not None
+        self._call(self._target.flush)
+        return self._at < os.fstat(self._file.fileno()).st_size
+
+    def _share_descriptor(self) -> None:
+        if self._needs_descriptor():
+            super()._share_descriptor()
+        else:
+            self.tell()  # which moves the file
+            self._at = None
 
     def _call(self, method: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
         result = super()._call(method, *args, **kwargs)
-        if getattr(method, "__name__", "").startswith(("write", "fileno")):
-            self._at = None
+        if getattr(method, "__name__", "").startswith("write"):
+            self._at = self._descriptor = None
         return result
 
     @property
     def buffer(self) -> Any:
         """The bytes of a text file, which may be written."""
         self._call(self._target.flush)
-        self._at = None
+        if self._at is not None and self._needs_descriptor():
+            self._share("attribute 'buffer'")
+        self._at = self._descriptor = None
         return self._target.buffer
 
 
@@ -524,5 +559,14 @@ class Turns:
             with suppress(OSError):  # a text file has no position while it is iterated
                 self._latest._at = self._file.tell()
             rewind(self._file, self._at)
+        if self._latest._shared:
+            warn_once(_SHARED, self._latest._shared)
         self._latest = FileReader(self._file, None, self._lock, self)
         return self._latest
+
+    def __del__(self) -> None:
+        """Move the file past what the last reader has read from its descriptor."""
+        own = self._latest._descriptor
+        with suppress(OSError, ValueError):
+            if own is not None and own.at == self._file.tell():  # nothing else has moved it
+                self._latest.tell()

@@ -35,7 +35,7 @@ from holon_actors.flows._input_kinds import (
     watched,
     watched_for_loss,
 )
-from holon_actors.flows._input_search import Search, tables, warn_once
+from holon_actors.flows._input_search import Search, tables
 from holon_actors.flows._input_views import (
     AsyncReader,
     CursorReader,
@@ -50,6 +50,7 @@ from holon_actors.flows._input_views import (
 )
 from holon_actors.flows.errors import FlowInputError, add_note
 from holon_actors.flows.stages import STAGE_THREAD
+from holon_actors.util.flow_warnings import warn_once
 from holon_actors.util.lazy_items import is_lazy
 
 _CONTAINERS = ("items", "fields")

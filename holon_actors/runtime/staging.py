@@ -17,7 +17,6 @@ from itertools import groupby
 from typing import Any
 
 from holon_actors.flows import Flow, FlowMeta, wiring
-from holon_actors.flows._input_search import warn_once
 from holon_actors.flows.combinators.branching import ParallelBody, SplitBody
 from holon_actors.flows.combinators.items import MapBody
 from holon_actors.flows.combinators.pacing import ThrottleBody
@@ -34,6 +33,7 @@ from holon_actors.flows.steps import as_in_thread
 from holon_actors.runtime.offloading import Call, Offload, Offloader
 from holon_actors.runtime.process_stage import Stage, place_of_whole
 from holon_actors.util.cgroups import available_cores
+from holon_actors.util.flow_warnings import warn_once
 
 AnyFlow = Flow[Any, Any]
 

@@ -16,7 +16,6 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.flows import Flow, FlowOutputError, Isolation, coerce_input, flow
-from holon_actors.flows._input_search import warn_once
 from holon_actors.flows.function_calls import internal
 from holon_actors.flows.read_once import ItemChecks, readers_of
 from holon_actors.flows.shape import is_async_generator, outcome_chain
@@ -25,6 +24,7 @@ from holon_actors.runtime.errors import WrongIsolation
 from holon_actors.runtime.execution import Execution, OutsideWait
 from holon_actors.runtime.nesting import current_execution
 from holon_actors.runtime.submission import make_execution
+from holon_actors.util.flow_warnings import warn_once
 
 if TYPE_CHECKING:
     from holon_actors.runtime.engine import Engine

@@ -24,6 +24,7 @@ from holon_actors import (
     flows,
 )
 from holon_actors.flows import _input_search
+from holon_actors.util.flow_warnings import warn_once
 
 
 def letters():
@@ -369,7 +370,7 @@ async def test_a_reader_within_a_failed_attempt_takes_nothing_from_the_next_one(
 @pytest.fixture
 def searched(monkeypatch):
     """The containers that searches have opened, with a budget for three tables."""
-    _input_search.warn_once.cache_clear()
+    warn_once.cache_clear()
     monkeypatch.setattr(_input_search, "_BUDGET", 9_000)
     opened, referents = [], gc.get_referents
     monkeypatch.setattr(gc, "get_referents", lambda *all_: opened.extend(all_) or referents(*all_))
@@ -426,7 +427,7 @@ async def test_a_file_that_callers_share_is_logged_unless_it_is_an_output(shared
     async def opened(text):
         return io.StringIO(text)
 
-    _input_search.warn_once.cache_clear()
+    warn_once.cache_clear()
     made = shared(opened)
     await asyncio.gather(made(""), made(""))
     assert not caplog.messages
@@ -442,7 +443,7 @@ def test_the_second_reader_of_an_iterator_that_is_a_context_manager_is_logged(ca
         def __next__(self):
             raise StopIteration
 
-    _input_search.warn_once.cache_clear()
+    warn_once.cache_clear()
     with closing(sqlite3.connect(":memory:")) as connection:
         flows.tap(id)(connection.cursor())
     assert not caplog.messages

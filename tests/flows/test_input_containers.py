@@ -19,6 +19,7 @@ from starlette.datastructures import UploadFile
 
 from holon_actors import Engine, ErrorRecovery, FlowInputError, flow, flows
 from holon_actors.flows import _input_search
+from holon_actors.util.flow_warnings import warn_once
 from tests.flows.test_read_once import COMPOSITIONS, LINES, awaited, failing_once, lines
 
 
@@ -134,7 +135,7 @@ class Parser:
 
 @pytest.fixture(autouse=True)
 def _no_earlier_warnings():
-    _input_search.warn_once.cache_clear()
+    warn_once.cache_clear()
 
 
 def test_an_object_keeps_its_place_in_a_file_that_its_methods_use_with_a_warning(caplog):

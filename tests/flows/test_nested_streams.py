@@ -6,8 +6,8 @@ from itertools import chain
 import pytest
 
 from holon_actors import ConfigError, Engine, FlowTimeout, flow, flows
-from holon_actors.flows import _input_search
 from holon_actors.flows.clock import current_clock, using_clock
+from holon_actors.util.flow_warnings import warn_once
 from tests.flows.test_read_once import source_failing_at
 from tests.support.flow_clock import FakeClock
 from tests.support.virtual_time import run_virtual
@@ -154,7 +154,7 @@ async def test_a_stream_that_refills_an_item_before_it_is_read_is_logged(caplog)
             row["number"] = number
             yield row
 
-    _input_search.warn_once.cache_clear()
+    warn_once.cache_clear()
     async with Engine() as engine:
         assert len([row async for row in engine.stream(flow(rows), 3)]) == 3
     assert "yield a new object each time" in caplog.text

@@ -21,6 +21,7 @@ from holon_actors.flows._input_views import ITEMS_MAX
 from holon_actors.flows.clock import using_clock
 from holon_actors.runtime import ErrorRecovery
 from holon_actors.typed_values.files import FileResponse, UploadFile
+from holon_actors.util.flow_warnings import warn_once
 from tests.support.flow_clock import FakeClock
 
 LINES = [b"a\n", b"b\n", b"c\n"]
@@ -168,7 +169,7 @@ def searched(monkeypatch):
 
     monkeypatch.setattr(_input_search.Search, "inputs_in", noted)
     monkeypatch.setattr(read_once, "tables", tables := _input_search._Tables())
-    _input_search.warn_once.cache_clear()
+    warn_once.cache_clear()
     gc.disable()
     yield lengths
     gc.enable()

@@ -5,7 +5,7 @@ from itertools import groupby
 import pytest
 
 from holon_actors import Engine, FlowInputError, flow, flows
-from holon_actors.flows._input_search import warn_once
+from holon_actors.util.flow_warnings import warn_once
 
 
 def size(pair):

@@ -6,7 +6,7 @@ import threading
 import pytest
 
 from holon_actors import Engine, flow, needs, resource
-from holon_actors.flows._input_search import warn_once
+from holon_actors.util.flow_warnings import warn_once
 from tests.support.waiting import until
 
 

@@ -1,23 +1,27 @@
 """A second reader of cursors, of iterators that raise, and of files through their descriptors."""
 
 import asyncio
+import copy
 import csv
 import fcntl
+import gc
 import io
 import json
 import os
-import shutil
 import sqlite3
 import sys
 import tempfile
 from contextlib import closing, suppress
-from subprocess import PIPE, check_output
+from pathlib import Path
+from subprocess import PIPE
 
 import pytest
 
 from holon_actors import flow, flows
 from holon_actors.flows import FlowInputError
-from holon_actors.flows._input_search import warn_once
+from holon_actors.util.flow_warnings import warn_once
+
+needs_proc = pytest.mark.skipif(sys.platform != "linux", reason="it needs /proc")
 
 
 def failing_once(function):
@@ -218,22 +222,106 @@ def test_each_branch_reads_all_bytes_of_a_text_file(text_file):
 
 
 @pytest.mark.system
-@pytest.mark.skipif(sys.platform != "linux", reason="it needs /proc")
+@needs_proc
 async def test_the_subprocess_of_each_branch_reads_the_whole_file(text_file):
     async def read(file):
-        assert file.fileno() == text_file.fileno()
         program = await asyncio.create_subprocess_exec("cat", stdin=file, stdout=PIPE)
         return (await program.communicate())[0]
 
     assert await twice(read)(text_file) == [b"a\nb\n"] * 2
 
 
-@pytest.mark.system
-@pytest.mark.skipif(sys.platform != "linux", reason="it needs /proc")
-def test_a_subprocess_that_shares_a_locked_file_is_logged(text_file, caplog):
-    fcntl.lockf(text_file, fcntl.LOCK_SH)
-    twice(lambda file: check_output([shutil.which("cat")], stdin=file))(text_file)
-    assert "a locked file" in caplog.text
+async def read_descriptor(file):
+    data = b""
+    while part := os.read(file.fileno(), 1):
+        data += part
+        await asyncio.sleep(0)
+    return data
+
+
+def open_descriptors():
+    return len([*Path("/proc/self/fd").iterdir()])
+
+
+@needs_proc
+@pytest.mark.parametrize("depth", [1, 2])
+async def test_each_branch_reads_the_whole_file_from_its_descriptor(text_file, depth):
+    branches = twice(read_descriptor if depth == 1 else twice(read_descriptor))
+    whole = b"a\nb\n" if depth == 1 else [b"a\nb\n"] * 2
+    assert await branches(text_file) == [whole] * 2
+
+
+@needs_proc
+def test_a_descriptor_and_its_file_have_one_position(text_file):
+    def read(file):
+        descriptor = file.fileno()
+        parts = [os.read(descriptor, 1), file.readline(), os.read(descriptor, 1), file.read()]
+        file.seek(0)
+        return [*parts, os.read(descriptor, 9)]
+
+    assert twice(read)(text_file) == [[b"a", "\n", b"b", "\n", b"a\nb\n"]] * 2
+
+
+@needs_proc
+async def test_each_branch_reads_a_written_file_from_its_descriptor():
+    async def read(file):
+        file.seek(0)
+        return await read_descriptor(file)
+
+    with tempfile.TemporaryFile() as file:
+        file.write(b"abc")
+        assert await twice(read)(file) == [b"abc"] * 2
+
+
+@needs_proc
+async def test_an_abandoned_attempt_takes_nothing_from_the_descriptor_of_the_next(text_file):
+    descriptors = []
+
+    async def attempt(file):
+        descriptors.append(file.fileno())
+        if len(descriptors) == 1:
+            raise TimeoutError
+        return [os.read(each, 2) for each in descriptors]
+
+    assert await flow(attempt).timeout(600).retry(2, delay=0)(text_file) == [b"a\n"] * 2
+    gc.collect()
+    assert text_file.read() == "b\n"
+
+
+@needs_proc
+def test_a_descriptor_is_open_as_long_as_it_is_referred_to(text_file):
+    gc.collect()
+    before = open_descriptors()
+    descriptors = twice(lambda file: file.fileno())(text_file)
+    gc.collect()
+    assert [os.read(each, 9) for each in descriptors] == [b"a\nb\n"] * 2
+    assert type(copy.deepcopy(descriptors[0])) is int
+    del descriptors
+    gc.collect()
+    assert open_descriptors() == before
+
+
+@needs_proc
+@pytest.mark.parametrize("is_locked_first", [True, False])
+def test_the_descriptors_of_branches_release_no_lock(text_file, is_locked_first):
+    if is_locked_first:
+        fcntl.lockf(text_file, fcntl.LOCK_SH)
+    descriptors = twice(lambda file: file.fileno())(text_file)
+    if not is_locked_first:
+        fcntl.lockf(text_file, fcntl.LOCK_SH)
+    del descriptors
+    gc.collect()
+    assert "lock:" in Path(f"/proc/self/fdinfo/{text_file.fileno()}").read_text()
+
+
+@pytest.mark.parametrize(
+    "use",
+    [lambda file: fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB), lambda file: file.buffer.raw],
+)
+def test_what_bypasses_the_position_of_a_branch_is_logged(text_file, use, caplog):
+    warn_once.cache_clear()
+    twice(use)(text_file)
+    assert "shares its position with the other readers" in caplog.text
 
 
 def test_a_branch_writes_to_a_written_file_in_every_way_and_closes_it(tmp_path):

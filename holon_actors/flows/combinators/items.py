@@ -16,7 +16,7 @@ from itertools import chain, groupby
 from typing import Any, ClassVar, overload
 
 from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring, WrappingBody
-from holon_actors.flows._input_search import Search, warn_once
+from holon_actors.flows._input_search import Search
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, FunctionOf
 from holon_actors.flows.combinators.group import FailureOrder, gather_all
 from holon_actors.flows.combinators.streams import without_items
@@ -29,6 +29,7 @@ from holon_actors.flows.stages import summary_of
 from holon_actors.flows.stopping import raise_if_stopped
 from holon_actors.flows.wiring import extend_path
 from holon_actors.typed_values.setting_checks import check_integer
+from holon_actors.util.flow_warnings import warn_once
 
 _EachAsync = Callable[[int, Any], Coroutine[Any, Any, Any]]
 _END = object()

@@ -11,7 +11,6 @@ from typing import Any, Literal
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
 from holon_actors.flows import flow as make_flow
-from holon_actors.flows._input_search import warn_once
 from holon_actors.flows.durations import Duration
 from holon_actors.flows.json_input import InputTypes
 from holon_actors.flows.result_type import result_encoder
@@ -27,6 +26,7 @@ from holon_actors.trace_context import TraceContext
 from holon_actors.typed_values.results import ResultEncoder
 from holon_actors.typed_values.setting_checks import check_integer, check_seconds
 from holon_actors.typed_values.units import parse_duration, to_seconds
+from holon_actors.util.flow_warnings import warn_once
 
 WRITE_S = 5.0  # for the result of a flow that has used all of its time
 _UNREAD = "%s returns a generator that nothing reads, so its code does not run; return a list"
