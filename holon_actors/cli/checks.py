@@ -114,7 +114,7 @@ class Finding:
 def run_checks() -> Iterator[Finding]:
     """Run all checks, one after the other."""
     yield _python()
-    yield _platform()
+    yield Finding(name="platform", status="ok", detail=platform.platform())
     yield _holon()
     for distribution, module in REQUIREMENTS.items():
         yield _requirement(distribution, module)
@@ -133,10 +133,6 @@ def _python() -> Finding:
     fits = sys.version_info >= PYTHON_MINIMUM
     detail = f"{platform.python_implementation()} {platform.python_version()} at {sys.executable}"
     return Finding(name="python", status="ok" if fits else "broken", detail=detail, required=True)
-
-
-def _platform() -> Finding:
-    return Finding(name="platform", status="ok", detail=platform.platform())
 
 
 def _holon() -> Finding:

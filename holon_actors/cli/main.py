@@ -121,17 +121,14 @@ class HolonGroup(click.Group):
         name = prog_name or "holon"
         variable = complete_var or COMPLETION_VARIABLE
         if instruction := os.environ.get(variable):
-            sys.exit(self._complete(name, variable, instruction))
+            from click.shell_completion import shell_complete  # noqa: PLC0415 - rarely needed
+
+            sys.exit(shell_complete(self, {}, name, variable, instruction))
 
         arguments = list(sys.argv[1:] if args is None else args)
         code = self._exit_code(arguments, name, extra)
         _final_flush()
         sys.exit(int(code))
-
-    def _complete(self, name: str, variable: str, instruction: str) -> int:
-        from click.shell_completion import shell_complete  # noqa: PLC0415 - rarely needed
-
-        return shell_complete(self, {}, name, variable, instruction)
 
     def _exit_code(self, args: list[str], name: str, extra: dict[str, Any]) -> int:
         settings: Settings = extra.pop("obj", None) or Settings()

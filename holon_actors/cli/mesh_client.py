@@ -8,8 +8,9 @@ from typing import Any
 
 from holon_actors.actors.remote.endpoints import named_peer
 from holon_actors.actors.remote.error_codec import rebuild
-from holon_actors.cli.attach.connection import Access, client_name, linked, security_of
+from holon_actors.cli.attach.connection import client_name, linked, security_of
 from holon_actors.cli.attach.errors import NodeNotAnswering
+from holon_actors.cli.attach.targets import Access
 from holon_actors.cli.errors import FlowFailed
 from holon_actors.errors import HolonError
 from holon_actors.flows.errors import mark_in_flow

@@ -7,7 +7,8 @@ from typing import Any
 
 import click
 
-from holon_actors.cli.attach.connection import Access, client_system
+from holon_actors.cli.attach.connection import client_system
+from holon_actors.cli.attach.targets import Access
 from holon_actors.cli.errors import EntityTypeNotFound
 from holon_actors.cli.exits import ExitCode
 from holon_actors.cli.output import entity_views

@@ -8,10 +8,8 @@ from typing import Any
 
 from holon_actors.cli.output.table import table_text
 from holon_actors.runtime import Span
-from holon_actors.viz.node_times import NodeTime, node_times
+from holon_actors.viz.node_times import node_times
 from holon_actors.viz.tracing.trace_text import waterfall
-
-__all__ = ["NodeTime", "node_times", "timing_data", "timing_table"]
 
 
 def timing_table(spans: Sequence[Span]) -> str:

@@ -5,21 +5,6 @@ from __future__ import annotations
 from holon_actors.actors import message
 from holon_actors.jobs import JobInfo
 
-__all__ = [
-    "DescribeJob",
-    "DescribeJobs",
-    "DescribeWorkers",
-    "JobDetails",
-    "JobInfo",
-    "JobPage",
-    "JobTrace",
-    "LogLine",
-    "NotLeading",
-    "WorkerFlow",
-    "WorkerInfo",
-    "WorkerShare",
-]
-
 
 @message(name="holon.work.WorkerShare")
 class WorkerShare:

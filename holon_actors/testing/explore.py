@@ -271,7 +271,8 @@ class _Explorer:
         end = time.perf_counter() + self._shrink_s
         wanted = _kind(found.error)
         # A simpler run rarely needs more steps. The limit ends runs that get stuck.
-        options = {**options, "steps_max": max(1_000, 4 * _draws(found.tape) + 1_000)}
+        draws = sum(map(len, found.tape.streams.values()))
+        options = {**options, "steps_max": 4 * draws + 1_000}
 
         def attempt(faults: Any, source: Tape | int) -> Attempt | None:
             if isinstance(source, int):
@@ -292,10 +293,6 @@ class _Explorer:
 
 def _numbers(seeds: int | Iterable[int]) -> Iterator[int]:
     return iter(range(seeds)) if isinstance(seeds, int) else iter(seeds)
-
-
-def _draws(tape: Tape) -> int:
-    return sum(map(len, tape.streams.values()))
 
 
 def _kind(error: BaseException) -> tuple[Any, ...]:

@@ -3,8 +3,9 @@
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from holon_actors.cli.timing import node_times, timing_data, timing_table
+from holon_actors.cli.timing import timing_data, timing_table
 from holon_actors.runtime import Span
+from holon_actors.viz.node_times import node_times
 from tests.support.soak import runs
 
 

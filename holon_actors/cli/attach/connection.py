@@ -25,17 +25,6 @@ from holon_actors.cli.errors import InputRejected
 from holon_actors.cli.output.reporting import note
 from holon_actors.errors import ConfigError, HolonError
 
-__all__ = [
-    "Access",
-    "Attached",
-    "attached",
-    "check_complete",
-    "client_name",
-    "client_system",
-    "linked",
-    "security_of",
-]
-
 _ADMIN = "/system/admin"
 _CLIENT = "holon-cli"
 # Seconds that it takes at least to detect a blocked loop from outside.
@@ -188,7 +177,8 @@ class _LocalLink:
             except (asyncio.IncompleteReadError, OSError, CodecError) as error:
                 if isinstance(error, TimeoutError):
                     raise
-                raise NodeNotReached(_name(self._system), _why(error)) from error
+                why = "the system has stopped" if isinstance(error, EOFError) else str(error)
+                raise NodeNotReached(_name(self._system), why) from error
             finally:
                 if not answered:
                     await self.close()
@@ -212,12 +202,6 @@ class _LocalLink:
 
 def _name(system: LocalSystem) -> str:
     return f"{system.name} (pid {system.pid})"
-
-
-def _why(error: Exception) -> str:
-    if isinstance(error, CodecError):
-        return str(error)
-    return "the system has stopped" if isinstance(error, EOFError) else str(error)
 
 
 @asynccontextmanager

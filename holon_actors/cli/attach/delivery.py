@@ -9,9 +9,8 @@ from typing import Any, TypeVar
 import click
 
 from holon_actors.actors.admin import Asked, Deliver
-from holon_actors.cli.attach.connection import Access
 from holon_actors.cli.attach.session import ask_attached
-from holon_actors.cli.attach.targets import Words, split_words
+from holon_actors.cli.attach.targets import Access, Words, split_words
 from holon_actors.cli.errors import InputRejected
 from holon_actors.cli.formats import Format, format_of, parse_text, text_of
 from holon_actors.cli.input.documents import read_bytes
@@ -49,10 +48,10 @@ def read_message(words: tuple[str, ...], form: Format | None, limit: int) -> Mes
     given = split_words(words)
     if given.path is None:
         raise click.UsageError("missing PATH of an actor, such as /user/ada")
-    if len(given.rest) != 1:
-        raise click.UsageError(
-            _extra(given.rest) if given.rest else "missing MESSAGE after the path"
-        )
+    if not given.rest:
+        raise click.UsageError("missing MESSAGE after the path")
+    if len(given.rest) > 1:
+        raise click.UsageError(f"unexpected argument {given.rest[1]!r}: quote the MESSAGE")
     return Message(given, given.path, message_text(given.rest[0], form, limit))
 
 
@@ -61,10 +60,6 @@ def deliver(message: Message, access: Access, *, ask: bool) -> Any:
     request = Deliver(message.path, message.text, ask, access.timeout_s)
     answer: Asked = ask_attached(message.words, access, request, access.timeout_s + _TRANSIT_S)
     return answer.value
-
-
-def _extra(rest: tuple[str, ...]) -> str:
-    return f"unexpected argument {rest[1]!r}: quote the MESSAGE"
 
 
 def message_text(word: str, form: Format | None, limit: int) -> str:

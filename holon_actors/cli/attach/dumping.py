@@ -14,8 +14,8 @@ from typing import Any
 from holon_actors import __version__
 from holon_actors.actors import admin
 from holon_actors.actors.remote.endpoints import endpoint_text
-from holon_actors.cli.attach.connection import Access, Attached, attached
-from holon_actors.cli.attach.targets import AttachTarget
+from holon_actors.cli.attach.connection import Attached, attached
+from holon_actors.cli.attach.targets import Access, AttachTarget
 from holon_actors.cli.attach.views import as_data
 from holon_actors.errors import HolonError
 

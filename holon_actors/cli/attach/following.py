@@ -12,9 +12,9 @@ from typing import Any
 import click
 
 from holon_actors.actors.admin import ListActors, LoopBlocked
-from holon_actors.cli.attach.connection import Access, Attached, attached
+from holon_actors.cli.attach.connection import Attached, attached
 from holon_actors.cli.attach.errors import NodeNotReached
-from holon_actors.cli.attach.targets import AttachTarget, find_target
+from holon_actors.cli.attach.targets import Access, AttachTarget, find_target
 from holon_actors.errors import HolonError
 
 _PAUSE_S = 1.0

@@ -8,11 +8,11 @@ from typing import Any
 import click
 
 from holon_actors.actors import admin
-from holon_actors.cli.attach.connection import Access, Attached
+from holon_actors.cli.attach.connection import Attached
 from holon_actors.cli.attach.errors import Declined
 from holon_actors.cli.attach.options import access_options, is_chosen, words_argument
 from holon_actors.cli.attach.session import ask_attached, run_attached
-from holon_actors.cli.attach.targets import actor_in, no_more, split_words
+from holon_actors.cli.attach.targets import Access, actor_in, no_more, split_words
 from holon_actors.cli.attach.views import as_data, event_text
 from holon_actors.cli.options.params import DURATION
 from holon_actors.cli.output.reporting import note, printable

@@ -11,8 +11,8 @@ from typing import Any, TypeVar
 
 import click
 
-from holon_actors.cli.attach.connection import Access, Attached, attached
-from holon_actors.cli.attach.targets import Words, find_target
+from holon_actors.cli.attach.connection import Attached, attached
+from holon_actors.cli.attach.targets import Access, Words, find_target
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.output.reporting import note, printable
 from holon_actors.cli.output.writing import json_line

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import click
 
-from holon_actors.cli.attach.connection import Access
 from holon_actors.cli.attach.delivery import deliver, message_options, read_message
 from holon_actors.cli.attach.options import access_options, words_argument
+from holon_actors.cli.attach.targets import Access
 from holon_actors.cli.formats import Format
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.writing import terminal_width, value_text

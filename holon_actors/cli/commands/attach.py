@@ -8,12 +8,11 @@ from typing import Any
 import click
 
 from holon_actors.actors.admin import ActorPage, GetIdentity, Identity, ListActors
-from holon_actors.cli.attach.connection import Access
 from holon_actors.cli.attach.options import access_of, node_options
 from holon_actors.cli.attach.prompt import VERBS, Prompt, run_verb
 from holon_actors.cli.attach.prompt_commands import PROMPT_VERBS
 from holon_actors.cli.attach.session import ask_attached
-from holon_actors.cli.attach.targets import AttachTarget, Words, find_target, split_words
+from holon_actors.cli.attach.targets import Access, AttachTarget, Words, find_target, split_words
 from holon_actors.cli.attach.views import age_text
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.reporting import counted, note, printable

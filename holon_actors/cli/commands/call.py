@@ -7,8 +7,8 @@ from typing import Any
 
 import click
 
-from holon_actors.cli.attach.connection import Access
 from holon_actors.cli.attach.options import access_options
+from holon_actors.cli.attach.targets import Access
 from holon_actors.cli.errors import InputRejected
 from holon_actors.cli.formats import Format
 from holon_actors.cli.input.run_input import untyped_input_of

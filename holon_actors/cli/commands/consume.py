@@ -16,7 +16,6 @@ from holon_actors.cli.options.durable import engine_options, settings_of
 from holon_actors.cli.options.params import duration_option
 from holon_actors.cli.servers.served_flows import flow_to_call
 from holon_actors.cli.servers.serving import Announcement, ServingOptions, serve, serving_options
-from holon_actors.flows.resources import Resource
 
 if TYPE_CHECKING:
     from holon_actors.integrations.consuming.settings import FormatName
@@ -97,7 +96,11 @@ def command(
         "timeout": flow_timeout,
     }
     if resources := autouse_resources(target):
-        shared["engine"] = _engine_with(resources, concurrency)
+        from holon_actors.runtime import Engine  # noqa: PLC0415  # slows `--help`
+
+        shared["engine"] = Engine(
+            max_concurrency=concurrency, queue_size=2 * concurrency, resources=resources
+        )
     if settings is not None:
         from holon_actors.cli.servers.durable_file import DurableFile  # noqa: PLC0415  # only then
 
@@ -111,12 +114,6 @@ def command(
         ServingOptions.of(options),
         lambda _consumer: started,
     )
-
-
-def _engine_with(resources: tuple[Resource[Any], ...], slots: int) -> Any:
-    from holon_actors.runtime import Engine  # noqa: PLC0415  # slows `--help`
-
-    return Engine(max_concurrency=slots, queue_size=2 * slots, resources=resources)
 
 
 def _drain_s(default_s: float, flow_timeout: float) -> float:

@@ -9,12 +9,11 @@ from pathlib import Path
 
 import click
 
-from holon_actors.cli.attach.connection import Access
 from holon_actors.cli.attach.dumping import Dump, gather
 from holon_actors.cli.attach.errors import Declined
 from holon_actors.cli.attach.options import access_options, words_argument
 from holon_actors.cli.attach.session import run_attached
-from holon_actors.cli.attach.targets import split_words
+from holon_actors.cli.attach.targets import Access, split_words
 from holon_actors.cli.errors import OutputRejected
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.reporting import note

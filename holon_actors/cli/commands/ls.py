@@ -10,10 +10,10 @@ import click
 
 from holon_actors.actors import admin
 from holon_actors.actors.admin.runtime_folder import systems_elsewhere
-from holon_actors.cli.attach.connection import Access, Attached, attached, check_complete
+from holon_actors.cli.attach.connection import Attached, attached, check_complete
 from holon_actors.cli.attach.options import access_options, words_argument
 from holon_actors.cli.attach.session import run_attached
-from holon_actors.cli.attach.targets import AttachTarget, no_more, split_words
+from holon_actors.cli.attach.targets import Access, AttachTarget, no_more, split_words
 from holon_actors.cli.attach.views import as_data
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.options.command_group import DetailedCommand
@@ -56,7 +56,8 @@ def command(words: tuple[str, ...], systems: bool, access: Access, as_json: bool
     given = split_words(words)
     no_more(given)
     if systems:
-        _show_systems(access, as_json)
+        found = run_interruptible(_systems(access))
+        click.echo(json_line(found) if as_json else table_text(found, of="systems"))
         return
 
     async def look(system: Attached) -> None:
@@ -96,8 +97,3 @@ async def _version_of(local: admin.LocalSystem, access: Access) -> str | None:
     except HolonError:
         return None
     return identity.version
-
-
-def _show_systems(access: Access, as_json: bool) -> None:
-    found = run_interruptible(_systems(access))
-    click.echo(json_line(found) if as_json else table_text(found, of="systems"))

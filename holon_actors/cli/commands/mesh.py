@@ -11,8 +11,8 @@ import click
 from rich.live import Live
 from rich.text import Text
 
-from holon_actors.cli.attach.connection import Access
 from holon_actors.cli.attach.options import access_options
+from holon_actors.cli.attach.targets import Access
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.mesh_client import describe
 from holon_actors.cli.options.command_group import DetailedCommand

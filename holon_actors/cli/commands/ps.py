@@ -8,9 +8,9 @@ import click
 
 from holon_actors.actors.admin import ActorDetail, ActorPage, Inspect, ListActors, LoopBlocked
 from holon_actors.cli.attach import options, views
-from holon_actors.cli.attach.connection import Access, Attached, check_complete
+from holon_actors.cli.attach.connection import Attached, check_complete
 from holon_actors.cli.attach.session import run_attached
-from holon_actors.cli.attach.targets import no_more, split_words
+from holon_actors.cli.attach.targets import Access, no_more, split_words
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.reporting import visible
 from holon_actors.cli.output.table import table_text

@@ -9,8 +9,8 @@ from functools import partial
 import click
 
 from holon_actors.actors.remote.endpoints import absolute_url
-from holon_actors.cli.attach.connection import Access
 from holon_actors.cli.attach.options import access_options, words_argument
+from holon_actors.cli.attach.targets import Access
 from holon_actors.cli.commands.raft_member import MemberAddress, run_at_leader, run_on_member
 from holon_actors.cli.commands.raft_views import log_rows, member_rows, status_text, without_type
 from holon_actors.cli.interrupts import run_interruptible
@@ -21,6 +21,7 @@ from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.writing import json_line, terminal_width
 from holon_actors.distributed.consensus.disaster_recovery import force_new_group
 from holon_actors.distributed.consensus.wire import requests
+from holon_actors.distributed.consensus.wire.requests import change_of
 
 Words = tuple[str, ...]
 
@@ -152,7 +153,7 @@ def _add(words: Words, learner: bool, force: bool, access: Access, as_json: bool
 
     def request(name: str, address: str) -> requests.ChangeMembers:
         new = {name: absolute_url(address)}
-        return _change(force, learn=new) if learner else _change(force, add=new)
+        return change_of(force, learn=new) if learner else change_of(force, add=new)
 
     _carry_out(words, access, as_json, request, "NAME", "ADDRESS")
 
@@ -166,7 +167,7 @@ def _remove(words: Words, force: bool, access: Access, as_json: bool) -> None:
 
     The member's process keeps running until you stop it.
     """
-    _carry_out(words, access, as_json, lambda name: _change(force, remove=[name]), "NAME")
+    _carry_out(words, access, as_json, lambda name: change_of(force, remove=[name]), "NAME")
 
 
 @command.command(name="promote")
@@ -175,7 +176,7 @@ def _remove(words: Words, force: bool, access: Access, as_json: bool) -> None:
 @_long_timeout_access_options
 def _promote(words: Words, force: bool, access: Access, as_json: bool) -> None:
     """Promote a learner to voter once it has caught up."""
-    _carry_out(words, access, as_json, lambda name: _change(force, promote=[name]), "NAME")
+    _carry_out(words, access, as_json, lambda name: change_of(force, promote=[name]), "NAME")
 
 
 @command.command(name="transfer")
@@ -233,17 +234,6 @@ def _force_new_group(words: Words, address: str | None, as_json: bool) -> None:
         click.echo(f"{name} is the only member of {each.group}, at log index {each.last_index}")
         if each.without:
             note(f"{', '.join(each.without)} can only rejoin with empty directories and join=True")
-
-
-def _change(
-    force: bool,
-    *,
-    add: dict[str, str] | None = None,
-    learn: dict[str, str] | None = None,
-    promote: list[str] | None = None,
-    remove: list[str] | None = None,
-) -> requests.ChangeMembers:
-    return requests.ChangeMembers(add or {}, learn or {}, promote or [], [], remove or [], force)
 
 
 def _carry_out(

@@ -17,10 +17,10 @@ import click
 from holon_actors.actors.admin import ActorPage, Asked, Deliver, ListActors
 from holon_actors.actors.kernel.message import wire_name
 from holon_actors.actors.remote.endpoints import named_peer
-from holon_actors.cli.attach.connection import Access, Attached, attached
+from holon_actors.cli.attach.connection import Attached, attached
 from holon_actors.cli.attach.errors import Declined, NodeNotAnswering
 from holon_actors.cli.attach.session import run_attached
-from holon_actors.cli.attach.targets import AttachTarget, split_words
+from holon_actors.cli.attach.targets import Access, AttachTarget, split_words
 from holon_actors.cli.attach.targets import Words as Given
 from holon_actors.cli.exits import ExitCode, exit_code_of
 from holon_actors.cli.output.reporting import note

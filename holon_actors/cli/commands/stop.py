@@ -5,10 +5,9 @@ from __future__ import annotations
 import click
 
 from holon_actors.actors.admin import StopActor
-from holon_actors.cli.attach.connection import Access
 from holon_actors.cli.attach.options import access_options, words_argument
 from holon_actors.cli.attach.session import ask_attached, confirmed, yes_option
-from holon_actors.cli.attach.targets import actor_in
+from holon_actors.cli.attach.targets import Access, actor_in
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.writing import json_line
 

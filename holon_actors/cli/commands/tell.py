@@ -6,10 +6,10 @@ from dataclasses import replace
 
 import click
 
-from holon_actors.cli.attach.connection import Access
 from holon_actors.cli.attach.delivery import deliver, message_options, read_message
 from holon_actors.cli.attach.options import access_options, words_argument
 from holon_actors.cli.attach.session import confirmed, yes_option
+from holon_actors.cli.attach.targets import Access
 from holon_actors.cli.formats import Format
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.writing import json_line

@@ -8,10 +8,10 @@ import sys
 import click
 
 from holon_actors.actors.admin import ActorPage, ListActors
-from holon_actors.cli.attach.connection import Access, Attached
+from holon_actors.cli.attach.connection import Attached
 from holon_actors.cli.attach.options import access_options, sort_option, words_argument
 from holon_actors.cli.attach.session import run_attached
-from holon_actors.cli.attach.targets import no_more, split_words
+from holon_actors.cli.attach.targets import Access, no_more, split_words
 from holon_actors.cli.attach.views import as_data, table_cells
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import interval_option

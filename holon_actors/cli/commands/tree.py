@@ -5,10 +5,10 @@ from __future__ import annotations
 import click
 
 from holon_actors.actors.admin import ActorPage, ListActors
-from holon_actors.cli.attach.connection import Access, Attached, check_complete
+from holon_actors.cli.attach.connection import Attached, check_complete
 from holon_actors.cli.attach.options import access_options, is_chosen, limit_option, words_argument
 from holon_actors.cli.attach.session import run_attached
-from holon_actors.cli.attach.targets import no_more, split_words
+from holon_actors.cli.attach.targets import Access, no_more, split_words
 from holon_actors.cli.attach.views import as_data, tree_text
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.writing import json_line

@@ -15,7 +15,7 @@ from holon_actors.cli.options.mesh import curve_of, heartbeat_option
 from holon_actors.cli.options.params import DURATION, add_options
 
 if TYPE_CHECKING:
-    from holon_actors.cli.attach.connection import Access
+    from holon_actors.cli.attach.targets import Access
 
 
 F = TypeVar("F", bound=Callable[..., Any])

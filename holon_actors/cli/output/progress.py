@@ -20,8 +20,6 @@ if TYPE_CHECKING:
     from rich.console import Console, RenderableType
     from rich.live import Live
 
-__all__ = ["ProgressBar", "job_progress", "progress_bar"]
-
 DELAY_S = 1.0
 POLL_S = 0.25
 

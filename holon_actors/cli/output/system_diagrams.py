@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import Any
 
 from holon_actors.actors import admin
-from holon_actors.cli.attach.connection import Access, Attached, check_complete
+from holon_actors.cli.attach.connection import Attached, check_complete
 from holon_actors.cli.attach.errors import Declined
 from holon_actors.cli.attach.session import run_attached
-from holon_actors.cli.attach.targets import no_more, split_words
+from holon_actors.cli.attach.targets import Access, no_more, split_words
 from holon_actors.cli.attach.views import as_data
 from holon_actors.cli.commands.raft_member import MemberAddress, run_on_member
 from holon_actors.cli.commands.raft_views import without_type

@@ -32,7 +32,7 @@ from holon_actors.distributed.backends.dask_moves import (
     next_step,
 )
 from holon_actors.distributed.packed import Packed
-from holon_actors.util.asyncio_private import quiet_shield
+from holon_actors.util.asyncio_private import quiet_shield, retrieve_exception
 
 CONNECT_S = 10.0
 _WORKER_WAIT_S = 2.0  # of `scatter`, for a worker to exist
@@ -191,7 +191,9 @@ async def _settled(client: Any, key: str, future: Any, submitted: _Submitted) ->
     """Wait for the outcome of a task, or until it has been recalled to be moved."""
     # Dask's client fetches several results in one request, which a cancellation would end for all.
     # The wait ends when the future is released.
-    result = quiet_shield(_fetch(future))
+    fetching = asyncio.ensure_future(_result_of(future))
+    fetching.add_done_callback(retrieve_exception)  # it may have no reader
+    result = quiet_shield(fetching)
     try:
         while True:
             both: list[asyncio.Future[Any]] = [result, submitted.step]
@@ -210,12 +212,6 @@ async def _settled(client: Any, key: str, future: Any, submitted: _Submitted) ->
             submitted.step = asyncio.Future()  # it has started meanwhile
     finally:
         result.cancel()
-
-
-def _fetch(future: Awaitable[Outcome | None]) -> asyncio.Task[Outcome | GiveUp]:
-    task = asyncio.ensure_future(_result_of(future))
-    task.add_done_callback(lambda _: task.cancelled() or task.exception())  # it may have no reader
-    return task
 
 
 async def _result_of(future: Awaitable[Outcome | None]) -> Outcome | GiveUp:

@@ -98,7 +98,8 @@ class InstalledModules:
                 _remove_older_bytecode(path)
             self._sources[source.name] = source
             if source.is_placed:
-                PLACES[source.name] = Place(str(_place_of(path)), source.is_flow_file)
+                place = path.parent if path.name == "__init__.py" else path
+                PLACES[source.name] = Place(str(place), source.is_flow_file)
         importlib.invalidate_caches()
         self._make_findable(first, root)
 
@@ -152,10 +153,6 @@ def _has(root: Path, source: Source) -> bool:
         return path.is_dir() if source.text is None else path.read_bytes() == source.text
     except OSError:
         return False
-
-
-def _place_of(path: Path) -> Path:
-    return path.parent if path.name == "__init__.py" else path
 
 
 def _is_stale(source: Source, path: Path) -> bool:

@@ -16,8 +16,6 @@ from holon_actors.distributed.messages import CancelJob
 from holon_actors.distributed.reports import DescribeJob, JobDetails
 from holon_actors.jobs import JobInfo, JobNotFound, JobStatus, Progress
 
-__all__ = ["Job", "Progress", "cancel_job", "describe_job"]
-
 CANCEL_S = 0.05  # between two attempts
 
 

@@ -27,7 +27,7 @@ from holon_actors.distributed.consensus.metrics import read_member
 from holon_actors.distributed.consensus.settings import RaftSettings
 from holon_actors.distributed.consensus.state_machine import StateMachine, check_machine
 from holon_actors.distributed.consensus.status import RaftStatus
-from holon_actors.distributed.consensus.wire.requests import ChangeMembers, HandOver, TakeSnapshot
+from holon_actors.distributed.consensus.wire.requests import HandOver, TakeSnapshot, change_of
 from holon_actors.errors import ConfigError
 from holon_actors.storage import Disk
 from holon_actors.telemetry.metric_values import Readings
@@ -207,19 +207,20 @@ class RaftGroup:
         group stops until enough members are back.
         """
         one = {name: absolute_url(address)}
-        await self._change(timeout, force, add={} if learner else one, learn=one if learner else {})
+        request = change_of(force, learn=one) if learner else change_of(force, add=one)
+        await self._calls.change(request, timeout)
 
     async def remove(self, name: str, *, force: bool = False, timeout: float = _CHANGE_S) -> None:
         """Remove a member, which may be the leader. See `add` for `force` and errors."""
-        await self._change(timeout, force, remove=[name])
+        await self._calls.change(change_of(force, remove=[name]), timeout)
 
     async def promote(self, name: str, *, force: bool = False, timeout: float = _CHANGE_S) -> None:
         """Make a learner a voter once it has caught up. See `add` for `force` and errors."""
-        await self._change(timeout, force, promote=[name])
+        await self._calls.change(change_of(force, promote=[name]), timeout)
 
     async def demote(self, name: str, *, force: bool = False, timeout: float = _CHANGE_S) -> None:
         """Make a voter a learner. See `add` for `force` and errors."""
-        await self._change(timeout, force, demote=[name])
+        await self._calls.change(change_of(force, demote=[name]), timeout)
 
     async def transfer_leadership(
         self, target: str | None = None, *, timeout: float = _CHANGE_S
@@ -255,22 +256,6 @@ class RaftGroup:
             raise ChangeRefused(self.group, outcome.reason, outcome.detail)
         index: int = outcome
         return index
-
-    async def _change(
-        self,
-        timeout: float,
-        force: bool,
-        *,
-        add: dict[str, str] | None = None,
-        learn: dict[str, str] | None = None,
-        promote: list[str] | None = None,
-        demote: list[str] | None = None,
-        remove: list[str] | None = None,
-    ) -> None:
-        request = ChangeMembers(
-            add or {}, learn or {}, promote or [], demote or [], remove or [], force
-        )
-        await self._calls.change(request, timeout)
 
     # --- start and stop ---
 

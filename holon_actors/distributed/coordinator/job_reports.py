@@ -12,13 +12,13 @@ from typing import Any, NamedTuple
 
 from holon_actors.actors.remote.error_codec import describe, rebuild, remote_traceback
 from holon_actors.distributed.coordinator.job_store import JobStore
-from holon_actors.distributed.coordinator.job_table import StoredJob
 from holon_actors.distributed.coordinator.running_job import (
     JobLog,
     JobTimes,
     RunningJob,
     lines_from,
 )
+from holon_actors.distributed.coordinator.stored_jobs import StoredJob
 from holon_actors.distributed.errors import PoisonTask
 from holon_actors.distributed.messages import JobEnded
 from holon_actors.distributed.reports import JobDetails, JobPage, JobTrace

@@ -28,12 +28,12 @@ from holon_actors.distributed.coordinator.job_table import (
     JobAccepted,
     JobFinished,
     JobForgotten,
-    StoredResults,
     TasksBegun,
     TasksDone,
 )
 from holon_actors.distributed.coordinator.kept_reads import KeptReads
 from holon_actors.distributed.coordinator.running_job import JobTimes, RunningJob
+from holon_actors.distributed.coordinator.stored_jobs import StoredResults
 from holon_actors.distributed.coordinator.worker_registry import WorkerRegistry
 from holon_actors.distributed.errors import JobNotKept
 from holon_actors.distributed.packed import size_of

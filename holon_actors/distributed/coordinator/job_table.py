@@ -12,19 +12,6 @@ from holon_actors.distributed.messages import AddInput, OpenJob
 from holon_actors.distributed.plain_message import plain_message
 from holon_actors.distributed.reports import JobTrace, LogLine
 
-__all__ = [
-    "Change",
-    "JobAccepted",
-    "JobFinished",
-    "JobForgotten",
-    "JobTable",
-    "ResultsLost",
-    "StoredJob",
-    "StoredResults",
-    "TasksBegun",
-    "TasksDone",
-]
-
 
 @plain_message(name="holon.work.JobAccepted")
 class JobAccepted:

@@ -6,7 +6,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from holon_actors.distributed.coordinator.job_store import JobStore
-from holon_actors.distributed.coordinator.job_table import ResultsLost, StoredJob
+from holon_actors.distributed.coordinator.job_table import ResultsLost
+from holon_actors.distributed.coordinator.stored_jobs import StoredJob
 from holon_actors.distributed.coordinator.worker_registry import WorkerRegistry
 from holon_actors.distributed.kept import DropKept, KeptSent, ReadKept, SendKept
 from holon_actors.distributed.packed import Packed

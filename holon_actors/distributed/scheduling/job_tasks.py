@@ -19,8 +19,6 @@ if TYPE_CHECKING:
     from holon_actors.distributed.scheduling.flow_work import FlowWork
     from holon_actors.distributed.scheduling.worker import Lease
 
-__all__ = ["FlowKey", "JobPlan", "JobTasks", "Rank"]
-
 Rank = tuple[int, int]  # priority and depth
 
 _FIRST_SLICES = 32  # for each slot, until it is known how long an element takes

@@ -8,7 +8,7 @@ late, and are dropped.
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Hashable, Iterable, Iterator, Mapping
+from collections.abc import Hashable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import count, islice
 from math import ceil
@@ -258,14 +258,11 @@ class Scheduler:
 
     # --- jobs ---
 
-    def add_job(self, plan: JobPlan, now: float, done: Iterable[Span] = ()) -> JobTasks:
-        """Add a job. `done` are tasks whose results are there already."""
+    def add_job(self, plan: JobPlan, now: float) -> JobTasks:
+        """Add a job."""
         whole = self._placement.whole(Needs(plan.flow, plan.leaves, plan.labels), now)
         whole.jobs += 1
         job = self.jobs[plan.id] = JobTasks(plan, whole)
-        for span in done:
-            job.done.add(*span)
-            job.waiting.remove(*span)
         self._queue(job)
         return job
 

@@ -10,8 +10,9 @@ from typing import Any
 
 from aiohttp import HttpVersion11, web
 
+from holon_actors.integrations.content import ContentError
 from holon_actors.integrations.http.body_reading import BodyLimits, pass_within
-from holon_actors.integrations.http.messages import ContentError, Request, Response, Streamed, Take
+from holon_actors.integrations.http.messages import Request, Response, Streamed, Take
 
 Answer = Callable[[Request], Awaitable[Response]]
 

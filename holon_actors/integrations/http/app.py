@@ -18,7 +18,7 @@ from urllib.parse import unquote
 from holon_actors.errors import ConfigError
 from holon_actors.flows.inputs import NO_INPUT, NamedInput
 from holon_actors.flows.stages import is_durable
-from holon_actors.integrations.content import UNTYPED
+from holon_actors.integrations.content import UNTYPED, ContentError
 from holon_actors.integrations.http import jobs
 from holon_actors.integrations.http.binding import NO_BODY, Binding
 from holon_actors.integrations.http.conditions import READS, unmet_condition
@@ -43,13 +43,7 @@ from holon_actors.integrations.http.forms import (
     read_query,
 )
 from holon_actors.integrations.http.job_events import JobEvents
-from holon_actors.integrations.http.messages import (
-    BodyTooLarge,
-    BodyTooSlow,
-    ContentError,
-    Request,
-    Response,
-)
+from holon_actors.integrations.http.messages import BodyTooLarge, BodyTooSlow, Request, Response
 from holon_actors.integrations.http.problems import new_instance, other_method, problem, problem_of
 from holon_actors.integrations.http.routes import Endpoint, RouteTable
 from holon_actors.jobs import FINISHED

@@ -21,8 +21,8 @@ from holon_actors.flows.json_input import InputTypes
 from holon_actors.flows.route import Route
 from holon_actors.flows.schema import UNSETTABLE, schema_of
 from holon_actors.flows.shape import entry_chain, entry_of
+from holon_actors.integrations.content import ContentError
 from holon_actors.integrations.http.forms import FormFields, is_file, narrowed, resolved
-from holon_actors.integrations.http.messages import ContentError
 from holon_actors.typed_values.arrays import reader_of
 from holon_actors.typed_values.files import UploadFile
 from holon_actors.typed_values.hints import mentions

@@ -10,7 +10,8 @@ import asyncio
 import zlib
 from collections.abc import AsyncIterator
 
-from holon_actors.integrations.http.messages import BodyTooLarge, BodyTooSlow, ContentError, Take
+from holon_actors.integrations.content import ContentError
+from holon_actors.integrations.http.messages import BodyTooLarge, BodyTooSlow, Take
 
 _GZIP_OR_ZLIB = 32 + zlib.MAX_WBITS
 _MEMBERS_MAX = 1_000  # each one costs a copy of the rest of its piece

@@ -13,8 +13,8 @@ from urllib.parse import parse_qsl, unquote
 
 from python_multipart import MultipartParser
 
+from holon_actors.integrations.content import ContentError
 from holon_actors.integrations.http.content import NOT_TEXT, text_value
-from holon_actors.integrations.http.messages import ContentError
 from holon_actors.typed_values.files import BINARY, UploadFile
 
 _FIELDS_MAX = 1_000

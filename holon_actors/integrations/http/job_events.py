@@ -15,9 +15,9 @@ from math import inf
 from typing import Any, Self, TypeVar
 from urllib.parse import parse_qsl
 
-from holon_actors.integrations.content import UNTYPED
+from holon_actors.integrations.content import UNTYPED, ContentError
 from holon_actors.integrations.http import events
-from holon_actors.integrations.http.messages import ContentError, Request, Response
+from holon_actors.integrations.http.messages import Request, Response
 from holon_actors.integrations.http.problems import problem, problem_of
 from holon_actors.serving import Answer, Code
 from holon_actors.serving.errors import ServerDraining, TooManyStreams

@@ -9,24 +9,12 @@ from typing import TYPE_CHECKING, Any, Protocol
 from urllib.parse import quote
 
 from holon_actors.flows.running import Origin
-from holon_actors.integrations.content import ContentError
 from holon_actors.serving import Call
 from holon_actors.trace_context import TraceContext
 from holon_actors.util.headers import JoinedLater
 
 if TYPE_CHECKING:
     from holon_actors.integrations.http.body_reading import BodyLimits
-
-__all__ = [
-    "BodyTooLarge",
-    "BodyTooSlow",
-    "CallerLeft",
-    "ContentError",
-    "Request",
-    "Response",
-    "Streamed",
-    "Take",
-]
 
 
 class BodyTooLarge(Exception):

@@ -17,9 +17,9 @@ from urllib.parse import quote, urlencode
 
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.inputs import NO_INPUT, Args, Parameters
+from holon_actors.integrations.content import ContentError
 from holon_actors.integrations.http.content import with_text
 from holon_actors.integrations.http.forms import is_file, read_path, read_query, resolved
-from holon_actors.integrations.http.messages import ContentError
 from holon_actors.serving.parameters import (
     arguments_for,
     only_argument,

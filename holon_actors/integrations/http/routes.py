@@ -14,9 +14,9 @@ from holon_actors.flows import Flow, flow
 from holon_actors.flows.result_type import result_encoder, result_hint
 from holon_actors.flows.route import METHODS, Route, Segment
 from holon_actors.flows.stages import is_durable
+from holon_actors.integrations.content import ContentError
 from holon_actors.integrations.http.binding import Binding
 from holon_actors.integrations.http.body_reading import BodyLimits
-from holon_actors.integrations.http.messages import ContentError
 from holon_actors.serving import Catalog, NameNeeded, ServedFlow
 from holon_actors.typed_values.adapters import has_secrets
 from holon_actors.typed_values.files import FileResponse

@@ -27,10 +27,10 @@ from holon_actors.distributed.coordinator.job_table import (
     Change,
     JobAccepted,
     JobFinished,
-    StoredResults,
     TasksDone,
 )
 from holon_actors.distributed.coordinator.replicated_store import JobMachine
+from holon_actors.distributed.coordinator.stored_jobs import StoredResults
 from holon_actors.distributed.messages import AddInput, OpenJob
 from holon_actors.distributed.packed import Packed, pack, size_of, unpack
 from holon_actors.storage import StorageError

@@ -11,8 +11,8 @@ import pytest
 
 from holon_actors import flow
 from holon_actors.actors import DeadLetter
-from holon_actors.cli.attach.connection import Access
 from holon_actors.cli.attach.following import followed
+from holon_actors.cli.attach.targets import Access
 from holon_actors.distributed import Coordinator, CoordinatorClient, Worker
 from holon_actors.distributed.coordinator import job_reports, stored_jobs
 from holon_actors.distributed.messages import OpenJob

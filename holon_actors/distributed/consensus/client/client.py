@@ -51,12 +51,12 @@ class RaftClient:
         self.group = group
         self._settings = settings or RaftSettings()
         self._targets = Targets(members)
-        self._system = system
         self._own_system: ActorSystem | None = None
         if system is None:
-            self._system = self._own_system = ActorSystem(
+            system = self._own_system = ActorSystem(
                 name, security=security, insecure=insecure, heartbeat=_HEARTBEAT_S
             )
+        self._system = system
         self._open_calls: BaseClient | None = None
         self._entered = False
         self._closed = False
@@ -104,7 +104,6 @@ class RaftClient:
             raise ConfigError("the client is closed: create a new one")
         if self._open_calls is None:
             system = self._system
-            assert system is not None
             system.clock()  # starts the system
             sender = RequestSender(system, self.group, self._targets, self._settings.attempt_s)
             self._open_calls = BaseClient(system, sender, self.group, self._settings)

@@ -33,13 +33,13 @@ from holon_actors.distributed.consensus.member.log_writer import NotSynced
 from holon_actors.distributed.consensus.member.lost_log import log_lost
 from holon_actors.distributed.consensus.member.member_state import MemberState
 from holon_actors.distributed.consensus.member.peers import Peers
+from holon_actors.distributed.consensus.wire.message_fields import can_be_name
 from holon_actors.distributed.consensus.wire.peer_messages import (
     LOST_LOG,
     OTHER_LOG,
     PROTOCOL,
     Greeted,
     MemberHandshake,
-    can_be_name,
 )
 
 

@@ -30,6 +30,7 @@ from holon_actors.distributed.consensus.member.identity import GroupIdentity, Re
 from holon_actors.distributed.consensus.member.lost_log import LostLog
 from holon_actors.distributed.consensus.member.member_state import MemberState
 from holon_actors.distributed.consensus.member.peers import Peers, elsewhere
+from holon_actors.distributed.consensus.wire.message_fields import can_be_name
 from holon_actors.distributed.consensus.wire.peer_messages import (
     LOST_LOG,
     PROTOCOL,
@@ -40,7 +41,6 @@ from holon_actors.distributed.consensus.wire.peer_messages import (
     OtherGroup,
     Packed,
     UnknownToReceiver,
-    can_be_name,
     decode,
     encode,
     unpack,

@@ -29,7 +29,6 @@ from holon_actors.distributed.consensus.core.entries import Entry, SnapshotMeta
 from holon_actors.distributed.consensus.core.messages import Message
 from holon_actors.distributed.consensus.wire.message_fields import (
     FieldCodec,
-    can_be_name,
     is_large,
     is_required,
     reader_of,
@@ -38,27 +37,6 @@ from holon_actors.distributed.consensus.wire.message_fields import (
 from holon_actors.distributed.consensus.wire.packing import pack_entries
 from holon_actors.errors import HolonError
 from holon_actors.util.wire_names import wire_named
-
-__all__ = [
-    "KINDS",
-    "LOST_LOG",
-    "OTHER_LOG",
-    "PROTOCOL",
-    "Blobs",
-    "Greeted",
-    "MalformedMessage",
-    "MemberHandshake",
-    "OtherGroup",
-    "Packed",
-    "PeerCodec",
-    "PeerMessage",
-    "SnapshotPart",
-    "UnknownToReceiver",
-    "can_be_name",
-    "decode",
-    "encode",
-    "unpack",
-]
 
 PROTOCOL: Final = 2  # the newest that this version speaks
 

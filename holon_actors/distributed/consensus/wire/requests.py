@@ -107,6 +107,19 @@ class ChangeMembers(Request[Answers]):
     force: bool = False
 
 
+def change_of(
+    force: bool,
+    *,
+    add: dict[str, str] | None = None,
+    learn: dict[str, str] | None = None,
+    promote: Iterable[str] = (),
+    demote: Iterable[str] = (),
+    remove: Iterable[str] = (),
+) -> ChangeMembers:
+    """Return a request that changes only what is given."""
+    return ChangeMembers(add or {}, learn or {}, list(promote), list(demote), list(remove), force)
+
+
 @message(name="holon.raft.HandOver")
 class HandOver(Request[Answers]):
     """Asks the leader to transfer its leadership to `target`; "" lets the leader choose."""
