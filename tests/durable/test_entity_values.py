@@ -7,7 +7,10 @@ from collections import deque
 from dataclasses import InitVar, dataclass, field, make_dataclass
 from decimal import Decimal
 from functools import cached_property
+from io import StringIO
+from ipaddress import ip_network
 from itertools import count
+from pathlib import Path
 from random import Random
 from typing import Annotated, Any, NamedTuple
 from uuid import UUID, uuid4
@@ -710,6 +713,9 @@ class Gauge:
         (Gauge, Gauge.advance, True),
         (lambda: Gauge(uuid4().hex), Gauge.advance, True),
         (count, next, True),
+        (StringIO, lambda text: text.write("a"), True),
+        (lambda: Path("a") / "b", str, False),
+        (lambda: [Gauge(), ip_network("10.0.0.0/8")], lambda both: both[1].hostmask, False),
         (lambda: iter(range(9)), next, True),
         (lambda: (each for each in "abc"), next, True),
         (lambda: Random(7), Random.random, True),

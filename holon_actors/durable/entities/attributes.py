@@ -12,15 +12,19 @@ import logging
 from collections import Counter
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from functools import cache
 from typing import Any, NamedTuple
 
 from holon_transports.codec.stored import is_data
 from holon_transports.errors import CodecError
 
 from holon_actors.durable.codec import value_digest, wire_digest
-from holon_actors.durable.entities.object_contents import values_in
-from holon_actors.durable.entities.shared_objects import Objects, objects_in, other_attributes
+from holon_actors.durable.entities.object_contents import RANDOM, Path, values_in
+from holon_actors.durable.entities.shared_objects import (
+    Objects,
+    objects_in,
+    other_attributes,
+    public_attributes,
+)
 from holon_actors.typed_values.hints import resolved_hints
 
 Digests = dict[tuple[int, str], tuple[Any, bytes | None]]  # (id, attribute): (object, digest)
@@ -36,22 +40,25 @@ _CHANGED = (
 )
 
 
-class _Content(NamedTuple):
-    """What is in an attribute, also where a digest does not look."""
+class _Value(NamedTuple):
+    """A value within an attribute. It is the same for an equal state."""
 
-    owner: Any
-    values: object
-    random_states: object
-
-
-Contents = dict[tuple[int, str], _Content]  # by the id of the owner, and the attribute
+    place: tuple[str, str, Path]  # the name of the owner's class, the attribute, the path in that
+    content: object
 
 
-class Watched(NamedTuple):
-    """The attributes of one state."""
+Values = dict[tuple[int, object], _Value]  # by the id of the owner, and the place
 
-    digests: Digests  # of the public ones, after the latest turn
-    contents: Contents  # of all, after the load or the latest comparison
+
+@dataclasses.dataclass
+class Watched:
+    """The attributes of one state: the `digests` of the public ones after the latest turn, and the
+    `values` in all after the load or the latest comparison.
+    """
+
+    digests: Digests
+    values: Values = dataclasses.field(default_factory=dict)
+    owners: object = None  # so that no other object gets their ids
 
 
 class Attributes:
@@ -60,16 +67,17 @@ class Attributes:
     """
 
     def __init__(self, name: str, cls: type, fields: Iterable[str], nested: Iterable[type]) -> None:
-        self._name = name
+        self._name, self._package = name, cls.__module__.partition(".")[0]
         self._fields = (*fields, "__pydantic_extra__")
         self.known = {*self._fields}  # and the private ones, and those that a constructor derives
         self._has_nested = self._has_nested_public = False  # in a dumped state
-        self._derived = _unhinted_containers(cls)  # and the public ones that are known
+        # The public containers of the class, and the public attributes that are known.
+        self._derived = {name for name in _unhinted_containers(cls) if not name.startswith("_")}
         self._private: set[str] = set()
         self._of_classes = {  # all entities share these
             (each, own): _digest_of(getattr(each, own), wire_digest)
-            for each in nested
-            for own in _unhinted_containers(each)
+            for each in (cls, *nested)
+            for own in _unhinted_containers(each) - (self._derived if each is cls else set())
         }
         self._has_post_init = any(map(_has_post_init, (cls, *nested)))
         self._turns: Counter[type] = Counter()  # by the class of the message
@@ -106,16 +114,15 @@ class Attributes:
 
     def watch(self, state: Any) -> Watched:
         """Return the attributes of a state before its first turn."""
-        watched = Watched(self._digests(state), {})
-        with suppress(Exception):  # of the user's classes; a warning must not fail the turn
-            watched.contents.update(self._contents(state) if self.are_watched else ())
+        watched = Watched(self._digests(state))
+        if self.are_watched:
+            with suppress(Exception):  # of the user's classes; a warning must not fail the turn
+                watched.values, watched.owners = self._values(state)
         return watched
 
-    def check(
-        self, state: Any, watched: Watched, load: Callable[[], Any], handled: type
-    ) -> Watched:
-        """Return the attributes after a turn. Raises `CodecError` if it has changed a public one to
-        a value that `load` would not derive again.
+    def check(self, state: Any, watched: Watched, load: Callable[[], Any], handled: type) -> None:
+        """Note the attributes after a turn. Raises `CodecError` if it has changed a public one to a
+        value that `load` would not derive again.
         """
         before, after = watched.digests, self._digests(state)
         if changed := [key for key in after if after[key][1] != before.get(key, (None, b""))[1]]:
@@ -126,10 +133,10 @@ class Attributes:
                 is_of_class = owner is state and name not in attributes_of(loaded)
                 if (is_of_class and key in before) or (_digest_of(owner), name, own) not in derived:
                     raise self._not_a_field(owner, name)
+        watched.digests = after
         self._turns[handled] = count = self._turns[handled] + 1
         if count <= _COMPARED_TURNS or count.bit_count() == 1:  # a constructor may be slow
             self.compare(state, watched, load)
-        return Watched(after, watched.contents)
 
     def compare(self, state: Any, watched: Watched, load: Callable[[], Any]) -> None:
         """Log the attributes that `load` would give other values."""
@@ -141,64 +148,57 @@ class Attributes:
             for name in self._fields if self._has_post_init else ():
                 if len({_digest_of(getattr(each, name, None)) for each in (state, first)}) > 1:
                     self.warn_once(_CHANGED.format(name))
-            now, before = self._contents(state), watched.contents.copy()
-            watched.contents.clear()
-            watched.contents.update(now)
-            changed = {key for key in now if before.get(key, now[key]).values != now[key].values}
-            loads = self._contents(first), cache(lambda: self._contents(load()))
-            self._warn_of_differences("values", now, *loads, changed)
-            self._warn_of_differences("random_states", now, *loads, set())
+            for cls_name, name in sorted(self._differing(state, watched, first, load)):
+                self.warn_once(_DIFFERS.format(name, cls_name))
 
-    def _warn_of_differences(
-        self,
-        part: str,
-        now: Contents,
-        first: Contents,
-        second: Callable[[], Contents],
-        changed: Any,
-    ) -> None:
-        """Log the attributes that differ from those of a load. Some differ between any two loads,
-        such as one that is derived from the time. Those count only if a handler has `changed` them.
+    def _differing(
+        self, state: Any, watched: Watched, first: Any, load: Callable[[], Any]
+    ) -> set[tuple[str, str]]:
+        """Return the attributes that differ from those of a load. Some values differ between any
+        two loads, such as the time. Those count only if a handler has changed them.
         """
+        before, (now, owners) = watched.values, self._values(state)
+        watched.values, watched.owners = now, owners
+        own, loaded = Counter(now.values()), Counter(self._values(first)[0].values())
+        if own == loaded:
+            return set()
+        again = Counter(self._values(load())[0].values())
+        varying = {each.place for each in (loaded - again) + (again - loaded)}
+        changed = {each.place for key, each in now.items() if before.get(key, each) != each}
+        ignored = varying - {place for place in changed if place[2][-1:] != (RANDOM,)}
+        return {each.place[:2] for each in own - loaded if each.place not in ignored}
 
-        def places(contents: Contents) -> dict[tuple[int, str], tuple[object, str, object]]:
-            used = {key: each for key, each in contents.items() if getattr(each, part)}
-            return {k: (_digest_of(v.owner), k[1], getattr(v, part)) for k, v in used.items()}
-
-        loaded = {*places(first).values()}
-        differing = [key for key, place in places(now).items() if place not in loaded]
-        varying = loaded ^ {*places(second()).values()} if differing else set()
-        ignored = {name for _, name, _ in varying}
-        for key in differing:
-            if key[1] not in ignored or key in changed:
-                self.warn_once(_DIFFERS.format(key[1], type(now[key].owner).__name__))
-
-    def _places(self, state: Any, *, with_private: bool) -> list[tuple[Any, str, Any]]:
-        """Return the owner, the name and the value of the attributes at any depth."""
-        names = sorted(self._derived | self._private if with_private else self._derived)
-        found = [(state, name, getattr(state, name, None)) for name in names]
-        if self._has_nested if with_private else self._has_nested_public:
-            objects = objects_in([getattr(state, name, None) for name in self._fields])
-            for alike, name in other_attributes(objects):
-                places = ((each, name, getattr(each, name, None)) for each in alike)
-                if not name.startswith("_"):
-                    found += places
-                elif with_private:  # data is stored
-                    found += (each for each in places if not is_data(each[2]))
-        return found
+    def _objects_in(self, state: Any) -> Objects:
+        return objects_in([getattr(state, name, None) for name in self._fields])
 
     def _digests(self, state: Any) -> Digests:
-        found = self._places(state, with_private=False)
+        """Return the digests of the public attributes at any depth."""
+        places = [(state, name) for name in sorted(self._derived)]
+        places += public_attributes(self._objects_in(state)) if self._has_nested_public else ()
+        found = [(owner, name, getattr(owner, name, None)) for owner, name in places]
         distinct = {id(value): value for *_, value in found}  # many may refer to their parent
         digests = {key: _digest_of(value, wire_digest) for key, value in distinct.items()}
         return {(id(of), name): (of, digests[id(value)]) for of, name, value in found}
 
-    def _contents(self, state: Any) -> Contents:
-        found, made = self._places(state, with_private=True), dict[int, tuple[object, object]]()
-        for key, value in {id(value): value for *_, value in found}.items():
-            values, random_states = ((), ()) if is_data(value) else values_in(value)
-            made[key] = (_digest_of(value, wire_digest), values), random_states
-        return {(id(of), name): _Content(of, *made[id(value)]) for of, name, value in found}
+    def _values(self, state: Any) -> tuple[Values, object]:
+        """Return the values in the attributes at any depth, and the owners of those."""
+        objects = self._objects_in(state) if self._has_nested else {}
+        found = [(state, n, getattr(state, n, None)) for n in self._derived | self._private]
+        for alike, name in other_attributes(objects):
+            places = ((each, name, getattr(each, name, None)) for each in alike)
+            # Private data is stored with its object.
+            found += (each for each in places if name[0] != "_" or not is_data(each[2]))
+        owners = {id(state), *(id(owner) for owner, *_ in found)}
+        contents: dict[int, list[tuple[Path, object]]] = {}
+        values: Values = {}
+        for owner, name, value in found:
+            if id(value) not in contents:
+                inner = () if is_data(value) else values_in(value, owners, self._package)
+                contents[id(value)] = [(("digest",), _digest_of(value, wire_digest)), *inner]
+            for path, content in contents[id(value)]:
+                place = type(owner).__name__, name, path
+                values[id(owner), place] = _Value(place, content)
+        return values, found
 
     def warn_once(self, text: str) -> None:
         """Log a warning about the entity type, unless it was logged before."""
@@ -233,10 +233,10 @@ def _has_post_init(cls: type) -> bool:
 
 
 def _unhinted_containers(cls: type) -> set[str]:
-    """Return the public lists, dicts and sets of a class that lack a hint, and so are no fields."""
+    """Return the lists, dicts and sets of a class that lack a hint, and so are no fields."""
     if not dataclasses.is_dataclass(cls):
         return set()
     members = (each for base in cls.__mro__ for each in vars(base).items())
     found = {name for name, each in members if isinstance(each, list | dict | set)}
     found -= {*resolved_hints(cls), *cls.__dataclass_fields__}
-    return {name for name in found if not name.startswith("_")}
+    return {name for name in found if not name.startswith("__")}

@@ -167,7 +167,7 @@ class Turns:
         # The instance's state between turns. After a reload its bytes may differ from `state`,
         # for example in the order of a set.
         self._expected = self.state
-        self._watched = Watched({}, {})  # that state's attributes that are no fields
+        self._watched = Watched({})  # that state's attributes that are no fields
         self._marker: Callable[[], _Marker | None] = _no_marker
         self._needs_check = False  # the state may have been changed since the last turn
 
@@ -384,7 +384,7 @@ class Turns:
         before, after = self.state, self._kind.dump(instance.state, self._unknown, max_bytes=limit)
         if (attributes := self._kind.attributes).are_watched:
             load = partial(self._state_in, after)
-            self._watched = attributes.check(instance.state, self._watched, load, handled)
+            attributes.check(instance.state, self._watched, load, handled)
         self.state = self._expected = after
         return Handled(data, None if self.state == before else self.state, effects)
 
