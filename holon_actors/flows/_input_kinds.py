@@ -5,6 +5,7 @@ container that may hold such a thing.
 from __future__ import annotations
 
 import gc
+import os
 import sys
 from collections import ChainMap, UserDict, UserList, deque
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, MutableMapping
@@ -266,6 +267,16 @@ def watched(items: Any) -> Callable[[], bool]:
     """Return what tells whether an iterator or a file may have been read since now."""
     at = _position_of(items)
     return lambda: not is_at_start(items) if at is None else _position_of(items) != at
+
+
+def watched_for_bypass(file: Any) -> Callable[[], bool] | None:
+    """Return what tells whether the descriptor of an unread compressed file has moved by itself."""
+    with suppress(Exception):
+        if type(file).__module__ in ("gzip", "bz2", "lzma") and not file._buffer.raw.tell():
+            position = partial(os.lseek, file.fileno(), 0, os.SEEK_CUR)
+            at = position()
+            return lambda: not (file.closed or file._buffer.raw.tell()) and position() != at
+    return None
 
 
 def _position_of(file: Any) -> int | None:

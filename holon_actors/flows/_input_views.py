@@ -9,7 +9,7 @@ from collections import deque
 from collections.abc import Callable, Generator
 from contextlib import suppress
 from copy import copy
-from functools import cached_property, partial
+from functools import partial
 from io import FileIO
 from itertools import filterfalse
 from threading import RLock
@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from weakref import WeakSet, ref
 
 from holon_actors.flows._input_classes import may_restart
-from holon_actors.flows._input_descriptors import LOCKING, Descriptor, reopened
+from holon_actors.flows._input_descriptors import Descriptor, may_lock, reopened
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.util.flow_warnings import warn_once
 
@@ -42,7 +42,7 @@ _INTERRUPTED = (
     "the input can be read only once, and a reader was cancelled while it waited for an item;"
     " pass a list"
 )
-_SHARED = "the %s of a file shares its position with the other readers of that file; pass a path"
+_SHARED = "the %s of a file shares its position with other readers; to read from it, pass a path"
 _SIZED_EVERY = 16  # small items; those in between count as much as the last one that was measured
 _HEADER_BYTES = 48  # of a string, which are no data
 _SAMPLE = 100  # of the parts on one level of an item
@@ -424,19 +424,17 @@ class FileReader(_View):
         self._target.seek(self.tell())
         return copy, (self._target,)
 
-    @cached_property
+    @property
     def buffer(self) -> Any:
         """The bytes of a text file."""
-        if self._at is None or self._target.writable():
-            return self.__getattr__("buffer")
-        return FileReader(self._target.buffer, self._at, self._lock, self)
+        return self._target.buffer if self._is_last() else BufferReader(self)
 
     def fileno(self) -> int:
         """Return a descriptor that has the position of this reader, if the system can make one."""
         with self._lock:
             shared: int = self._file.fileno()
-            if self._needs_descriptor() and LOCKING.isdisjoint(sys._getframe(1).f_code.co_names):
-                if self._descriptor is None:
+            if self._needs_descriptor() and not may_lock(sys._getframe(1)):
+                if self._descriptor is None or not self._descriptor.is_open():
                     self._descriptor = reopened(self._file)
                 if self._descriptor is not None:
                     self._call(self._file.fileno)  # which moves it
@@ -457,19 +455,26 @@ class FileReader(_View):
         if self._at is not None:
             warn_once(_SHARED, part)
 
+    def _catch_up(self) -> None:
+        """Move the file past what was read from the descriptor, unless another has moved it."""
+        with suppress(OSError, ValueError):
+            if (own := self._descriptor) is not None and own.at == self._target.tell():
+                self.tell()
+
     def _is_last(self) -> bool:
         return self._at is None and self._turns() is None
 
     def _call(self, method: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
         with self._lock:
-            if (own := self._descriptor) is not None and own.has_moved():
+            if (own := self._descriptor) is None or not own.is_open():
+                return self._at_position(method, *args, **kwargs)
+            if own.has_moved():
                 self._at_position(self._target.seek, own.at)
             try:
                 return self._at_position(method, *args, **kwargs)
             finally:
-                if own is not None:
-                    with suppress(OSError):  # a text file has no position while it is iterated
-                        own.move(self._target.tell() if self._at is None else self._at)
+                with suppress(OSError):  # a text file has no position while it is iterated
+                    own.move(self._target.tell() if self._at is None else self._at)
 
     def _at_position(self, method: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
         if self._at is None:
@@ -492,6 +497,22 @@ class FileReader(_View):
         raise StopIteration
 
 
+class BufferReader(FileReader):
+    """The bytes of a text file, at the position of that file's reader."""
+
+    def __init__(self, text: FileReader) -> None:
+        self._text, self._target, self._file = text, text._target.buffer, text._file.buffer
+        vars(self).update(fileno=text.fileno, _share=text._share, _is_last=text._is_last)
+
+    def _call(self, method: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
+        def call() -> Any:
+            if (at := self._text._at) is not None:
+                self._text._target.seek(at)  # it has decoded more than it has returned
+            return method(*args, **kwargs)
+
+        return self._text._call(call)
+
+
 class OutputReader(FileReader):
     """A file that was written up to its position. Its users share that position to write more. Each
     has its own from a `seek` until it may write.
@@ -499,9 +520,17 @@ class OutputReader(FileReader):
 
     __setattr__ = _set_on_target
 
+    def __init__(self, file: Any, lock: RLock, displaced: list[int]) -> None:
+        """`displaced` has the shared position while a reader has moved the file elsewhere."""
+        super().__init__(file, None, lock)
+        self._displaced = displaced
+
+    def __del__(self) -> None:
+        self._catch_up()
+
     def seek(self, *position: Any, **named: Any) -> Any:
         self._at = self.tell()
-        return super()._call(self._target.seek, *position, **named)
+        return self._call(self._target.seek, *position, **named)
 
     def close(self) -> None:
         self._target.close()
@@ -514,31 +543,43 @@ class OutputReader(FileReader):
         return self._at < os.fstat(self._file.fileno()).st_size
 
     def _share_descriptor(self) -> None:
-        if self._needs_descriptor():
-            super()._share_descriptor()
-        else:
-            self.tell()  # which moves the file
-            self._at = None
+        if not self._needs_descriptor():
+            self._start_writing()
+        super()._share_descriptor()
+        warn_once(_SHARED, "descriptor")  # its user may yet seek and read
 
     def _call(self, method: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
-        result = super()._call(method, *args, **kwargs)
-        if getattr(method, "__name__", "").startswith("write"):
-            self._at = self._descriptor = None
-        return result
+        with self._lock:
+            if getattr(method, "__name__", "").startswith(("write", "truncate")):
+                self._start_writing()
+            elif self._at is not None and not self._displaced:
+                self._displaced.append(self._target.tell())
+            return super()._call(method, *args, **kwargs)
+
+    def _start_writing(self) -> None:
+        """Move the file to where this user writes, which is the shared position from now on."""
+        with self._lock:
+            if self._at is not None:
+                self.tell()  # which moves the file
+            elif self._displaced:
+                self._target.seek(self._displaced[0])
+            self._at = None
+            self._displaced.clear()
 
     @property
     def buffer(self) -> Any:
         """The bytes of a text file, which may be written."""
         self._call(self._target.flush)
-        if self._at is not None and self._needs_descriptor():
-            self._share("attribute 'buffer'")
-        self._at = self._descriptor = None
+        if self._needs_descriptor():
+            return BufferReader(self)
+        self._start_writing()
         return self._target.buffer
 
 
 def rewind(file: Any, at: int) -> None:
     """Move a file to a position. Its descriptor moves too, which a program may read from."""
-    binary = getattr(file, "buffer", file)
+    real = file._file if issubclass(type(file), FileReader) else file
+    binary = getattr(real, "buffer", real)
     if type(binary).__module__ == "tempfile" or type(getattr(binary, "raw", None)) is FileIO:
         with suppress(OSError):  # a file of the kernel has no end
             file.seek(0, os.SEEK_END)  # or the next `seek` may move only within the buffer
@@ -565,8 +606,4 @@ class Turns:
         return self._latest
 
     def __del__(self) -> None:
-        """Move the file past what the last reader has read from its descriptor."""
-        own = self._latest._descriptor
-        with suppress(OSError, ValueError):
-            if own is not None and own.at == self._file.tell():  # nothing else has moved it
-                self._latest.tell()
+        self._latest._catch_up()

@@ -12,6 +12,7 @@ import gc
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from copy import copy
+from functools import partial
 from io import SEEK_END
 from itertools import filterfalse, islice
 from threading import RLock
@@ -33,6 +34,7 @@ from holon_actors.flows._input_kinds import (
     is_input,
     kind_of,
     watched,
+    watched_for_bypass,
     watched_for_loss,
 )
 from holon_actors.flows._input_search import Search, tables
@@ -235,8 +237,11 @@ class Readers:
         except (OSError, AttributeError):  # a text file has no position while it is iterated
             return self._of_iterator(file) if isinstance(file, Iterator) else None
         lock, is_shared = RLock(), is_shared or self._together
+        if was_bypassed := watched_for_bypass(file):
+            self._shared.append((was_bypassed, "the descriptor of a compressed file"))
         if is_output:
-            return (lambda _: OutputReader(file, None, lock)) if at and self._together else None
+            make_output = partial(OutputReader, file, lock, [])
+            return (lambda _: make_output()) if at and self._together else None
 
         def make(is_last: bool) -> Any:
             if is_shared and not is_last:

@@ -5,6 +5,7 @@ import copy
 import csv
 import fcntl
 import gc
+import gzip
 import io
 import json
 import os
@@ -321,7 +322,7 @@ def test_the_descriptors_of_branches_release_no_lock(text_file, is_locked_first)
 def test_what_bypasses_the_position_of_a_branch_is_logged(text_file, use, caplog):
     warn_once.cache_clear()
     twice(use)(text_file)
-    assert "shares its position with the other readers" in caplog.text
+    assert "shares its position with other readers" in caplog.text
 
 
 def test_a_branch_writes_to_a_written_file_in_every_way_and_closes_it(tmp_path):
@@ -359,3 +360,79 @@ async def test_branches_append_to_a_written_file_or_read_it_from_their_own_posit
         report.write(b"a")
         await twice(append)(report)
         assert await twice(send)(report) == [b"abbcc"] * 2
+
+
+@pytest.mark.parametrize("opened", [io.BytesIO, tempfile.TemporaryFile])
+async def test_a_branch_that_reads_a_written_file_does_not_move_where_another_writes(opened):
+    async def read(file):
+        file.seek(0)
+        for _ in range(3):
+            file.read(1)
+            await asyncio.sleep(0)
+
+    async def append(file):
+        for part in (b"e", b"f"):
+            await asyncio.sleep(0)
+            file.write(part)
+
+    with opened() as report:
+        report.write(b"abcd")
+        await flows.parallel([read, append])(report)
+        report.seek(0)
+        assert report.read() == b"abcdef"
+
+
+def test_the_bytes_of_a_text_file_are_at_the_position_of_its_reader(text_file):
+    def read(file):
+        parts = [file.readline(), file.buffer.read(1), file.read()]
+        file.seek(0)
+        return [*parts, file.buffer.read()]
+
+    assert twice(read)(text_file) == [["a\n", b"b", "\n", b"a\nb\n"]] * 2
+
+
+def test_a_retry_within_a_branch_reads_all_bytes_without_a_warning(text_file, caplog):
+    warn_once.cache_clear()
+    attempts = failing_once(lambda file: file.buffer.read())
+    assert flows.parallel([attempts, len_of])(text_file) == [[b"a\nb\n"] * 2, 4]
+    assert "shares its position" not in caplog.text
+
+
+def len_of(file):
+    return len(file.read())
+
+
+def lock(descriptor):
+    fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+
+
+async def test_branches_that_lock_their_file_do_not_wait_for_each_other(text_file):
+    async def read(file):
+        lock(file.fileno())
+        await asyncio.sleep(0)
+        return file.read()
+
+    assert await twice(read)(text_file) == ["a\nb\n"] * 2
+
+
+@needs_proc
+def test_a_descriptor_that_its_user_has_closed_is_not_closed_again(text_file, tmp_path):
+    def reuse(file):
+        return os.dup2(other.fileno(), file.fileno())  # which closes it
+
+    with (tmp_path / "other").open("w") as other:
+        number, _ = flows.parallel([reuse, len_of])(text_file)
+        gc.collect()
+        assert os.write(number, b"a") == 1
+        os.close(number)
+
+
+def test_the_second_reader_of_the_descriptor_of_a_compressed_file_is_logged(tmp_path, caplog):
+    warn_once.cache_clear()
+    (tmp_path / "rows").write_bytes(gzip.compress(b"a"))
+    with gzip.open(tmp_path / "rows") as file:
+        assert failing_once(lambda file: file.read())(file) == [b"a"] * 2
+        assert "a compressed file" not in caplog.text
+    with gzip.open(tmp_path / "rows") as file:
+        failing_once(lambda file: os.read(file.fileno(), 99))(file)
+    assert "the descriptor of a compressed file" in caplog.text
