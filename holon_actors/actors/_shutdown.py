@@ -10,6 +10,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from holon_actors.actors.kernel import _lifecycle
+from holon_actors.actors.kernel._overdue import abandon
 from holon_actors.actors.kernel.reasons import STOPPED
 from holon_actors.actors.kernel.snapshot import take_snapshot
 from holon_actors.util.wire_names import wire_named
@@ -114,7 +115,7 @@ async def _stop_own(own: Cell) -> None:
             await _lifecycle.until_gone(own)
     except TimeoutError:
         _lifecycle.kill(own)
-        _lifecycle.abandon(own)
+        abandon(own)
 
 
 async def _kill_all(system: ActorSystem) -> None:
@@ -126,7 +127,7 @@ async def _kill_all(system: ActorSystem) -> None:
         except TimeoutError:
             continue
         return
-    _lifecycle.abandon(system._user)
+    abandon(system._user)
     try:
         async with asyncio.timeout(_FINALLY_S):
             await _lifecycle.until_gone(system._user)

@@ -20,8 +20,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.remote.conversation import Conversation
     from holon_actors.actors.system import ActorSystem
 
-__all__ = ["METRICS", "read_system"]
-
 ACTORS = Metric("holon_actors", "gauge", "Live actors, by class.", ("actor",))
 SPAWNED = Metric(
     "holon_actors_spawned_total", "counter", "Actors spawned since the system started."

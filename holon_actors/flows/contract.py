@@ -19,14 +19,13 @@ from holon_actors.flows.inputs import AS_IT_IS, Parameters, parameters_of
 from holon_actors.flows.resources import Resource, check_sync_needs, needed_by_hint, needs_of
 from holon_actors.typed_values.hints import (
     annotated_in,
-    annotations_of,
     bare,
     field_defaults,
     hints_of,
     resolved_hints,
-    signature_of,
     with_real_defaults,
 )
+from holon_actors.util.annotations import annotations_of, signature_of
 
 _ONE_VALUE = Signature([Parameter("value", Parameter.POSITIONAL_ONLY)])
 

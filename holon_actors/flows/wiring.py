@@ -20,21 +20,6 @@ from holon_actors.flows.stopping import DirectCall, as_cleanup, raise_if_stopped
 if TYPE_CHECKING:
     from holon_actors.flows.flow import Flow
 
-__all__ = [
-    "Part",
-    "Wiring",
-    "child_path",
-    "compile_plain",
-    "compile_traced",
-    "extend_path",
-    "lifted",
-    "locate_async",
-    "locate_sync",
-    "located",
-    "reported",
-    "rooted",
-]
-
 
 def compile_plain(flow: Flow[Any, Any]) -> SyncCall | AsyncCall:
     """Return a callable that applies `flow` to one input."""

@@ -26,8 +26,6 @@ from holon_actors.util.secret_errors import without_secrets
 from holon_actors.util.tracebacks import TRACEBACK_TITLE, application_frames
 from holon_actors.util.user_errors import error_text
 
-__all__ = ["Describe", "PackedError", "error_text", "pack_error", "type_name", "unpack_error"]
-
 # Pickled forms of one exception. The receiver takes the first one that it can load.
 PackedError: TypeAlias = tuple[bytes, ...]
 

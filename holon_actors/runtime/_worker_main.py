@@ -22,7 +22,7 @@ from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.flows.stopping import Stop, stops
-from holon_actors.interprocess.error_parts import error_text, pack_error, type_name
+from holon_actors.interprocess.error_parts import pack_error, type_name
 from holon_actors.interprocess.log_records import Levels, LogSender
 from holon_actors.interprocess.pinned_sources import pin_sources
 from holon_actors.interprocess.processes import FrameReader, end_with_parent, flush_output, framed
@@ -36,6 +36,7 @@ from holon_actors.runtime._worker_codec import (
 )
 from holon_actors.runtime._worker_signals import TermHandler, Terminated
 from holon_actors.util.interrupts import EXITS
+from holon_actors.util.user_errors import error_text
 
 if TYPE_CHECKING:
     from holon_actors.runtime._worker_resources import WorkerResources

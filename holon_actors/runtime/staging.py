@@ -17,6 +17,7 @@ from itertools import groupby
 from typing import Any
 
 from holon_actors.flows import Flow, FlowMeta, wiring
+from holon_actors.flows._body import Part, Wiring
 from holon_actors.flows.combinators.branching import ParallelBody, SplitBody
 from holon_actors.flows.combinators.items import MapBody
 from holon_actors.flows.combinators.pacing import ThrottleBody
@@ -115,17 +116,17 @@ class Compiler:
         calls = [self._part(flow, part, site) for part in body.parts]
         if flow.is_async:
             blocking = _blocking_parts(flow) if self.has_threads else frozenset()
-            call = body.asynchronous(wiring.Wiring(flow.label, calls, blocking=blocking))
+            call = body.asynchronous(Wiring(flow.label, calls, blocking=blocking))
             if blocking and _is_unbounded_in_processes(flow):
                 return partial(self.offloader.with_process_quota, processes_at_once(), call)
             return call
         if site.here == "loop":
-            return body.sync(wiring.Wiring(flow.label, calls))
+            return body.sync(Wiring(flow.label, calls))
         if isinstance(body, TimeoutBody) and _has_to_wait(flow, site.held):
             offload = partial(self.offloader.within, body.limit_s, body.flow.label, calls[0])
             return partial(body.with_items, partial(self.offloader.blocking, offload))
         wait = self.offloader.wait if _has_to_wait(flow, frozenset()) else None
-        return body.sync(wiring.Wiring(flow.label, calls, self._together(flow, site), wait))
+        return body.sync(Wiring(flow.label, calls, self._together(flow, site), wait))
 
     def _together(self, flow: AnyFlow, site: Site) -> Any:
         body, concurrent = flow.body, _blocking_parts(flow)
@@ -139,7 +140,7 @@ class Compiler:
             most = body.concurrency or (usual if limit is None else limit.most)
         return partial(self.offloader.together, concurrent, most)
 
-    def _part(self, parent: AnyFlow, part: wiring.Part, site: Site) -> Any:
+    def _part(self, parent: AnyFlow, part: Part, site: Site) -> Any:
         pipe = parent.body if isinstance(parent.body, PipeBody) else None
         is_read = site.is_read or (pipe is not None and part.selector != pipe.last_selector)
         is_recovered = (parent.is_async and parent.body.starts_generators) or (
@@ -151,13 +152,13 @@ class Compiler:
         if isinstance(body, ThrottleBody | RateLimitBody) and limits:
             # Calls that have had their turns would otherwise start together once permits are free.
             call = self._stage(part.flow, replace(at, held=at.held | limits), awaited=True)
-            call = body.after_limit.asynchronous(wiring.Wiring(parent.label, [call]))
+            call = body.after_limit.asynchronous(Wiring(parent.label, [call]))
             call = partial(self.offloader.limited_async, in_order(limits), call)
         else:
             call = self._stage(part.flow, at, awaited=parent.is_async)
         return wiring.located(call, parent, part, is_async=parent.is_async)
 
-    def _pipe(self, pipe: AnyFlow, pieces: list[wiring.Part], site: Site) -> Call:
+    def _pipe(self, pipe: AnyFlow, pieces: list[Part], site: Site) -> Call:
         """Return the callable of a pipe in which adjacent stages are offloaded together."""
         calls = []
         for part in pieces:
@@ -283,7 +284,7 @@ def _names(flow: AnyFlow) -> str:
     return ", ".join(dict.fromkeys(_names(part.flow) for part in flow.body.parts))
 
 
-def _pieces_of(pipe: AnyFlow, site: Site) -> Iterator[wiring.Part]:
+def _pieces_of(pipe: AnyFlow, site: Site) -> Iterator[Part]:
     """Yield the stages of a pipe, with one segment for adjacent ones offloaded together."""
     assert isinstance(pipe.body, PipeBody)
     numbered = list(enumerate(pipe.body.parts, pipe.body.first))
@@ -295,14 +296,14 @@ def _pieces_of(pipe: AnyFlow, site: Site) -> Iterator[wiring.Part]:
                 yield first
             else:
                 meta = FlowMeta(name=pipe.label)
-                yield wiring.Part("", build(SegmentBody(stages, offset), meta, NO_SETTINGS))
+                yield Part("", build(SegmentBody(stages, offset), meta, NO_SETTINGS))
 
 
 def _with_one_limit(
-    parts: list[tuple[int, wiring.Part]],
-) -> Iterator[list[tuple[int, wiring.Part]]]:
+    parts: list[tuple[int, Part]],
+) -> Iterator[list[tuple[int, Part]]]:
     """Split adjacent stages so that no run has two limits, as each has processes of its own."""
-    run: list[tuple[int, wiring.Part]] = []
+    run: list[tuple[int, Part]] = []
     limits: frozenset[Limit] = frozenset()
     for numbered in parts:
         own = summary_of(numbered[1].flow).limits

@@ -24,7 +24,8 @@ from holon_actors.flows.shape import is_generator
 from holon_actors.flows.stages import is_durable
 from holon_actors.interprocess.module_places import PLACES
 from holon_actors.serving.errors import FlowNotServed, NameNeeded
-from holon_actors.typed_values.hints import mentions, signature_of
+from holon_actors.typed_values.hints import mentions
+from holon_actors.util.annotations import signature_of
 from holon_actors.util.wire_names import wire_named
 
 # In a flow, by `owners`: its classes, and the registry's generation that has them.

@@ -23,7 +23,7 @@ from holon_actors.flows.combinators.pacing import BatchBody
 from holon_actors.flows.function_calls import internal
 from holon_actors.flows.running import Origin, current_origin
 from holon_actors.flows.schema import ExternalInput, note_item_flow
-from holon_actors.interprocess.error_parts import error_text, pack_error, type_name, unpack_error
+from holon_actors.interprocess.error_parts import pack_error, type_name, unpack_error
 from holon_actors.runtime.call_log import BatchResult
 from holon_actors.runtime.errors import RemoteFlowError
 from holon_actors.runtime.isolation import Placement
@@ -34,7 +34,7 @@ from holon_actors.runtime.outcomes import (
     outcome_of_error,
 )
 from holon_actors.util.snapshots import snapshot
-from holon_actors.util.user_errors import add_note
+from holon_actors.util.user_errors import add_note, error_text
 from holon_actors.util.wire_names import wire_named
 
 Apply = Callable[[Any], Any]

@@ -21,7 +21,7 @@ from typing import Any, TypeAlias, overload
 from holon_actors.errors import ConfigError
 from holon_actors.testing.explore import explore
 from holon_actors.testing.simulation import Simulation
-from holon_actors.typed_values.hints import signature_of
+from holon_actors.util.annotations import signature_of
 
 __all__ = ["simulated"]
 

@@ -26,23 +26,6 @@ from typing import (
 
 from holon_actors.util.annotations import annotations_of, signature_of
 
-__all__ = [
-    "annotated_in",
-    "annotations_of",
-    "bare",
-    "evaluated",
-    "field_defaults",
-    "hints_of",
-    "layers_of",
-    "mentions",
-    "resolved_hints",
-    "signature_of",
-    "with_field_defaults",
-    "with_real_defaults",
-    "without_aliases",
-]
-
-
 _UNRESOLVED = (NameError, TypeError, AttributeError, SyntaxError)
 _LAYERS_MAX = 100  # `__wrapped__` may form a cycle, and a mock has it at any depth
 

@@ -17,8 +17,6 @@ from importlib.util import find_spec
 from itertools import pairwise
 from typing import Any
 
-__all__ = ["load", "load_own_classes", "on_first_use"]
-
 # The packages whose errors and values may reach a process that has not imported them.
 _WITH_CLASSES = ("flows", "actors", "runtime", "serving", "mesh", "durable", "blocking")
 

@@ -12,38 +12,6 @@ from typing import Any
 
 from holon_actors.actors.kernel.message import message
 
-__all__ = [
-    "ActorDetail",
-    "ActorPage",
-    "ActorRow",
-    "Asked",
-    "Deliver",
-    "Done",
-    "GetFacts",
-    "GetIdentity",
-    "GetStacks",
-    "GetSystemEvents",
-    "Identity",
-    "Inspect",
-    "ListActors",
-    "LoopBlocked",
-    "NamedStack",
-    "ReadTrace",
-    "Refused",
-    "Stack",
-    "StackFrame",
-    "Stacks",
-    "StartTrace",
-    "StopActor",
-    "StopTrace",
-    "SystemEvent",
-    "SystemEventPage",
-    "TraceBatch",
-    "TraceRecord",
-    "TraceStarted",
-]
-
-
 # --- identity and outcome ---
 
 

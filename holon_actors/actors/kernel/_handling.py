@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 from holon_actors.actors.errors import ActorStopped, HandlerCancelled, HandlerExited
 from holon_actors.actors.kernel import _lifecycle
 from holon_actors.actors.kernel._flags import BUSY, CONTROL, EXITS
+from holon_actors.actors.kernel._overdue import limit_if_ending
 from holon_actors.actors.kernel._reject import reject
 from holon_actors.actors.kernel._tasks import cancelled_from_outside
 from holon_actors.actors.kernel.mailbox import (
@@ -85,7 +86,7 @@ def conclude(cell: Cell, item: Any, result: Any) -> None:
         if task is not None:
             cell._task = task
             if cell._flags & CONTROL:
-                _lifecycle.limit_if_ending(cell)
+                limit_if_ending(cell)
         elif cell._queue:
             cell.end_batch()  # the turn runs in a context that the task's copy has replaced
     else:

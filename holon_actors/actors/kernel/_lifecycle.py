@@ -20,7 +20,6 @@ from typing import TYPE_CHECKING, Any
 from holon_actors.actors.kernel._flags import BUSY, CONTROL, WAITING
 from holon_actors.actors.kernel._ordering import OrderedRestart, leave_order
 from holon_actors.actors.kernel._overdue import (
-    abandon,
     enforce_limit,
     limit_if_ending,
     limit_next_phase,
@@ -46,35 +45,6 @@ from holon_actors.actors.kernel.supervision import (
 if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
     from holon_actors.actors.kernel.actor import Actor
-
-__all__ = [
-    "abandon",
-    "advance",
-    "count_restart",
-    "defer",
-    "discard",
-    "due",
-    "end_instance",
-    "fail",
-    "inherit_restarts",
-    "kill",
-    "limit_if_ending",
-    "make_temporary",
-    "own_strategy",
-    "request_stop",
-    "restart",
-    "restart_afresh",
-    "restart_group",
-    "resume",
-    "set_cause",
-    "set_own_strategy",
-    "share_failure",
-    "start",
-    "stop",
-    "stop_children",
-    "stop_failed",
-    "until_gone",
-]
 
 
 def start(cell: Cell) -> None:

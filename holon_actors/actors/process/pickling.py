@@ -30,8 +30,9 @@ from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.supervision import Strategy
 from holon_actors.actors.process.errors import UnpicklableActor
 from holon_actors.interprocess.context_parts import code_dumps, code_pickler
-from holon_actors.interprocess.error_parts import error_text, pack_error, type_name, unpack_error
+from holon_actors.interprocess.error_parts import pack_error, type_name, unpack_error
 from holon_actors.interprocess.module_places import PLACES, with_places
+from holon_actors.util.user_errors import error_text
 
 _TRACEBACK_CHARS = 16_000
 

@@ -23,8 +23,8 @@ from holon_transports.codec.stored import Classes, Extensions, decode, encode, e
 
 from holon_actors.actors.remote import error_classes
 from holon_actors.errors import builtin_base
-from holon_actors.interprocess import error_parts
 from holon_actors.util.secret_errors import without_secrets
+from holon_actors.util.user_errors import error_text
 
 ErrorRecord = dict[str, Any]
 
@@ -76,7 +76,7 @@ class Writer:
         is_stand_in = error_classes.STAND_IN in vars(type(error)) and before
         record: ErrorRecord = {
             "classes": before["classes"] if is_stand_in else error_classes.identity_of(type(error)),
-            "text": self._text(error_parts.error_text(error)),
+            "text": self._text(error_text(error)),
         }
         for add in self._details(error):
             with suppress(Exception):  # properties and `__repr__` may raise anything
@@ -110,7 +110,7 @@ class Writer:
         if isinstance(value, _Described):
             return [str(value), repr(value), type(value).__name__]
         return self._encoded(value) or [
-            self._text(error_parts.error_text(value)),
+            self._text(error_text(value)),
             self._text(repr(value), _FRAMES_CHARS_MAX),
             type(value).__name__,
         ]
@@ -180,7 +180,7 @@ class Writer:
         return {"message": text.replace("%", "%%"), "params": params}
 
     def _or_text(self, value: Any) -> Any:
-        return value if self._encoded(value) else self._text(error_parts.error_text(value))
+        return value if self._encoded(value) else self._text(error_text(value))
 
     def _notes(self, error: BaseException, before: ErrorRecord) -> ErrorRecord:
         notes = [str(note) for note in getattr(error, "__notes__", ())]

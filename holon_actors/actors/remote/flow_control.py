@@ -15,10 +15,7 @@ from typing import Any
 from holon_actors.actors.errors import NodeUnreachable
 from holon_actors.actors.kernel.reasons import UNREACHABLE
 from holon_actors.actors.kernel.ref import ActorRef
-from holon_actors.actors.remote.large_messages import MESSAGE_LIMITS
 from holon_actors.actors.remote.remote_ref import RemoteRef
-
-__all__ = ["MESSAGE_LIMITS", "has_capacity", "tell_always", "tell_copy", "wait_capacity"]
 
 
 def tell_always(ref: ActorRef[Any], message: Any, sender: ActorRef[Any] | None) -> None:

@@ -27,8 +27,8 @@ from holon_actors.actors.remote import endpoints
 from holon_actors.actors.remote.address_checks import AddressChecks
 from holon_actors.actors.remote.conversation import Conversation
 from holon_actors.actors.remote.endpoint_probes import EndpointProbes
-from holon_actors.actors.remote.flow_control import MESSAGE_LIMITS
 from holon_actors.actors.remote.inbound import Inbound
+from holon_actors.actors.remote.large_messages import MESSAGE_LIMITS
 from holon_actors.actors.remote.link import Link, LinkTable
 from holon_actors.actors.remote.local import own_ref
 from holon_actors.actors.remote.packet_receiver import PacketReceiver

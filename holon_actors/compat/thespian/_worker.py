@@ -19,7 +19,7 @@ from holon_actors.compat.thespian.errors import InvalidActorSpecification, Unsup
 from holon_actors.compat.thespian.messages import ActorExitRequest, ThespianWatch
 from holon_actors.compat.thespian.system import ActorSystem
 from holon_actors.interprocess.context_parts import code_dumps
-from holon_actors.typed_values.hints import signature_of
+from holon_actors.util.annotations import signature_of
 
 _logger = logging.getLogger("holon_actors.compat.thespian")
 

@@ -43,8 +43,8 @@ from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.inputs import CallArguments, NoInput, Parameters, bind_input
 from holon_actors.flows.schema import ExternalInput
 from holon_actors.flows.shape import entry_of
-from holon_actors.interprocess.error_parts import error_text
 from holon_actors.util.lazy_items import with_lists
+from holon_actors.util.user_errors import error_text
 from holon_actors.util.wire_names import stable_name
 
 _SIZE = 16

@@ -67,7 +67,8 @@ from holon_actors.flows import Flow
 from holon_actors.flows._callables import generator_kind
 from holon_actors.flows.resources import Resource, needs_of
 from holon_actors.typed_values.adapters import check_of
-from holon_actors.typed_values.hints import hints_of, signature_of
+from holon_actors.typed_values.hints import hints_of
+from holon_actors.util.annotations import signature_of
 from holon_actors.util.hidden_fields import hidden_fields
 from holon_actors.util.lazy_items import is_lazy
 from holon_actors.util.secret_types import MASK

@@ -18,9 +18,10 @@ _RELEASED_AS = {
 
 
 def test_every_message_has_a_wire_name_of_its_own_and_a_stable_one():
-    for name in messages.__all__:
-        cls = getattr(messages, name)
-        assert inspect.isclass(cls)
+    classes = inspect.getmembers(messages, inspect.isclass)
+    own = {name: cls for name, cls in classes if cls.__module__ == messages.__name__}
+    assert own
+    for name, cls in own.items():
         assert wire_name(cls) == f"holon.admin.{_RELEASED_AS.get(name, name)}"
 
 
