@@ -16,6 +16,8 @@ from importlib.machinery import SourceFileLoader
 from types import FunctionType, MethodType, ModuleType
 from typing import Any, NamedTuple
 
+from holon_actors.util.libraries import is_installed
+
 _HOLON = os.path.dirname(os.path.dirname(os.path.abspath(__file__))) + os.sep
 _STANDARD = os.path.dirname(os.__file__) + os.sep
 _FILES_MAX = 500  # that are read at once, before they are needed
@@ -94,11 +96,6 @@ def short_module_name(name: str, namespace: dict[str, Any] | None = None) -> str
         if isinstance(path, str):
             return os.path.splitext(os.path.basename(path))[0].replace(".", "_")
     return str(name).rpartition(".")[2]
-
-
-def is_installed(path: str) -> bool:
-    """Return whether a file belongs to an installed package."""
-    return "site-packages" in path or "dist-packages" in path
 
 
 def is_standard_or_holon(path: str) -> bool:

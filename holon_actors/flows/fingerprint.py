@@ -32,7 +32,6 @@ from typing import Any
 from holon_actors.flows._loaded_sources import (
     Source,
     has_source,
-    is_installed,
     is_standard_or_holon,
     namespace_of,
     short_module_name,
@@ -51,6 +50,7 @@ from holon_actors.flows.flow import AnyFlow, Flow
 from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.resources import Resource
 from holon_actors.flows.stages import NO_SETTINGS
+from holon_actors.util.libraries import is_installed
 
 # For one flow.
 _FILES_MAX = 200

@@ -14,7 +14,8 @@ from contextlib import contextmanager, suppress
 from importlib.machinery import SourceFileLoader
 from typing import Any
 
-_INSTALLED = frozenset({"site-packages", "dist-packages"})
+from holon_actors.util.libraries import INSTALL_DIRECTORIES
+
 _OWN = frozenset({"holon_actors", "holon_transports", "__main__"})
 
 # What the worker processes of this process import, by real path. Empty outside of a command.
@@ -67,7 +68,8 @@ def pin_sources(sources: Mapping[str, bytes]) -> None:
 
 
 def _is_users(path: str) -> bool:
-    return _INSTALLED.isdisjoint(path.split(os.sep))  # noqa: PTH206  # pathlib is not loaded here
+    parts = path.split(os.sep)  # noqa: PTH206  # pathlib is not loaded here
+    return INSTALL_DIRECTORIES.isdisjoint(parts)
 
 
 def _real(path: str) -> str:

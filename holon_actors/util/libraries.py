@@ -1,4 +1,4 @@
-"""Finds out whether the application has set up Django or Sentry, without importing either."""
+"""Finds out what is installed, and whether Django or Sentry is set up, without importing them."""
 
 from __future__ import annotations
 
@@ -6,6 +6,12 @@ import sys
 from typing import Any
 
 TASK_PACKAGES = ("django.tasks", "django_tasks")
+INSTALL_DIRECTORIES = frozenset({"site-packages", "dist-packages"})
+
+
+def is_installed(path: str) -> bool:
+    """Return whether a file belongs to an installed package."""
+    return any(name in path for name in INSTALL_DIRECTORIES)
 
 
 def has_django() -> bool:

@@ -18,6 +18,7 @@ from holon_transports.codec.stored import REGISTRY_LOCK, same_named, stored_name
 
 from holon_actors.typed_values.hints import hints_of, resolved_hints
 from holon_actors.util.lazy_names import load_own_classes
+from holon_actors.util.libraries import is_installed
 from holon_actors.util.wire_names import former_names
 
 # Marks a class that was made for a stored exception.
@@ -106,8 +107,7 @@ def _is_own(cls: type) -> bool:
     file = getattr(module, "__dict__", {}).get("__file__")
     if package == "__main__" or not isinstance(file, str):
         return package not in sys.stdlib_module_names
-    is_installed = "site-packages" in file or "dist-packages" in file
-    return not (is_installed or file.startswith(_standard_library()))
+    return not (is_installed(file) or file.startswith(_standard_library()))
 
 
 @lru_cache(1)

@@ -19,10 +19,10 @@ from pathlib import Path
 from holon_actors.flows.from_file.naming import places_of
 from holon_actors.flows.from_file.neighbours import with_neighbours
 from holon_actors.interprocess.module_places import PLACES
+from holon_actors.util.libraries import INSTALL_DIRECTORIES
 
 _NEVER_SENT = frozenset({"holon_actors", "holon_transports", "dask", "distributed", "ray"})
 _MAIN = ("__main__", "__mp_main__")
-_INSTALLED = frozenset({"site-packages", "dist-packages"})
 _IMPORT_FUNCTIONS = ("import_module", "__import__")
 
 
@@ -164,7 +164,8 @@ def _absolute(path: str) -> Path:
 def _is_own(path: Path) -> bool:
     standard = {sysconfig.get_path("stdlib"), sysconfig.get_path("platstdlib")}
     standard |= {os.path.realpath(each) for each in standard}
-    return _INSTALLED.isdisjoint(path.parts) and not any(map(path.is_relative_to, standard))
+    is_standard = any(map(path.is_relative_to, standard))
+    return INSTALL_DIRECTORIES.isdisjoint(path.parts) and not is_standard
 
 
 def _read_module(name: str, path: Path, spec: object, stamp: object) -> _Read:

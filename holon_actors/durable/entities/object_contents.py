@@ -16,7 +16,7 @@ from types import FunctionType, GeneratorType, ModuleType
 from typing import Any
 
 from holon_actors.flows._input_kinds import SCALARS, attributes_of
-from holon_actors.flows._loaded_sources import is_installed
+from holon_actors.util.libraries import is_installed
 
 RANDOM = "random state"  # ends the path of one
 _PARTS_MAX = 500

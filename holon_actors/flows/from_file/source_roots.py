@@ -15,10 +15,10 @@ from itertools import takewhile
 from pathlib import Path
 from typing import Any
 
+from holon_actors.util.libraries import INSTALL_DIRECTORIES
 from holon_actors.util.wire_names import SOURCE_ROOTS
 
 _PROJECT_FILES = ("pyproject.toml", "setup.py", "setup.cfg", ".git")
-_INSTALLED = ("site-packages", "dist-packages")
 _ABSOLUTE = re.compile(
     r"^[ \t]*(?:from|import)[ \t]+(\w+)(?:(?:\.|[ \t]+import[ \t(]+)(\w+))?", re.MULTILINE
 )
@@ -50,7 +50,7 @@ def replaces_installed(package: Path, others: Iterable[Path]) -> bool:
     it does if they are a copy that `pip install .` has made.
     """
     return (
-        all(other.parent.name in _INSTALLED for other in others)
+        all(other.parent.name in INSTALL_DIRECTORIES for other in others)
         and (package / "__init__.py").is_file()
         and source_root(package, package.parent) == package.parent
     )
