@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 import struct
+import sys
+from collections.abc import Callable
 from contextlib import suppress
 from io import FileIO
 from stat import S_ISREG
@@ -27,8 +29,8 @@ class Descriptor(int):
     def __reduce__(self) -> tuple[type, tuple[int]]:
         return int, (int(self),)
 
-    def __del__(self) -> None:
-        if not self.is_open():
+    def __del__(self, is_finalizing: Callable[[], bool] = sys.is_finalizing) -> None:
+        if is_finalizing() or not self.is_open():
             return
         if _has_record_lock(self):  # which closing any descriptor of the file releases
             finalize(self.file, os.close, int(self))
@@ -40,7 +42,7 @@ class Descriptor(int):
     def is_open(self) -> bool:
         """Return False if its user has closed it. Another file may have its number then."""
         with suppress(OSError):
-            return os.path.samestat(os.fstat(self), self.identity)
+            return os.path.samestat(os.fstat(self), self.identity) and not os.get_blocking(self)
         return False
 
     def has_moved(self) -> bool:
@@ -68,6 +70,7 @@ def reopened(file: Any) -> Descriptor | None:
             return None
         flags = int(state.partition(b"flags:")[2].split()[0], 8)
         access = flags & (os.O_ACCMODE | os.O_APPEND | os.O_SYNC)
+        access |= os.O_NONBLOCK  # has no effect on a file, and marks it for `is_open`
         own = Descriptor(os.open(f"/proc/self/fd/{shared:d}", access))
         own.file, own.identity, own.at = file, identity, 0
         os.set_inheritable(own, os.get_inheritable(shared))

@@ -12,7 +12,7 @@ from copy import copy
 from functools import partial
 from io import FileIO
 from itertools import filterfalse
-from threading import RLock
+from threading import Event, RLock
 from types import AsyncGeneratorType, BuiltinMethodType, GeneratorType, MethodType, coroutine
 from typing import TYPE_CHECKING, Any, NamedTuple
 from weakref import WeakSet, ref
@@ -508,20 +508,23 @@ class BufferReader(FileReader):
         def call() -> Any:
             if (at := self._text._at) is not None:
                 self._text._target.seek(at)  # it has decoded more than it has returned
-            return method(*args, **kwargs)
+            result = method(*args, **kwargs)
+            if not self._target.tell():
+                self._text._target.seek(0)  # its decoder expects a byte order mark again
+            return result
 
         return self._text._call(call)
 
 
 class OutputReader(FileReader):
-    """A file that was written up to its position. Its users share that position to write more. Each
-    has its own from a `seek` until it may write.
+    """A file that was written up to its end. Its users share that position to write more. Each has
+    its own from a `seek` until it may write at the end.
     """
 
     __setattr__ = _set_on_target
 
-    def __init__(self, file: Any, lock: RLock, displaced: list[int]) -> None:
-        """`displaced` has the shared position while a reader has moved the file elsewhere."""
+    def __init__(self, file: Any, lock: RLock, displaced: Event) -> None:
+        """`displaced` is set once a user with its own position has moved the file."""
         super().__init__(file, None, lock)
         self._displaced = displaced
 
@@ -537,43 +540,39 @@ class OutputReader(FileReader):
 
     def _needs_descriptor(self) -> bool:
         """Before the end of the file, a descriptor is probably there to read."""
-        if self._at is None or self._descriptor is not None:
-            return self._at is not None
-        self._call(self._target.flush)
-        return self._at < os.fstat(self._file.fileno()).st_size
+        return self._at is not None and (self._descriptor is not None or not self._shares_end())
 
     def _share_descriptor(self) -> None:
-        if not self._needs_descriptor():
-            self._start_writing()
+        self._shares_end()
         super()._share_descriptor()
         warn_once(_SHARED, "descriptor")  # its user may yet seek and read
 
     def _call(self, method: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
         with self._lock:
             if getattr(method, "__name__", "").startswith(("write", "truncate")):
-                self._start_writing()
-            elif self._at is not None and not self._displaced:
-                self._displaced.append(self._target.tell())
+                self._shares_end()
+            if self._at is not None:
+                self._displaced.set()
             return super()._call(method, *args, **kwargs)
 
-    def _start_writing(self) -> None:
-        """Move the file to where this user writes, which is the shared position from now on."""
+    def _shares_end(self) -> bool:
+        """Prepare a write. Returns False if that is at a position of its own, before the end."""
         with self._lock:
-            if self._at is not None:
-                self.tell()  # which moves the file
-            elif self._displaced:
-                self._target.seek(self._displaced[0])
+            if self._at is not None and self.tell() != self._target.seek(0, os.SEEK_END):
+                self._target.seek(self._at)
+                return False
+            if self._displaced.is_set():
+                self._target.seek(0, os.SEEK_END)
+                self._displaced.clear()
             self._at = None
-            self._displaced.clear()
+            return True
 
     @property
     def buffer(self) -> Any:
         """The bytes of a text file, which may be written."""
+        found = self._target.buffer
         self._call(self._target.flush)
-        if self._needs_descriptor():
-            return BufferReader(self)
-        self._start_writing()
-        return self._target.buffer
+        return found if self._shares_end() else BufferReader(self)
 
 
 def rewind(file: Any, at: int) -> None:

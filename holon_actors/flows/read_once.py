@@ -15,7 +15,7 @@ from copy import copy
 from functools import partial
 from io import SEEK_END
 from itertools import filterfalse, islice
-from threading import RLock
+from threading import Event, RLock
 from typing import Any
 from zlib import crc32
 
@@ -240,7 +240,7 @@ class Readers:
         if was_bypassed := watched_for_bypass(file):
             self._shared.append((was_bypassed, "the descriptor of a compressed file"))
         if is_output:
-            make_output = partial(OutputReader, file, lock, [])
+            make_output = partial(OutputReader, file, lock, Event())
             return (lambda _: make_output()) if at and self._together else None
 
         def make(is_last: bool) -> Any:

@@ -13,6 +13,7 @@ import sqlite3
 import sys
 import tempfile
 from contextlib import closing, suppress
+from functools import partial
 from pathlib import Path
 from subprocess import PIPE
 
@@ -436,3 +437,37 @@ def test_the_second_reader_of_the_descriptor_of_a_compressed_file_is_logged(tmp_
     with gzip.open(tmp_path / "rows") as file:
         failing_once(lambda file: os.read(file.fileno(), 99))(file)
     assert "the descriptor of a compressed file" in caplog.text
+
+
+@pytest.mark.parametrize("opened", [io.StringIO, partial(tempfile.TemporaryFile, "w+")])
+@pytest.mark.parametrize(
+    ("edit", "edited"),
+    [
+        (lambda file: (file.seek(0), file.write("P"), file.seek(4)), "Pbcd"),
+        (lambda file: (file.seek(0), file.write("P"), file.write("Q")), "PQcd"),
+        (lambda file: (file.truncate(0), file.seek(0)), ""),
+    ],
+)
+async def test_a_branch_appends_to_a_written_file_that_another_has_edited(opened, edit, edited):
+    async def first(file):
+        edit(file)
+
+    async def second(file):
+        file.write("e")
+
+    with opened() as report:
+        report.write("abcd")
+        await flows.parallel([first, second])(report)
+        report.seek(0)
+        assert report.read() == f"{edited}e"
+
+
+def test_a_branch_that_has_looked_for_a_byte_order_mark_reads_the_text_without_it(tmp_path):
+    def read(file):
+        file.buffer.read(3)
+        file.buffer.seek(0)
+        return file.read()
+
+    (tmp_path / "rows").write_text("a", encoding="utf-8-sig")
+    with (tmp_path / "rows").open(encoding="utf-8-sig") as file:
+        assert twice(read)(file) == ["a"] * 2
