@@ -7,12 +7,18 @@ import sys
 from collections import ChainMap, deque
 from enum import Enum
 from functools import lru_cache
+from itertools import islice
 from types import MappingProxyType, MemberDescriptorType, SimpleNamespace
 from typing import Any
+
+from holon_actors.util.flow_warnings import warn_once
 
 _IMMUTABLE = frozenset({int, float, str, bytes, bool, type(None)})
 _CONTAINERS = (tuple, list, dict, deque, ChainMap, SimpleNamespace)
 _TABLE_MIN = 1000  # items of a container that is no field, from which it counts as a constant table
+_SAMPLE = 32  # of the items of a table
+_CHANGED = "the large attribute %s.%s changes, and is not copied for each item; make it a field"
+_latest_tables: dict[tuple[str, str], tuple[Any, list[int]]] = {}  # each with its sample
 
 
 class Copies(dict[int, Any]):
@@ -105,9 +111,24 @@ def _copied_record(value: Any, copies: Copies) -> Any:
         is_private = holder == "__pydantic_private__" and copies.skips_private_tables
         for name, each in attributes.items():
             is_large = isinstance(each, list | dict | set) and len(each) >= _TABLE_MIN
-            if not (is_large and (is_private or (fields and name not in fields))):
+            if is_large and (is_private or (fields and name not in fields)):
+                _check_constant(each, cls.__name__, name)
+            else:
                 attributes[name] = _copied(each, copies)
     for name in _slots_of(cls) or ():
         if hasattr(made, name):
             object.__setattr__(made, name, _copied(getattr(made, name), copies))
     return made
+
+
+def _check_constant(table: Any, owner: str, name: str) -> None:
+    """Log a table that has changed since an earlier item had it, to judge by a sample."""
+    if isinstance(table, list):
+        items = table[:: len(table) // _SAMPLE]
+    else:
+        items = [*islice(table.values() if isinstance(table, dict) else table, _SAMPLE)]
+    sample = [len(table), *(hash(each) if type(each) in _IMMUTABLE else id(each) for each in items)]
+    earlier, earlier_sample = _latest_tables.get((owner, name), (None, sample))
+    _latest_tables[owner, name] = table, sample
+    if earlier is table and earlier_sample != sample:
+        warn_once(_CHANGED, owner, name)
