@@ -389,3 +389,9 @@ def test_a_stored_value_is_read_for_an_audience_unless_it_stays_in_the_process(m
         if "audience" not in {each.arg for each in node.keywords}
     }
     assert without_audience == {"durable/codec/values.py", "durable/client/new_jobs.py"}
+
+
+def test_the_id_of_a_thread_is_looked_up_late_as_gevent_may_replace_its_function() -> None:
+    bound_early = re.compile(r"from threading import .*get_ident|=threading\.get_ident(?!\()")
+    found = {path.name for path in SOURCES if bound_early.search(path.read_text())}
+    assert found == {"turns.py"}  # of the simulation

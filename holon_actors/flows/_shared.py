@@ -7,12 +7,12 @@ the run is cancelled too.
 from __future__ import annotations
 
 import asyncio
+import threading
 from collections.abc import Callable, Coroutine, Sequence
 from contextvars import Context as VariableContext
 from contextvars import ContextVar
 from dataclasses import replace
 from functools import partial
-from threading import Lock, get_ident
 from typing import Any, Generic, TypeVar
 from weakref import WeakKeyDictionary
 
@@ -154,7 +154,8 @@ def start_for(
     if earlier := max(caller.get(earlier_attempts, 0) for caller in callers):
         context.run(earlier_attempts.set, earlier)
     # The event loop of a thread has only callers of one execution, and none of them is cancelled.
-    context.run(stops.set, tuple(each for each in stops.get() if each.thread == get_ident()))
+    thread = threading.get_ident()
+    context.run(stops.set, tuple(each for each in stops.get() if each.thread == thread))
     executions = [caller.get(current_execution) for caller in callers]
     run = partial(_run, executions=executions, open_ended=open_ended)
     watched = HoldingExits(_watched(run, work))
@@ -260,7 +261,7 @@ class PerLoop(Generic[S]):
     def __init__(self, make: Callable[[], S]) -> None:
         self._make = make
         self._states: WeakKeyDictionary[object, S] = WeakKeyDictionary()
-        self._lock = Lock()
+        self._lock = threading.Lock()
 
     def current(self) -> S:
         """Return the state of the running loop. In a simulation, each node has its own."""

@@ -9,12 +9,12 @@ A direct call can be cancelled by any code, so it gets its `Stop` when that happ
 from __future__ import annotations
 
 import sys
+import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from functools import partial
 from itertools import pairwise
-from threading import get_ident
 from typing import TYPE_CHECKING, Any, Self
 
 from holon_actors.flows.stages import StageCancelled
@@ -38,14 +38,14 @@ class Stop:
         self, is_due: Check, is_late: Check | None = None, *, in_thread: bool = False
     ) -> None:
         self._is_due, self._is_late = is_due, is_late
-        self.thread = get_ident() if in_thread else None
+        self.thread = threading.get_ident() if in_thread else None
         self._handled = sys.exception() if in_thread else None
 
     def applies(self) -> bool:
         """Return whether the running code has to stop."""
         if not self._is_due():
             return self._is_late is not None and bool(self._is_late())
-        return cancellations() > 0 if self.thread is None else self.thread == get_ident()
+        return cancellations() > 0 if self.thread is None else self.thread == threading.get_ident()
 
     def is_due(self) -> bool:
         """Return whether the reason holds, whatever code it applies to."""

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import logging
 import sys
+import threading
 from collections import deque
 from collections.abc import Iterable
 from contextvars import ContextVar
-from threading import Lock, get_ident
 from types import FrameType
 from typing import Any, Protocol, Self
 
@@ -19,7 +19,7 @@ _STREAMS = ("stdout", "stderr")
 _CALL_HANDLERS = logging.Logger.callHandlers.__code__
 _HANDLER_FRAMES = 12  # between a logger and the stream to which its handler writes, at most
 
-_replacing = Lock()  # the streams belong to the process
+_replacing = threading.Lock()  # the streams belong to the process
 # `print` holds no reference to `sys.stdout`: freeing a tee while a thread prints crashes Python.
 _removed: deque[_Tee] = deque(maxlen=32)
 
@@ -99,7 +99,7 @@ class _Tee:
         try:
             written = self._stream.write(text)
             if text and not _is_log_handler(sys._getframe()):
-                output.write(self._name, get_ident(), text)
+                output.write(self._name, threading.get_ident(), text)
         finally:
             current_output.reset(token)
         return written
@@ -112,7 +112,7 @@ class _Tee:
         self._stream.flush()
         output = current_output.get()
         if output is not None:
-            output.write(self._name, get_ident(), None)
+            output.write(self._name, threading.get_ident(), None)
 
 
 def _is_log_handler(frame: FrameType | None) -> bool:

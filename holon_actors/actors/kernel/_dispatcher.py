@@ -69,12 +69,15 @@ class LoopWatchdog:
 
     _log: KernelLog
     period_s: float = 0.5  # shorter: sooner reports, and more wake-ups while actors run
-    _loop_thread: int = field(default_factory=threading.get_ident)
+    _loop_thread: int = field(init=False)
     _dispatcher: Dispatcher | None = None
-    _condition: threading.Condition = field(default_factory=threading.Condition)
+    _condition: threading.Condition = field(init=False)
     _thread: threading.Thread | None = None
     _stopped: bool = False
     parked: bool = True  # read by the dispatcher each time it wakes
+
+    def __post_init__(self) -> None:
+        self._loop_thread, self._condition = threading.get_ident(), threading.Condition()
 
     def unpark(self, dispatcher: Dispatcher) -> None:
         """Resume the periodic checks, as actors run again. The first call starts the thread."""
@@ -175,7 +178,7 @@ class Dispatcher:
     _slow_s: float
     _report_slow: Callable[[Cell, float, int], None]
     _watchdog: LoopWatchdog
-    _thread: int = field(default_factory=threading.get_ident)
+    _thread: int = field(init=False)
     _run_now_left: int = RUN_NOW
     _reported_at: float = 0.0  # when a slow step was last reported
     ready: deque[Cell] = field(default_factory=deque)
@@ -184,13 +187,14 @@ class Dispatcher:
     tracer: Tracer | None = None  # while traces are recorded, see `_observed`
     times: HandlerTimes | None = None  # see `_observed.measure`
     # Held while queues are made or removed, as any thread may do so.
-    lock: threading.Lock = field(default_factory=threading.Lock)
+    lock: threading.Lock = field(init=False)
     current: Cell | None = None
     listener: Callable[[Any], object] | None = None  # of an event, while it is called
     clock: Callable[[], float] = field(init=False)
     now: float = field(init=False)
 
     def __post_init__(self) -> None:
+        self._thread, self.lock = threading.get_ident(), threading.Lock()
         self.clock = _clock_of(self._loop)
         self.now = self.clock()
 

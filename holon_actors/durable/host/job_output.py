@@ -38,11 +38,14 @@ class JobOutput:
     _state: OutputState | None = None
     _made_buffer: OutputBuffer | None = None
     _position: tuple[int, int] = (0, 0)
-    _lock: threading.RLock = field(default_factory=threading.RLock)  # a signal handler may emit
-    _loop_thread: int = field(default_factory=threading.get_ident)
+    _lock: threading.RLock = field(init=False)  # a signal handler may emit
+    _loop_thread: int = field(init=False)
     _is_write_due: bool = False
     _timer: asyncio.TimerHandle | None = None
     _has_caught_up: threading.Event | None = None  # while threads wait for the store
+
+    def __post_init__(self) -> None:
+        self._lock, self._loop_thread = threading.RLock(), threading.get_ident()
 
     @property
     def _buffer(self) -> OutputBuffer:

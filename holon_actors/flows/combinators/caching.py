@@ -5,12 +5,12 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable, Hashable
 from concurrent.futures import Future
 from contextvars import ContextVar, copy_context
 from dataclasses import dataclass, field
 from functools import cached_property, partial
-from threading import Lock, get_ident
 from typing import TYPE_CHECKING, Any, ClassVar, overload
 
 from holon_actors.flows._body import AsyncCall, SyncCall, Wiring, WrappingBody
@@ -57,7 +57,7 @@ class _Computation:
     def __init__(self) -> None:
         self.done: Future[None] = Future()
         self.done.set_running_or_notify_cancel()  # so that no waiter can cancel it
-        self.owner = get_ident()
+        self.owner = threading.get_ident()
         self.value: Any = None
         self.error: SharedError | None = None
 
@@ -82,7 +82,7 @@ class MemoizeBody(WrappingBody):
     ttl_s: float | None
     size_max: int | None
     _cache: Cache = field(init=False)
-    _lock: Lock = field(init=False, default_factory=Lock)
+    _lock: threading.Lock = field(init=False, default_factory=threading.Lock)
     _computations: dict[Hashable, _Computation] = field(init=False, default_factory=dict)
     _runs: PerLoop[dict[Hashable, Slot[SharedRun]]] = field(init=False)
 
@@ -144,7 +144,7 @@ class MemoizeBody(WrappingBody):
                     computation = self._computations[running] = _Computation()
             if is_first:
                 return self._compute(running, computation, call, value)
-            if computation.owner == get_ident():
+            if computation.owner == threading.get_ident():
                 # The computation needs its own result: recurse, as without a cache.
                 return call(value)
             computation.done.result() if wait is None else wait(computation.done)
