@@ -34,7 +34,8 @@ from holon_actors.flows._input_classes import (
     is_record,
     usage_in,
 )
-from holon_actors.flows._input_views import FileReader, Reader
+from holon_actors.flows._input_files import FileReader
+from holon_actors.flows._input_views import Reader
 from holon_actors.flows.inputs import CallArguments
 from holon_actors.flows.results import Ok
 

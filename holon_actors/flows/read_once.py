@@ -20,6 +20,7 @@ from typing import Any
 from zlib import crc32
 
 from holon_actors.flows._input_copies import Container, Copy, Maker
+from holon_actors.flows._input_files import FileReader, OutputReader, Turns, rewind
 from holon_actors.flows._input_kinds import (
     DICT_VIEWS,
     IN_MEMORY,
@@ -41,14 +42,10 @@ from holon_actors.flows._input_search import Search, tables
 from holon_actors.flows._input_views import (
     AsyncReader,
     CursorReader,
-    FileReader,
     LazyReader,
-    OutputReader,
     Reader,
     Source,
     SyncReader,
-    Turns,
-    rewind,
 )
 from holon_actors.flows.errors import FlowInputError, add_note
 from holon_actors.flows.stages import STAGE_THREAD
