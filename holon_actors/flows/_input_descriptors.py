@@ -1,49 +1,106 @@
-"""Further descriptors of an open file, for readers that must not move the position of another."""
+"""Further descriptors of an open file, for readers that must not move the position of another.
+
+A program may keep only the number of one, as in "/dev/fd/7", so each is closed with its file.
+"""
 
 from __future__ import annotations
 
 import os
 import struct
 import sys
-from collections.abc import Callable
+from collections import deque
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from io import FileIO
+from pathlib import Path
 from stat import S_ISREG
 from types import FrameType, FunctionType
 from typing import Any
-from weakref import finalize
 
 from holon_actors.util.flow_warnings import warn_once
 
 _LOCK = struct.Struct("hhqqi4x")  # `struct flock`, which ends with the process id
 _LOCK_ENDED = "a lock on a file has ended with the reader that took it; lock the file beforehand"
+_COPIED = "a copy of a file's descriptor keeps the position of an earlier attempt; pass a path"
+_WRAPPED = ("_file", "buffer", "raw", "file")  # the attributes of a file that hold the inner one
+_COMPRESSED = ("fileobj", "_fp")
+_RELEASED_PER_FILE = 16  # from then on, the oldest number is used again
+
+_released: set[tuple[_Numbers, int]] = set()  # of all files
+
+
+class _Numbers:
+    """The further descriptors of a raw file. This replaces its `close`, to close them too."""
+
+    def __init__(self, raw: FileIO) -> None:
+        self._raw, self.identity = raw, os.fstat(raw.fileno())
+        self.owners: dict[int, object] = {}  # by number, the `token` of its latest `Descriptor`
+        self._released: deque[int] = deque()
+
+    def __call__(self) -> None:
+        vars(self._raw).pop("close", None)
+        while self.owners:
+            number, _ = self.owners.popitem()
+            _released.discard((self, number))
+            if self.is_of_file(number):
+                os.close(number)
+        self._raw.close()
+
+    def is_of_file(self, number: int) -> bool:
+        """Return False if its user has closed a descriptor. Another file may have its number."""
+        with suppress(OSError):
+            return os.path.samestat(os.fstat(number), self.identity)
+        return False
+
+    def release(self, number: int) -> None:
+        """Note that no `Descriptor` has a number any more."""
+        _released.add((self, number))
+        self._released.append(number)
+
+    def add(self, new: int) -> int | None:
+        """Take over a descriptor, and return its number. None if the process is short of them."""
+        if (self, new) in _released:  # its user has closed it
+            _released.discard((self, new))
+            self._released.remove(new)
+        limit = os.sysconf("SC_OPEN_MAX")
+        is_short = new >= limit // 2 or len(_released) >= limit // 8
+        if not is_short and len(self._released) < _RELEASED_PER_FILE:
+            return new
+        try:
+            _released.discard((self, old := self._released.popleft()))
+            return os.dup2(new, old, inheritable=False) if self.is_of_file(old) else os.dup(new)
+        except IndexError:
+            return None
+        finally:
+            os.close(new)
 
 
 class Descriptor(int):
-    """A descriptor with a position of its own. It is open while something refers to it."""
+    """A further descriptor of a file. It has a position of its own, or that of its `origin`."""
 
-    file: Any
-    identity: os.stat_result
+    file: Any  # which stays open as long as this is referred to
+    numbers: _Numbers
+    token: object
+    origin: int | None
     at: int  # the position in the file that it had when it was last looked at
 
     def __reduce__(self) -> tuple[type, tuple[int]]:
         return int, (int(self),)
 
     def __del__(self, is_finalizing: Callable[[], bool] = sys.is_finalizing) -> None:
-        if is_finalizing() or not self.is_open():
+        if is_finalizing() or self.numbers.owners.get(self) is not self.token:
             return
-        if _has_record_lock(self):  # which closing any descriptor of the file releases
-            finalize(self.file, os.close, int(self))
+        if not self.is_open():
+            self.numbers.owners.pop(self, None)
             return
-        if b"lock:" in _state_of(self):
-            warn_once(_LOCK_ENDED)
-        os.close(self)
+        if self.origin is None and b"lock:" in (state := _state_of(self)) and b"POSIX" not in state:
+            warn_once(_LOCK_ENDED)  # or a lock through another descriptor would wait for it
+            _unlock(self)
+        self.numbers.release(int(self))
 
     def is_open(self) -> bool:
-        """Return False if its user has closed it. Another file may have its number then."""
-        with suppress(OSError):
-            return os.path.samestat(os.fstat(self), self.identity) and not os.get_blocking(self)
-        return False
+        """Return False if it was closed, by its user or with its file."""
+        return self.numbers.owners.get(self) is self.token and self.numbers.is_of_file(self)
 
     def has_moved(self) -> bool:
         """Return whether it was used to read, write or seek. Updates `at`."""
@@ -57,24 +114,86 @@ class Descriptor(int):
             os.lseek(self, _offset_of(at), os.SEEK_SET)
             self.at = at
 
+    def separate(self) -> bool:
+        """Stop sharing the position of its origins. As a subprocess may have inherited this one,
+        it is they that are opened again. Returns False if that is not possible.
+        """
+        if not (origins := [*self._origins()]):
+            return True
+        if (new := _reopened(self)) is None:
+            return False
+        self.at = os.lseek(new, os.lseek(self, 0, os.SEEK_CUR), os.SEEK_SET)
+        for each in origins:
+            os.dup2(new, each, os.get_inheritable(each))
+        os.close(new)
+        self.origin = None
+        if os.get_inheritable(self) or self._has_copy():  # the former came from the parent process
+            warn_once(_COPIED)
+        return True
 
-def reopened(file: Any) -> Descriptor | None:
-    """Return another descriptor. None outside of Linux, for a locked or a special file, and if the
-    process has used half of its descriptors.
+    def _origins(self) -> Iterator[int]:
+        origin = self.origin if self.is_open() else None
+        while origin is not None and self.numbers.is_of_file(origin):
+            yield origin
+            origin = getattr(origin, "origin", None)
+
+    def _has_copy(self) -> bool:
+        """Return whether the program has a descriptor with the same position. Those share a flag
+        too, which has no effect on a file.
+        """
+        numbers = {int(each.name) for each in Path("/proc/self/fd").iterdir()}
+        others = filter(self.numbers.is_of_file, numbers.difference(self.numbers.owners))
+        with suppress(OSError):  # another thread has closed one
+            alike = {each: os.get_blocking(each) for each in others}
+            os.set_blocking(self, not (is_blocking := os.get_blocking(self)))
+            try:
+                return any(os.get_blocking(each) != before for each, before in alike.items())
+            finally:
+                os.set_blocking(self, is_blocking)
+        return False
+
+
+def further_descriptor(file: Any, origin: int | None) -> Descriptor | None:
+    """Return a copy of `origin`, or without that a descriptor with its own position. None outside
+    of Linux, for a locked or a special file, and if the process is short of descriptors.
     """
     with suppress(OSError, TypeError):
-        state, identity = _state_of(shared := file.fileno()), os.fstat(shared)
-        if b"flags:" not in state or b"lock:" in state or not S_ISREG(identity.st_mode):
+        shared, raw = file.fileno(), raw_file(file, (*_WRAPPED, *_COMPRESSED))
+        if raw is None or (new := _reopened(shared)) is None:
             return None
-        if _has_record_lock(shared):
+        numbers = vars(raw).setdefault("close", _Numbers(raw))
+        if type(numbers) is not _Numbers or not numbers.is_of_file(new):
+            os.close(new)
             return None
-        flags = int(state.partition(b"flags:")[2].split()[0], 8)
-        access = flags & (os.O_ACCMODE | os.O_APPEND | os.O_SYNC)
-        access |= os.O_NONBLOCK  # has no effect on a file, and marks it for `is_open`
-        own = Descriptor(os.open(f"/proc/self/fd/{shared:d}", access))
-        own.file, own.identity, own.at = file, identity, 0
+        if (number := numbers.add(new if origin is None else os.dup2(origin, new, False))) is None:
+            return None
+        own = Descriptor(number)
+        own.file, own.numbers, own.origin, own.at = file, numbers, origin, 0
+        own.token = numbers.owners[number] = object()
         os.set_inheritable(own, os.get_inheritable(shared))
-        return own if own < os.sysconf("SC_OPEN_MAX") // 2 else None
+        return own
+    return None
+
+
+def raw_file(file: Any, attributes: tuple[str, ...] = _WRAPPED) -> FileIO | None:
+    """Return the file of the operating system whose position a file has, if there is one."""
+    for _ in range(8):
+        if file is None or issubclass(type(file), FileIO):
+            return file  # type: ignore[no-any-return]
+        file = next((getattr(file, name) for name in attributes if hasattr(file, name)), None)
+    return None
+
+
+def _reopened(descriptor: int) -> int | None:
+    """Open a file again, unless it is locked: closing any descriptor releases a record lock."""
+    state = _state_of(descriptor)
+    if b"flags:" not in state or b"lock:" in state or _has_record_lock(descriptor):
+        return None
+    flags = int(state.partition(b"flags:")[2].split()[0], 8)
+    kept = os.O_ACCMODE | os.O_APPEND | os.O_SYNC | os.O_DIRECT | os.O_NONBLOCK
+    with suppress(OSError):
+        if S_ISREG(os.fstat(descriptor).st_mode):
+            return os.open(f"/proc/self/fd/{descriptor:d}", flags & kept)
     return None
 
 
@@ -102,6 +221,13 @@ def _has_record_lock(descriptor: int) -> bool:
         found = fcntl.fcntl(descriptor, fcntl.F_OFD_GETLK, query)
         return bool(_LOCK.unpack(found)[-1] == os.getpid())
     return False
+
+
+def _unlock(descriptor: int) -> None:
+    import fcntl  # noqa: PLC0415
+
+    fcntl.flock(descriptor, fcntl.LOCK_UN)
+    fcntl.fcntl(descriptor, fcntl.F_OFD_SETLK, _LOCK.pack(fcntl.F_UNLCK, os.SEEK_SET, 0, 0, 0))
 
 
 def _state_of(descriptor: int) -> bytes:

@@ -8,12 +8,12 @@ from collections.abc import Callable
 from contextlib import suppress
 from copy import copy
 from functools import partial
-from io import FileIO
 from threading import Event, RLock
+from types import FrameType
 from typing import Any
 from weakref import ref
 
-from holon_actors.flows._input_descriptors import Descriptor, may_lock, reopened
+from holon_actors.flows._input_descriptors import Descriptor, further_descriptor, may_lock, raw_file
 from holon_actors.flows._input_views import View, set_on_target
 from holon_actors.util.flow_warnings import warn_once
 
@@ -47,11 +47,16 @@ class FileReader(View):
 
     def fileno(self) -> int:
         """Return a descriptor that has the position of this reader, if the system can make one."""
+        return self._fileno(sys._getframe(1))
+
+    def _fileno(self, caller: FrameType) -> int:
         with self._lock:
-            shared: int = self._file.fileno()
-            if self._needs_descriptor() and not may_lock(sys._getframe(1)):
+            is_nested = self._at is None and issubclass(type(self._target), FileReader)
+            shared: int = self._target._fileno(caller) if is_nested else self._file.fileno()
+            if self._needs_descriptor() and not may_lock(caller):
                 if self._descriptor is None or not self._descriptor.is_open():
-                    self._descriptor = reopened(self._file)
+                    is_copy = self._at is None and raw_file(self._file) is not None
+                    self._descriptor = further_descriptor(self._file, shared if is_copy else None)
                 if self._descriptor is not None:
                     self._call(self._file.fileno)  # which moves it
                     return self._descriptor
@@ -71,18 +76,12 @@ class FileReader(View):
         if self._at is not None:
             warn_once(_SHARED, part)
 
-    def _catch_up(self) -> None:
-        """Move the file past what was read from the descriptor, unless another has moved it."""
-        with suppress(OSError, ValueError):
-            if (own := self._descriptor) is not None and own.at == self._target.tell():
-                self.tell()
-
     def _is_last(self) -> bool:
         return self._at is None and self._turns() is None
 
     def _call(self, method: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
         with self._lock:
-            if (own := self._descriptor) is None or not own.is_open():
+            if (own := self._descriptor) is None or own.origin is not None or not own.is_open():
                 return self._at_position(method, *args, **kwargs)
             if own.has_moved():
                 self._at_position(self._target.seek, own.at)
@@ -118,7 +117,7 @@ class BufferReader(FileReader):
 
     def __init__(self, text: FileReader) -> None:
         self._text, self._target, self._file = text, text._target.buffer, text._file.buffer
-        vars(self).update(fileno=text.fileno, _share=text._share, _is_last=text._is_last)
+        vars(self).update(_fileno=text._fileno, _share=text._share, _is_last=text._is_last)
 
     def _call(self, method: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
         def call() -> Any:
@@ -145,7 +144,10 @@ class OutputReader(FileReader):
         self._displaced = displaced
 
     def __del__(self) -> None:
-        self._catch_up()
+        """Move the file past what was read from the descriptor, unless another has moved it."""
+        with suppress(OSError, ValueError):
+            if (own := self._descriptor) is not None and own.at == self._target.tell():
+                self.tell()
 
     def seek(self, *position: Any, **named: Any) -> Any:
         self._at = self.tell()
@@ -156,26 +158,29 @@ class OutputReader(FileReader):
 
     def _needs_descriptor(self) -> bool:
         """Before the end of the file, a descriptor is probably there to read."""
-        return self._at is not None and (self._descriptor is not None or not self._shares_end())
+        return self._at is not None and (self._descriptor is not None or self._is_before_end())
 
     def _share_descriptor(self) -> None:
-        self._shares_end()
+        self._prepare_write()
         super()._share_descriptor()
         warn_once(_SHARED, "descriptor")  # its user may yet seek and read
 
     def _call(self, method: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
         with self._lock:
             if getattr(method, "__name__", "").startswith(("write", "truncate")):
-                self._shares_end()
+                self._prepare_write()
             if self._at is not None:
                 self._displaced.set()
             return super()._call(method, *args, **kwargs)
 
-    def _shares_end(self) -> bool:
-        """Prepare a write. Returns False if that is at a position of its own, before the end."""
+    def _is_before_end(self) -> bool:
+        at, end = self.tell(), self._target.seek(0, os.SEEK_END)
+        return bool(self._target.seek(at) != end)
+
+    def _prepare_write(self) -> bool:
+        """Move to the shared end. Returns False if it stays at its own position, before the end."""
         with self._lock:
-            if self._at is not None and self.tell() != self._target.seek(0, os.SEEK_END):
-                self._target.seek(self._at)
+            if self._at is not None and self._is_before_end():
                 return False
             if self._displaced.is_set():
                 self._target.seek(0, os.SEEK_END)
@@ -188,14 +193,12 @@ class OutputReader(FileReader):
         """The bytes of a text file, which may be written."""
         found = self._target.buffer
         self._call(self._target.flush)
-        return found if self._shares_end() else BufferReader(self)
+        return found if self._prepare_write() else BufferReader(self)
 
 
 def rewind(file: Any, at: int) -> None:
     """Move a file to a position. Its descriptor moves too, which a program may read from."""
-    real = file._file if issubclass(type(file), FileReader) else file
-    binary = getattr(real, "buffer", real)
-    if type(binary).__module__ == "tempfile" or type(getattr(binary, "raw", None)) is FileIO:
+    if raw_file(file) is not None:
         with suppress(OSError):  # a file of the kernel has no end
             file.seek(0, os.SEEK_END)  # or the next `seek` may move only within the buffer
     file.seek(at)
@@ -211,14 +214,14 @@ class Turns:
         self._file, self._at, self._latest = file, at, FileReader(file, at, self._lock)
 
     def __call__(self, _: bool) -> Any:
+        earlier = self._latest
         with self._lock, suppress(ValueError):  # the reader of a closed file gets this error itself
             with suppress(OSError):  # a text file has no position while it is iterated
-                self._latest._at = self._file.tell()
+                earlier._at = self._file.tell()
+            if earlier._descriptor is not None and not earlier._descriptor.separate():
+                earlier._shared = "descriptor"
             rewind(self._file, self._at)
-        if self._latest._shared:
-            warn_once(_SHARED, self._latest._shared)
+        if earlier._shared:
+            warn_once(_SHARED, earlier._shared)
         self._latest = FileReader(self._file, None, self._lock, self)
         return self._latest
-
-    def __del__(self) -> None:
-        self._latest._catch_up()

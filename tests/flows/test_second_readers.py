@@ -12,7 +12,7 @@ import os
 import sqlite3
 import sys
 import tempfile
-from contextlib import closing, suppress
+from contextlib import ExitStack, closing, suppress
 from functools import partial
 from pathlib import Path
 from subprocess import PIPE
@@ -286,21 +286,115 @@ async def test_an_abandoned_attempt_takes_nothing_from_the_descriptor_of_the_nex
         return [os.read(each, 2) for each in descriptors]
 
     assert await flow(attempt).timeout(600).retry(2, delay=0)(text_file) == [b"a\n"] * 2
-    gc.collect()
     assert text_file.read() == "b\n"
 
 
+def attempts_of(function, depth=1):
+    """Return a flow whose earlier attempts may still be running."""
+    inner = flow(function) if depth == 1 else attempts_of(function, depth - 1)
+    return inner.timeout(600).retry(1, delay=0)
+
+
 @needs_proc
-def test_a_descriptor_is_open_as_long_as_it_is_referred_to(text_file):
+@pytest.mark.parametrize(("depth", "failures"), [(1, 0), (1, 1), (2, 1), (2, 2), (2, 3)])
+async def test_a_file_follows_the_descriptor_of_only_its_last_attempt(text_file, depth, failures):
+    inherited = []  # as by a subprocess
+
+    async def attempt(file):
+        inherited.append(os.dup(file.fileno()))
+        if len(inherited) <= failures:
+            raise TimeoutError
+
+    await attempts_of(attempt, depth)(text_file)
+    gc.collect()
+    sizes = [*[9] * failures, 2]
+    assert [*map(os.read, inherited, sizes)] == [*[b"a\nb\n"] * failures, b"a\n"]
+    assert text_file.read() == "b\n"
+    for each in inherited:
+        os.close(each)
+
+
+@needs_proc
+async def test_the_attempts_in_a_branch_share_a_descriptor_with_only_that_branch(text_file):
+    async def attempt(file):
+        if (first := os.read(file.fileno(), 2)) and next(fails):
+            raise TimeoutError
+        return first, file
+
+    async def branch(file):
+        first, last = await attempts_of(attempt)(file)
+        return [first, os.read(last.fileno(), 1), file.read()]
+
+    fails = iter([True, False, False])
+    assert await twice(branch)(text_file) == [[b"a\n", b"b", "\n"]] * 2
+
+
+@needs_proc
+@pytest.mark.parametrize("cause", [None, "copy", "inherited", "lock"])
+async def test_a_descriptor_that_cannot_follow_a_second_attempt_is_logged(text_file, cause, caplog):
+    async def attempt(file):
+        data = os.read(file.fileno(), 9)
+        if cause == "lock":
+            locks[0](file.fileno())
+        if next(fails):
+            raise TimeoutError
+        return data
+
+    warn_once.cache_clear()
+    fails, locks = iter([True, False]), [lock]  # the list hides it from `fileno`
+    os.set_inheritable(text_file.fileno(), cause == "inherited")
+    with open(os.dup(text_file.fileno()) if cause == "copy" else text_file.name):  # noqa: ASYNC230, PTH123
+        assert await attempts_of(attempt)(text_file) == b"a\nb\n"
+    assert ("descriptor" in caplog.text) == bool(cause)
+
+
+@needs_proc
+@pytest.mark.parametrize("opened", [tempfile.NamedTemporaryFile, tempfile.SpooledTemporaryFile])
+def test_the_number_of_a_descriptor_is_valid_until_its_file_is_closed(opened, text_file):
     gc.collect()
     before = open_descriptors()
-    descriptors = twice(lambda file: file.fileno())(text_file)
-    gc.collect()
-    assert [os.read(each, 9) for each in descriptors] == [b"a\nb\n"] * 2
-    assert type(copy.deepcopy(descriptors[0])) is int
-    del descriptors
-    gc.collect()
+    with opened() as file:
+        file.write(b"abc")
+        file.seek(0)
+        numbers = twice(lambda file: int(file.fileno()))(file)
+        gc.collect()
+        with Path(text_file.name).open(), Path(text_file.name).open():
+            assert [os.read(each, 9) for each in numbers] == [b"abc"] * 2
+        kept = twice(lambda file: file.fileno())(file)
+        assert type(copy.deepcopy(kept[0])) is int
     assert open_descriptors() == before
+
+
+@needs_proc
+def test_a_file_that_many_readers_have_had_keeps_few_descriptors(text_file):
+    gc.collect()
+    before = open_descriptors()
+    for _ in range(100):
+        assert twice(lambda file: os.read(file.fileno(), 9))(text_file) == [b"a\nb\n"] * 2
+    assert open_descriptors() < before + 20
+
+
+@needs_proc
+def test_the_descriptors_that_open_files_keep_are_few_of_the_limit(text_file, monkeypatch, caplog):
+    warn_once.cache_clear()
+    gc.collect()
+    before = open_descriptors()
+    monkeypatch.setattr(os, "sysconf", lambda _: 800)
+    with ExitStack() as stack:
+        for _ in range(100):
+            file = stack.enter_context(Path(text_file.name).open())
+            assert twice(lambda file: os.read(file.fileno(), 9))(file) == [b"a\nb\n"] * 2
+        assert open_descriptors() <= before + 100 + 800 // 8
+    assert "shares its position" in caplog.text
+
+
+@needs_proc
+def test_a_lock_on_the_descriptor_of_a_branch_ends_with_that_branch(text_file, caplog):
+    warn_once.cache_clear()
+    locks = [lock]  # which hides it from `fileno`
+    twice(lambda file: locks[0](file.fileno()))(text_file)
+    lock(text_file.fileno())
+    assert "has ended with the reader" in caplog.text
 
 
 @needs_proc
