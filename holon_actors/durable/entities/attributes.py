@@ -12,6 +12,7 @@ import logging
 from collections import Counter
 from collections.abc import Callable, Iterable
 from contextlib import suppress
+from types import CodeType
 from typing import Any, NamedTuple
 
 from holon_transports.codec.stored import is_data
@@ -21,6 +22,7 @@ from holon_actors.durable.codec import value_digest, wire_digest
 from holon_actors.durable.entities.object_contents import RANDOM, Path, values_in
 from holon_actors.durable.entities.shared_objects import (
     Objects,
+    cached_properties,
     objects_in,
     other_attributes,
     public_attributes,
@@ -30,6 +32,7 @@ from holon_actors.typed_values.hints import resolved_hints
 Digests = dict[tuple[int, str], tuple[Any, bytes | None]]  # (id, attribute): (object, digest)
 
 _COMPARED_TURNS = 16  # for each class of messages; later ones at growing intervals
+_CONTAINERS = {"list", "dict", "set", "int", "collections", "Counter", "defaultdict", "deque"}
 _DIFFERS = (
     "the attribute {!r} of {} is not stored, and a load would give it another value than the"
     " handlers see; make it a field, or a property, or keep a cache in an attribute of the entity"
@@ -48,6 +51,7 @@ class _Value(NamedTuple):
 
 
 Values = dict[tuple[int, object], _Value]  # by the id of the owner, and the place
+Cached = dict[tuple[int, str], tuple[Any, set[_Value]]]  # (id, cached property): (object, values)
 
 
 @dataclasses.dataclass
@@ -59,6 +63,7 @@ class Watched:
     digests: Digests
     values: Values = dataclasses.field(default_factory=dict)
     owners: object = None  # so that no other object gets their ids
+    cached: Cached = dataclasses.field(default_factory=dict)  # when each was first seen or compared
 
 
 class Attributes:
@@ -70,7 +75,7 @@ class Attributes:
         self._name, self._package = name, cls.__module__.partition(".")[0]
         self._fields = (*fields, "__pydantic_extra__")
         self.known = {*self._fields}  # and the private ones, and those that a constructor derives
-        self._has_nested = self._has_nested_public = False  # in a dumped state
+        self._has_nested = self._has_nested_public = self._has_nested_cached = False  # once dumped
         # The public containers of the class, and the public attributes that are known.
         self._derived = {name for name in _unhinted_containers(cls) if not name.startswith("_")}
         self._private: set[str] = set()
@@ -79,6 +84,7 @@ class Attributes:
             for each in (cls, *nested)
             for own in _unhinted_containers(each) - (self._derived if each is cls else set())
         }
+        self._has_cached = bool(cached_properties(cls))
         self._has_post_init = any(map(_has_post_init, (cls, *nested)))
         self._turns: Counter[type] = Counter()  # by the class of the message
         self._warnings: set[str] = set()
@@ -87,7 +93,7 @@ class Attributes:
     def are_watched(self) -> bool:
         """True if there is something to check after a turn."""
         has_attributes = self._derived or self._has_nested or self._of_classes or self._private
-        return bool(has_attributes or self._has_post_init)
+        return bool(has_attributes or self._has_post_init or self._has_cached)
 
     def note(self, state: Any) -> None:
         """Note the attributes of a state that its constructor has made."""
@@ -98,6 +104,8 @@ class Attributes:
 
     def note_nested(self, objects: Objects) -> None:
         """Note the attributes of the objects in a state."""
+        if any(map(cached_properties, objects)):
+            self._has_cached = self._has_nested_cached = True
         for _, name in other_attributes(objects) if objects else ():
             self._has_nested = True
             self._has_nested_public |= not name.startswith("_")
@@ -137,6 +145,9 @@ class Attributes:
         self._turns[handled] = count = self._turns[handled] + 1
         if count <= _COMPARED_TURNS or count.bit_count() == 1:  # a constructor may be slow
             self.compare(state, watched, load)
+        elif self._has_cached:
+            with suppress(Exception):  # as in `watch`
+                watched.cached = self._cached(state, watched.cached)
 
     def compare(self, state: Any, watched: Watched, load: Callable[[], Any]) -> None:
         """Log the attributes that `load` would give other values."""
@@ -150,6 +161,42 @@ class Attributes:
                     self.warn_once(_CHANGED.format(name))
             for cls_name, name in sorted(self._differing(state, watched, first, load)):
                 self.warn_once(_DIFFERS.format(name, cls_name))
+            if self._has_cached:
+                self._compare_cached(state, watched, first)
+
+    def _compare_cached(self, state: Any, watched: Watched, loaded: Any) -> None:
+        """A cached property may be slow or have effects, so it runs for the loaded state only if
+        its value has changed, or if it does nothing but make a container.
+        """
+        before, now = watched.cached, self._cached(state, {})
+        watched.cached = now
+        own: dict[tuple[type, str], dict[bytes | None, set[_Value]]] = {}  # by the owner's digest
+        for key, (owner, values) in now.items():
+            cls: Any = type(owner)
+            is_changed = key in before and before[key][1] != values
+            if is_changed or _is_constant(cached_properties(cls)[key[1]]):
+                by_owner = own.setdefault((cls, key[1]), {})
+                by_owner.setdefault(_digest_of(owner), set()).update(values)
+        for (cls, name), by_owner in own.items():
+            text = _DIFFERS.format(name, cls.__name__)
+            for each in () if text in self._warnings else self._with_state(loaded).get(cls, ()):
+                values = by_owner.pop(_digest_of(each), set())
+                if values and values != self._values_in(each, name):
+                    self.warn_once(text)
+
+    def _cached(self, state: Any, known: Cached) -> Cached:
+        """Return the cached properties that have a value, at any depth."""
+        objects = self._with_state(state) if self._has_nested_cached else {type(state): [state]}
+        return {
+            (id(each), name): known.get((id(each), name)) or (each, self._values_in(each, name))
+            for cls, alike in objects.items()
+            for name in cached_properties(cls)
+            for each in alike
+            if name in attributes_of(each)
+        }
+
+    def _values_in(self, owner: Any, name: str) -> set[_Value]:
+        return {*self._values_of([(owner, name, getattr(owner, name))]).values()}
 
     def _differing(
         self, state: Any, watched: Watched, first: Any, load: Callable[[], Any]
@@ -171,6 +218,11 @@ class Attributes:
     def _objects_in(self, state: Any) -> Objects:
         return objects_in([getattr(state, name, None) for name in self._fields])
 
+    def _with_state(self, state: Any) -> Objects:
+        objects = self._objects_in(state)
+        objects.setdefault(type(state), []).append(state)
+        return objects
+
     def _digests(self, state: Any) -> Digests:
         """Return the digests of the public attributes at any depth."""
         places = [(state, name) for name in sorted(self._derived)]
@@ -188,7 +240,10 @@ class Attributes:
             places = ((each, name, getattr(each, name, None)) for each in alike)
             # Private data is stored with its object.
             found += (each for each in places if name[0] != "_" or not is_data(each[2]))
-        owners = {id(state), *(id(owner) for owner, *_ in found)}
+        return self._values_of(found, id(state)), found
+
+    def _values_of(self, found: list[tuple[Any, str, Any]], *skipped: int) -> Values:
+        owners = {*skipped, *(id(owner) for owner, *_ in found)}
         contents: dict[int, list[tuple[Path, object]]] = {}
         values: Values = {}
         for owner, name, value in found:
@@ -198,7 +253,7 @@ class Attributes:
             for path, content in contents[id(value)]:
                 place = type(owner).__name__, name, path
                 values[id(owner), place] = _Value(place, content)
-        return values, found
+        return values
 
     def warn_once(self, text: str) -> None:
         """Log a warning about the entity type, unless it was logged before."""
@@ -226,6 +281,13 @@ def _digest_of(value: Any, digest: Callable[[Any], bytes] = value_digest) -> byt
     with suppress(CodecError):
         return digest(value)
     return None
+
+
+def _is_constant(function: Any) -> bool:
+    if (code := getattr(function, "__code__", None)) is None:
+        return False
+    has_inner_code = any(type(each) is CodeType for each in code.co_consts)
+    return _CONTAINERS.issuperset(code.co_names + code.co_freevars) and not has_inner_code
 
 
 def _has_post_init(cls: type) -> bool:

@@ -83,6 +83,15 @@ def other_attributes(objects: Objects) -> list[tuple[list[Any], str]]:
     ]
 
 
+@cache
+def cached_properties(cls: Any) -> dict[str, Any]:
+    """Return the functions of the cached properties of a class with stored fields, by name."""
+    bases = reversed(cls.__mro__) if _kind_of(cls)[0] or is_dataclass(cls) else ()
+    members = {name: each for base in bases for name, each in vars(base).items()}
+    found = {name: each for name, each in members.items() if ismethoddescriptor(each)}
+    return {name: each.func for name, each in found.items() if hasattr(each, "func")}
+
+
 def _other_names(alike: list[Any]) -> set[str]:
     """Return the names of the attributes that objects of one class have besides their fields."""
     cls: Any = type(alike[0])

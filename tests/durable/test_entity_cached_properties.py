@@ -1,0 +1,101 @@
+"""A change to the value of a cached property is not stored, so it is logged."""
+
+from collections import Counter
+from dataclasses import dataclass, field
+from functools import cached_property
+
+import pytest
+from pydantic import BaseModel
+
+from holon_actors.durable import Entity
+from tests.durable.kit import simulated
+from tests.durable.test_entity_values import Meter, warned  # noqa: F401
+
+runs = Counter()
+
+
+class Cached:
+    @cached_property
+    def seen(self):
+        return []
+
+    @cached_property
+    def meter(self):
+        return Meter()
+
+    @cached_property
+    def total(self):
+        return sum(self.items)
+
+    @cached_property
+    def squares(self):
+        return {each: each**2 for each in self.items}
+
+    @cached_property
+    def rates(self):
+        runs["rates"] += 1
+        return {"euro": 1}
+
+
+@dataclass
+class Cart(Cached):
+    items: list[int] = field(default_factory=list)
+
+
+class Model(Cached, BaseModel):
+    items: list[int] = []
+
+
+@dataclass
+class Carts:
+    carts: list[Cart] = field(default_factory=lambda: [Cart([7]), Cart()])
+
+
+async def handle(world, state, use, messages):
+    class Till(Entity[state]):
+        def receive(self, message, sender):
+            if message:
+                use(self.state.carts[1] if state is Carts else self.state, message)
+
+    node = await world.start(entities=[Till])
+    for message in messages:
+        await world.client.ref(Till, "t").ask(message)
+    await world.stop(node)
+
+
+def advance(cart, by):
+    cart.meter.count += by
+
+
+def add_to_total(cart, amount):
+    vars(cart)["total"] = cart.total + amount
+
+
+@pytest.mark.parametrize("state", [Cart, Model, Carts])
+@pytest.mark.parametrize(
+    ("name", "use", "messages"),
+    [
+        ("seen", lambda cart, number: cart.seen.append(number), [1]),
+        ("meter", advance, [1, 2]),
+        ("meter", advance, [*[0] * 20, 1, 2]),
+        ("total", add_to_total, [1, 2]),
+    ],
+)
+@simulated
+async def test_the_change_of_a_cached_value_is_logged(world, warned, state, name, use, messages):  # noqa: F811
+    await handle(world, state, use, messages)
+    assert [text.split("'")[1] for text in warned] == [name]
+
+
+@pytest.mark.parametrize("state", [Cart, Model, Carts])
+@simulated
+async def test_a_cache_that_follows_the_fields_is_not_logged(world, warned, state):  # noqa: F811
+    def add(cart, number):
+        cart.items.append(number)
+        cart.squares[number] = number**2
+        vars(cart).pop("total", None)
+        return cart.total * cart.rates["euro"], cart.seen
+
+    runs.clear()
+    await handle(world, state, add, range(1, 6))
+    assert (warned, runs) == ([], {"rates": 1})
