@@ -52,15 +52,12 @@ class Encoding(Protocol):
 class StoredAnswers:
     """The results of calls with a key, in a store that servers may share."""
 
-    def __init__(
-        self, store: IdempotencyStore, encoding: Encoding | None = None, *, keep: float = KEEP_S
-    ) -> None:
+    def __init__(self, store: IdempotencyStore, encoding: Encoding | None = None) -> None:
         self._store = store
         self._encoding: Encoding = codec if encoding is None else encoding
         self._dumps = dumps_result if encoding is None else encoding.dumps
         self._loads = loads_result if encoding is None else encoding.loads
         self._is_json = encoding is not None
-        self._keep_s = keep
         self._wait_s = STORE_WAIT_S
         self._limits: dict[asyncio.Timeout, None] = {}  # of the steps in flight
         self._freeing: dict[asyncio.Future[None], None] = {}
@@ -140,7 +137,7 @@ class StoredAnswers:
         try:
             async with self._in_time():
                 if await self._store.begin(second, digest, HOLD_S, again=True) is None:
-                    await self._store.finish(second, _ORDER_FORMAT, self._keep_s)
+                    await self._store.finish(second, _ORDER_FORMAT, KEEP_S)
         except Exception as error:  # noqa: BLE001  # the call goes on, and the store may be back
             _logger.warning("an idempotency key holds only for the same order of fields: %r", error)
 
@@ -235,7 +232,7 @@ class StoredAnswers:
         try:
             async with self._in_time():
                 if data:
-                    await self._store.finish(key, data, self._keep_s)
+                    await self._store.finish(key, data, KEEP_S)
                 elif frees:
                     await self._store.forget(key)
                 else:
@@ -270,7 +267,11 @@ class StoredAnswers:
             return Answer(Code.KEY_IN_USE, error=KeyInUse(key), retry_after=ASK_AGAIN_S)
         if record.state == "lost":
             return Answer(Code.OUTCOME_UNKNOWN, error=OutcomeUnknown(served.name))
-        return self._decoded(record.answer)
+        code, value, *settings = self._loads(record.answer)
+        if code == Code.OK:
+            return Answer(Code.OK, with_settings(value, settings[0]) if settings else value)
+        error = rebuild(value)
+        return Answer(Code.REJECTED if is_rejection(error) else Code(code), error=error)
 
     def _encoded(self, answer: Answer) -> bytes:
         if type(answer.value) is Response:
@@ -281,13 +282,6 @@ class StoredAnswers:
             return self._dumps([answer.code.value, answer.value])
         # Also a rejection: servers of earlier versions do not know its code.
         return self._dumps([Code.FAILED.value, describe(answer.error)])
-
-    def _decoded(self, data: bytes) -> Answer:
-        code, value, *settings = self._loads(data)
-        if code == Code.OK:
-            return Answer(Code.OK, with_settings(value, settings[0]) if settings else value)
-        error = rebuild(value)
-        return Answer(Code.REJECTED if is_rejection(error) else Code(code), error=error)
 
 
 def _spends_key(call: Call, code: Code) -> bool:

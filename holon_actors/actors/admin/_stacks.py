@@ -109,9 +109,9 @@ def of_task(task: asyncio.Task[Any]) -> Stack:
     return Stack("task", _described(_handlers_part(frames)), _awaited(frames, last))
 
 
-def of_thread(thread: threading.Thread, where: str = "thread") -> Stack:
+def of_thread(thread: threading.Thread) -> Stack:
     """Return the stack of a thread."""
-    return _of_ident(thread.ident, where)
+    return _of_ident(thread.ident, "thread")
 
 
 def of_loop(ident: int) -> Stack:

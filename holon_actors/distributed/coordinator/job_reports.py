@@ -26,7 +26,6 @@ from holon_actors.distributed.scheduling import Lost, Needs
 from holon_actors.jobs import JobInfo
 from holon_actors.serving import OutcomeUnknown
 
-_RECENT_MAX = 100  # of the failed jobs that were not submitted, and as many of the others
 _SEARCHED_MAX = 5_000  # jobs at a time, which take about 2 ms
 
 
