@@ -498,9 +498,7 @@ def adapter_of(hint: Any, *, any_class: bool = False) -> TypeAdapter[Any] | None
     if any_class:
         try:
             return _complete(TypeAdapter(hint, config=ConfigDict(arbitrary_types_allowed=True)))
-        except NameError:
-            return None
-        except SchemaError:  # `isinstance` does not work with a protocol
+        except (NameError, SchemaError):  # the latter: `isinstance` does not work with a protocol
             return None
         except PydanticUserError:
             pass  # A model, dataclass or TypedDict has its own configuration and accepts no other.

@@ -252,8 +252,7 @@ def _slots_of(cls: type) -> dict[str, Any]:
 
 
 def _is_validation_error(cls: type) -> bool:
-    base = getattr(sys.modules.get("pydantic_core"), "ValidationError", None)
-    return base is not None and issubclass(cls, base)
+    return issubclass(cls, getattr(sys.modules.get("pydantic_core"), "ValidationError", ()))
 
 
 def _is_django_validation_error(error: BaseException) -> bool:

@@ -86,9 +86,7 @@ def actor_in(words: tuple[str, ...]) -> tuple[Words, str]:
 
 
 def _is_endpoint(word: str) -> bool:
-    if "://" in word:
-        return True
-    if word.isdigit():
+    if "://" in word or word.isdigit():
         return True
     return not (word.startswith("/") or word[:1] in _JSON_STARTS)
 

@@ -128,9 +128,7 @@ def _path_of(name: str) -> Path | None:
     for place in _candidates(name):
         if (place / "__init__.py").is_file():
             return place / "__init__.py"
-        if place.is_dir() and name in PLACES:
-            return place
-        if place.suffix == ".py" and place.is_file():
+        if (place.is_dir() and name in PLACES) or (place.suffix == ".py" and place.is_file()):
             return place
     return None
 

@@ -441,8 +441,7 @@ def _parameter_defaults(flow: Flow[Any, Any]) -> dict[str, _Default | None]:
 
 
 def _is_model(cls: type) -> bool:
-    base = getattr(sys.modules.get("pydantic"), "BaseModel", None)
-    return base is not None and issubclass(cls, base)
+    return issubclass(cls, getattr(sys.modules.get("pydantic"), "BaseModel", ()))
 
 
 def _is_record(cls: type) -> bool:
