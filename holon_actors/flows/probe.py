@@ -8,14 +8,12 @@ reported, so that an id always means a node of one graph.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Awaitable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, Protocol
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable
-
     from holon_actors.flows.flow import Flow
     from holon_actors.flows.inputs import CallArguments
 

@@ -22,7 +22,7 @@ from holon_actors.flows.durations import Duration
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.flows.running import current_caller
 from holon_actors.mesh.caller import Caller, CallState, of_flow
-from holon_actors.mesh.discovery.base import NodeAddress, check_discovery
+from holon_actors.mesh.discovery.base import Discovery, NodeAddress, check_discovery
 from holon_actors.mesh.discovery.node_facts import with_peer
 from holon_actors.mesh.errors import ServiceNotFound
 from holon_actors.mesh.messages import Offer, Offers
@@ -45,7 +45,6 @@ from holon_actors.typed_values.units import to_seconds
 if TYPE_CHECKING:
     from holon_transports.security import Curve
 
-    from holon_actors.mesh.discovery.base import Discovery
     from holon_actors.serving.jobs import StoreSetting
 
 

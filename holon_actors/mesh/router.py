@@ -16,7 +16,7 @@ from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.mesh.balancing import Balancer, BalancerSettings, StrategyName
 from holon_actors.mesh.balancing.pool import check_strategy
 from holon_actors.mesh.caller import Caller, CallState
-from holon_actors.mesh.discovery.base import check_discovery
+from holon_actors.mesh.discovery.base import Discovery, check_discovery
 from holon_actors.mesh.errors import MeshError, NoHealthyEndpoint, ServiceNotFound
 from holon_actors.mesh.metrics import read_router
 from holon_actors.mesh.node_link import CONNECT_S, start_discovery
@@ -31,8 +31,6 @@ from holon_actors.typed_values.units import to_seconds
 
 if TYPE_CHECKING:
     from holon_transports.security import Curve
-
-    from holon_actors.mesh.discovery.base import Discovery
 
 
 TIMEOUT_S = 30.0

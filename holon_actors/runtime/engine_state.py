@@ -16,14 +16,13 @@ from holon_actors.runtime.errors import ExecutorCrashed
 from holon_actors.runtime.execution import Execution
 from holon_actors.runtime.messages import AnyLease, Wake
 from holon_actors.runtime.offloading import Offloader
-from holon_actors.runtime.process_pool import ProcessPools, ProcessSettings
+from holon_actors.runtime.process_pool import FlowCodes, ProcessPools, ProcessSettings
 from holon_actors.runtime.resources import AdmissionCheck, ResourceLimits
 from holon_actors.runtime.threads import Completions, ExitingThreads, WorkerThread
 from holon_actors.runtime.workload import Workload
 from holon_actors.util.loop_clock import precise_clock
 
 if TYPE_CHECKING:
-    from holon_actors.runtime.process_pool import FlowCodes
     from holon_actors.runtime.worker_slot import WorkerSlot
 
 

@@ -21,10 +21,10 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.flows import FlowTimeout
 from holon_actors.flows.function_calls import thread_work
-from holon_actors.flows.stages import StageCancelled, waiting_for
+from holon_actors.flows.stages import Limit, StageCancelled, waiting_for
 from holon_actors.flows.stopping import Stop, main_task, raise_if_stopped, stops
 from holon_actors.runtime.errors import EngineClosed
-from holon_actors.runtime.execution import AttemptOutcome
+from holon_actors.runtime.execution import AttemptOutcome, Execution
 from holon_actors.runtime.nesting import current_execution, held_permits
 from holon_actors.runtime.offload_threads import CancelScope, OffloadThreads, current_scope
 from holon_actors.runtime.planner import Permit
@@ -34,8 +34,6 @@ from holon_actors.util.interrupts import is_from_user
 from holon_actors.util.user_errors import attempt
 
 if TYPE_CHECKING:
-    from holon_actors.flows.stages import Limit
-    from holon_actors.runtime.execution import Execution
     from holon_actors.runtime.process_pool import ProcessPools
     from holon_actors.runtime.threads import ExitingThreads
     from holon_actors.runtime.workload import Workload

@@ -14,11 +14,10 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from holon_actors.actors.kernel._flags import BUSY
 from holon_actors.actors.kernel._rare import Rare
 from holon_actors.actors.kernel._state import State
-from holon_actors.actors.kernel.mailbox import QueueBase, Unbounded, opened
+from holon_actors.actors.kernel.mailbox import Mailbox, QueueBase, Unbounded, opened
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
-    from holon_actors.actors.kernel.mailbox import Mailbox
     from holon_actors.actors.kernel.supervision import Strategy
 
 

@@ -29,16 +29,14 @@ from holon_actors.actors.process.errors import ProcessDied, ProcessStartError
 from holon_actors.actors.process.forkserver import ForkServer
 from holon_actors.actors.process.pickling import packed_error, packed_event, unpacked_error
 from holon_actors.actors.process.pipe import Pipe
-from holon_actors.actors.process.rpc import RpcConnection
-from holon_actors.interprocess.log_records import LevelWatch
+from holon_actors.actors.process.rpc import Handler, RpcConnection
+from holon_actors.interprocess.log_records import Levels, LevelWatch
 from holon_actors.interprocess.processes import import_path
 from holon_actors.trace_context import TraceContext, current_trace
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.events import ActorEvent, Subscription
     from holon_actors.actors.process.cell import ProcessCell
-    from holon_actors.actors.process.rpc import Handler
-    from holon_actors.interprocess.log_records import Levels
 
 
 # Bits for the actors that one process spawns, and for the processes that an actor has had. With

@@ -27,12 +27,11 @@ from holon_actors.actors.process import _protocol
 from holon_actors.actors.process.actor_process import ActorProcess
 from holon_actors.actors.process.pickling import SpawnSpec, packed_event, packed_spec
 from holon_actors.actors.process.process_ref import ProcessRef
-from holon_actors.actors.process.rpc import text_or_none
+from holon_actors.actors.process.rpc import RpcConnection, text_or_none
 from holon_actors.interprocess.context_parts import packed_variables
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.reply import DeferredReply
-    from holon_actors.actors.process.rpc import RpcConnection
     from holon_actors.actors.system import ActorSystem
 
 

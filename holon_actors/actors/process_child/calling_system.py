@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import pickle
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable, Sequence
+from typing import Any
 
 from holon_actors.actors._shutdown import ShutdownReport
 from holon_actors.actors.cluster.cluster import Cluster
@@ -21,10 +22,6 @@ from holon_actors.actors.process.process_table import ProcessTable
 from holon_actors.actors.process_child.parent_calls import ParentCalls
 from holon_actors.actors.remote.peer import Peer
 from holon_actors.actors.system import ActorSystem
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-
 
 # The parts of `self.system` in the process of an actor. They belong to the system that has spawned
 # the actor, which makes the calls.

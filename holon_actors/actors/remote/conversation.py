@@ -34,7 +34,7 @@ from holon_actors.actors.remote.errors import RemoteProtocolError
 from holon_actors.actors.remote.incoming_sends import IncomingSends
 from holon_actors.actors.remote.large_messages import Assembly, received_limits
 from holon_actors.actors.remote.outbound import Outbound
-from holon_actors.actors.remote.packets import PARTS
+from holon_actors.actors.remote.packets import PARTS, Greeting
 from holon_actors.actors.remote.proxies import AskerProxy, WatcherProxy, is_own, mark_undelivered
 from holon_actors.actors.remote.session import Phase, Session
 from holon_actors.actors.remote.traced_messages import tell_of, with_trace
@@ -42,7 +42,6 @@ from holon_actors.actors.remote.traced_messages import tell_of, with_trace
 if TYPE_CHECKING:
     from holon_actors.actors.remote.link import Link
     from holon_actors.actors.remote.node import Node
-    from holon_actors.actors.remote.packets import Greeting
     from holon_actors.actors.remote.remote_ref import RemoteRef
     from holon_actors.actors.system import ActorSystem
 

@@ -23,12 +23,11 @@ from holon_actors.actors.remote import packets
 from holon_actors.actors.remote.errors import RemoteProtocolError
 from holon_actors.actors.remote.local import PathRef
 from holon_actors.actors.remote.remote_ref import RemoteRef
-from holon_actors.actors.remote.session import Phase
+from holon_actors.actors.remote.session import Phase, Session
 
 if TYPE_CHECKING:
     from holon_actors.actors.remote.conversation import Conversation
     from holon_actors.actors.remote.packets import Packet
-    from holon_actors.actors.remote.session import Session
 
 
 _NAMES_BYTES = 8_192  # the limit for addresses elsewhere; they are kept in a table

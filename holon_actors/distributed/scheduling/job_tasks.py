@@ -13,11 +13,10 @@ from typing import TYPE_CHECKING
 
 from holon_actors.distributed.scheduling.settings import SchedulingSettings
 from holon_actors.distributed.scheduling.spans import ENDLESS, Span, Spans
-from holon_actors.distributed.scheduling.worker import FlowKey
+from holon_actors.distributed.scheduling.worker import FlowKey, Lease
 
 if TYPE_CHECKING:
     from holon_actors.distributed.scheduling.flow_work import FlowWork
-    from holon_actors.distributed.scheduling.worker import Lease
 
 Rank = tuple[int, int]  # priority and depth
 
