@@ -167,7 +167,9 @@ class WorkerActor(Actor):
             case SendKept() | DropKept() if sender is not None:
                 self._on_kept(message, sender)
             case Leave():
-                self._leave()
+                self._leaving = True
+                for coordinator in self._epochs:
+                    self._send(coordinator, WorkerLeaving())
             case FlowsChanged():
                 self._offers.forget()
                 for coordinator in self._epochs:
@@ -197,11 +199,6 @@ class WorkerActor(Actor):
         self._admission.clear()
         for key in list(self._running):
             self._cancel(key)
-
-    def _leave(self) -> None:
-        self._leaving = True
-        for coordinator in self._epochs:
-            self._send(coordinator, WorkerLeaving())
 
     def _offer(self, coordinator: ActorRef[Any]) -> None:
         if self._leaving:
