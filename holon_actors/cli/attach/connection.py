@@ -69,7 +69,10 @@ class Attached:
                 raise NodeNotAnswering(
                     self.label, type(request).__name__, None, _blocker_text(answer)
                 )
-            self._warn(answer)
+            if not self._warned:
+                self._warned = True
+                blocker = _blocker_text(answer)
+                note(f"warning: {self.label}: {blocker}; inspected from another thread")
             answer = answer.answer
         if isinstance(answer, Refused):
             raise Declined(answer.kind, answer.error, answer.text)
@@ -93,11 +96,6 @@ class Attached:
                     pass
         hint = "its event loop may be blocked; attach from the same machine to see the cause"
         raise NodeNotAnswering(self.label, type(request).__name__, limit, hint)
-
-    def _warn(self, blocked: LoopBlocked) -> None:
-        if not self._warned:
-            self._warned = True
-            note(f"warning: {self.label}: {_blocker_text(blocked)}; inspected from another thread")
 
 
 def check_complete(page: ActorPage, advice: str, *, is_limit_chosen: bool = False) -> None:
@@ -178,7 +176,8 @@ class _LocalLink:
                 if isinstance(error, TimeoutError):
                     raise
                 why = "the system has stopped" if isinstance(error, EOFError) else str(error)
-                raise NodeNotReached(_name(self._system), why) from error
+                name = f"{self._system.name} (pid {self._system.pid})"
+                raise NodeNotReached(name, why) from error
             finally:
                 if not answered:
                     await self.close()
@@ -198,10 +197,6 @@ class _LocalLink:
             await writer.wait_closed()
         except OSError:
             pass  # the other end has closed it already
-
-
-def _name(system: LocalSystem) -> str:
-    return f"{system.name} (pid {system.pid})"
 
 
 @asynccontextmanager
