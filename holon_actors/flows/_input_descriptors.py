@@ -8,43 +8,48 @@ from __future__ import annotations
 import os
 import struct
 import sys
-from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from io import FileIO
 from pathlib import Path
 from stat import S_ISREG
 from types import FrameType, FunctionType
-from typing import Any
+from typing import Any, ClassVar
+from weakref import ref
 
 from holon_actors.util.flow_warnings import warn_once
 
 _LOCK = struct.Struct("hhqqi4x")  # `struct flock`, which ends with the process id
 _LOCK_ENDED = "a lock on a file has ended with the reader that took it; lock the file beforehand"
 _COPIED = "a copy of a file's descriptor keeps the position of an earlier attempt; pass a path"
+_CLOSED = (
+    "with many files open, descriptors of finished readers are closed; do not keep their numbers"
+)
 _WRAPPED = ("_file", "buffer", "raw", "file")  # the attributes of a file that hold the inner one
-_COMPRESSED = ("fileobj", "_fp")
-_RELEASED_PER_FILE = 16  # from then on, the oldest number is used again
-
-_released: set[tuple[_Numbers, int]] = set()  # of all files
+_RELEASED_MAX = 1024
 
 
 class _Numbers:
     """The further descriptors of a raw file. This replaces its `close`, to close them too."""
 
+    released: ClassVar[dict[int, ref[_Numbers]]] = {}  # which no `Descriptor` has, oldest first
+
     def __init__(self, raw: FileIO) -> None:
         self._raw, self.identity = raw, os.fstat(raw.fileno())
         self.owners: dict[int, object] = {}  # by number, the `token` of its latest `Descriptor`
-        self._released: deque[int] = deque()
 
-    def __call__(self) -> None:
-        vars(self._raw).pop("close", None)
-        while self.owners:
-            number, _ = self.owners.popitem()
-            _released.discard((self, number))
-            if self.is_of_file(number):
-                os.close(number)
+    def __call__(self, is_finalizing: Callable[[], bool] = sys.is_finalizing) -> None:
+        self._raw.__dict__.pop("close", None)
+        for number in () if is_finalizing() else [*self.owners]:
+            self.released.pop(number, None)
+            self._close(number, keeps_locks=not self._raw.closefd)
         self._raw.close()
+
+    def _close(self, number: int, *, keeps_locks: bool) -> None:
+        if keeps_locks and _has_record_lock(number):  # which closing any descriptor releases
+            return
+        if self.owners.pop(number, None) and self.is_of_file(number):
+            os.close(number)
 
     def is_of_file(self, number: int) -> bool:
         """Return False if its user has closed a descriptor. Another file may have its number."""
@@ -52,27 +57,27 @@ class _Numbers:
             return os.path.samestat(os.fstat(number), self.identity)
         return False
 
-    def release(self, number: int) -> None:
-        """Note that no `Descriptor` has a number any more."""
-        _released.add((self, number))
-        self._released.append(number)
-
     def add(self, new: int) -> int | None:
-        """Take over a descriptor, and return its number. None if the process is short of them."""
-        if (self, new) in _released:  # its user has closed it
-            _released.discard((self, new))
-            self._released.remove(new)
-        limit = os.sysconf("SC_OPEN_MAX")
-        is_short = new >= limit // 2 or len(_released) >= limit // 8
-        if not is_short and len(self._released) < _RELEASED_PER_FILE:
+        """Take over a descriptor, and return its number. None if the process is short of them.
+        With many released ones, the oldest of this file is used again, or that of another closed.
+        """
+        self.released.pop(new, None)  # if its user has closed it
+        limit, released = os.sysconf("SC_OPEN_MAX"), [*self.released.items()]
+        most = min(limit // 16, _RELEASED_MAX) if new < limit // 2 else 0
+        own = [number for number, of in released if of() is self]
+        for old in own[:-1] if len(released) >= most // 2 else ():
+            if self.released.pop(old, None) and self.is_of_file(old):
+                os.dup2(new, old, inheritable=False)
+                os.close(new)
+                return old
+        for old, of in released[: max(len(released) + 1 - most, 0)]:
+            if self.released.pop(old, None) and (numbers := of()) is not None:
+                warn_once(_CLOSED)
+                numbers._close(old, keeps_locks=True)
+        if most:
             return new
-        try:
-            _released.discard((self, old := self._released.popleft()))
-            return os.dup2(new, old, inheritable=False) if self.is_of_file(old) else os.dup(new)
-        except IndexError:
-            return None
-        finally:
-            os.close(new)
+        os.close(new)
+        return None
 
 
 class Descriptor(int):
@@ -96,7 +101,7 @@ class Descriptor(int):
         if self.origin is None and b"lock:" in (state := _state_of(self)) and b"POSIX" not in state:
             warn_once(_LOCK_ENDED)  # or a lock through another descriptor would wait for it
             _unlock(self)
-        self.numbers.release(int(self))
+        self.numbers.released[int(self)] = ref(self.numbers)
 
     def is_open(self) -> bool:
         """Return False if it was closed, by its user or with its file."""
@@ -113,6 +118,13 @@ class Descriptor(int):
         if at != self.at:
             os.lseek(self, _offset_of(at), os.SEEK_SET)
             self.at = at
+
+    def drop_buffer(self, file: Any) -> None:
+        """Move a shared position back from where `file` has read ahead, unless it is in use."""
+        with suppress(OSError):  # a text file has no position while it is iterated
+            before, at = os.lseek(self, 0, os.SEEK_CUR), file.tell()
+            if os.lseek(self, 0, os.SEEK_CUR) == before != _offset_of(at):
+                rewind(file, at)
 
     def separate(self) -> bool:
         """Stop sharing the position of its origins. As a subprocess may have inherited this one,
@@ -155,10 +167,10 @@ class Descriptor(int):
 
 def further_descriptor(file: Any, origin: int | None) -> Descriptor | None:
     """Return a copy of `origin`, or without that a descriptor with its own position. None outside
-    of Linux, for a locked or a special file, and if the process is short of descriptors.
+    of Linux, for a locked, compressed or special file, and if the process is short of descriptors.
     """
     with suppress(OSError, TypeError):
-        shared, raw = file.fileno(), raw_file(file, (*_WRAPPED, *_COMPRESSED))
+        shared, raw = file.fileno(), _raw_file(file)
         if raw is None or (new := _reopened(shared)) is None:
             return None
         numbers = vars(raw).setdefault("close", _Numbers(raw))
@@ -175,12 +187,20 @@ def further_descriptor(file: Any, origin: int | None) -> Descriptor | None:
     return None
 
 
-def raw_file(file: Any, attributes: tuple[str, ...] = _WRAPPED) -> FileIO | None:
+def rewind(file: Any, at: int) -> None:
+    """Move a file to a position. Its descriptor moves too, which a program may read from."""
+    if _raw_file(file) is not None:
+        with suppress(OSError):  # a file of the kernel has no end
+            file.seek(0, os.SEEK_END)  # or the next `seek` may move only within the buffer
+    file.seek(at)
+
+
+def _raw_file(file: Any) -> FileIO | None:
     """Return the file of the operating system whose position a file has, if there is one."""
     for _ in range(8):
         if file is None or issubclass(type(file), FileIO):
             return file  # type: ignore[no-any-return]
-        file = next((getattr(file, name) for name in attributes if hasattr(file, name)), None)
+        file = next((getattr(file, name) for name in _WRAPPED if hasattr(file, name)), None)
     return None
 
 

@@ -13,7 +13,7 @@ from types import FrameType
 from typing import Any
 from weakref import ref
 
-from holon_actors.flows._input_descriptors import Descriptor, further_descriptor, may_lock, raw_file
+from holon_actors.flows._input_descriptors import Descriptor, further_descriptor, may_lock, rewind
 from holon_actors.flows._input_views import View, set_on_target
 from holon_actors.util.flow_warnings import warn_once
 
@@ -55,10 +55,12 @@ class FileReader(View):
             shared: int = self._target._fileno(caller) if is_nested else self._file.fileno()
             if self._needs_descriptor() and not may_lock(caller):
                 if self._descriptor is None or not self._descriptor.is_open():
-                    is_copy = self._at is None and raw_file(self._file) is not None
-                    self._descriptor = further_descriptor(self._file, shared if is_copy else None)
+                    origin = shared if self._at is None else None
+                    self._descriptor = further_descriptor(self._file, origin)
                 if self._descriptor is not None:
-                    self._call(self._file.fileno)  # which moves it
+                    if self._descriptor.origin is not None and self._at is None:
+                        self._descriptor.drop_buffer(self._target)
+                    self._call(self._file.fileno)  # which moves one with its own position
                     return self._descriptor
             self._share_descriptor()
             return shared
@@ -196,14 +198,6 @@ class OutputReader(FileReader):
         return found if self._prepare_write() else BufferReader(self)
 
 
-def rewind(file: Any, at: int) -> None:
-    """Move a file to a position. Its descriptor moves too, which a program may read from."""
-    if raw_file(file) is not None:
-        with suppress(OSError):  # a file of the kernel has no end
-            file.seek(0, os.SEEK_END)  # or the next `seek` may move only within the buffer
-    file.seek(at)
-
-
 class Turns:
     """Makes one reader of a file after the other, while earlier ones may still read."""
 
@@ -218,10 +212,15 @@ class Turns:
         with self._lock, suppress(ValueError):  # the reader of a closed file gets this error itself
             with suppress(OSError):  # a text file has no position while it is iterated
                 earlier._at = self._file.tell()
-            if earlier._descriptor is not None and not earlier._descriptor.separate():
-                earlier._shared = "descriptor"
+            self.abandon()
             rewind(self._file, self._at)
         if earlier._shared:
             warn_once(_SHARED, earlier._shared)
         self._latest = FileReader(self._file, None, self._lock, self)
         return self._latest
+
+    def abandon(self) -> None:
+        """Keep the descriptor of the latest reader from moving the file."""
+        with self._lock:
+            if (own := self._latest._descriptor) is not None and not own.separate():
+                self._latest._shared = "descriptor"

@@ -20,7 +20,8 @@ from typing import Any
 from zlib import crc32
 
 from holon_actors.flows._input_copies import Container, Copy, Maker
-from holon_actors.flows._input_files import FileReader, OutputReader, Turns, rewind
+from holon_actors.flows._input_descriptors import rewind
+from holon_actors.flows._input_files import FileReader, OutputReader, Turns
 from holon_actors.flows._input_kinds import (
     DICT_VIEWS,
     IN_MEMORY,
@@ -83,6 +84,7 @@ class Readers:
         self.copies: list[Copy] = []  # of containers, for the latest reader
         self._lock = RLock()
         self._containers: list[Container] = []
+        self._turns: list[Turns] = []
         self._open: dict[int, bool] = {}  # by id, whether a container was met within itself
         self._shared: list[tuple[Callable[[], bool], str]] = []  # whether it was read, and its name
         self._losses: list[Callable[[], bool]] = []  # whether an iterable has lost items
@@ -139,6 +141,11 @@ class Readers:
             add_note(error, f"not retried: {reasons[0] if reasons else _FOUND_LATE}")
             return False
         return True
+
+    def abandon(self) -> None:
+        """Note that the last attempt has failed, although its thread or subprocess may go on."""
+        for each in self._turns:
+            each.abandon()
 
     def used(self) -> list[Any]:
         """Return the iterators and files in the skipped parts that may have been read."""
@@ -247,7 +254,10 @@ class Readers:
                 rewind(file, at)
             return file
 
-        return Turns(file, at) if self._overlap and not is_shared else make
+        if not self._overlap or is_shared:
+            return make
+        self._turns.append(turns := Turns(file, at))
+        return turns
 
     def _of_upload(self, upload: Any) -> Maker | None:
         known = self._seen.get(id(upload.file)) if self._is_complete else None

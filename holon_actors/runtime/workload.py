@@ -311,6 +311,8 @@ class Workload:
             execution.crashes += 1
         if execution.may_retry and not execution.is_stopping and self._retry(execution, error):
             return
+        if execution.readers is not None:
+            execution.readers.abandon()
         execution.lease = execution.stop = None
         _release_context(execution)
         if execution.is_stopping and is_stopped:

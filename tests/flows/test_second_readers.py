@@ -366,12 +366,13 @@ def test_the_number_of_a_descriptor_is_valid_until_its_file_is_closed(opened, te
 
 
 @needs_proc
-def test_a_file_that_many_readers_have_had_keeps_few_descriptors(text_file):
+def test_a_file_that_many_readers_have_had_keeps_few_descriptors(text_file, monkeypatch):
+    monkeypatch.setattr(os, "sysconf", lambda _: 1024)
     gc.collect()
     before = open_descriptors()
     for _ in range(100):
         assert twice(lambda file: os.read(file.fileno(), 9))(text_file) == [b"a\nb\n"] * 2
-    assert open_descriptors() < before + 20
+    assert open_descriptors() < before + 40
 
 
 @needs_proc
@@ -384,8 +385,36 @@ def test_the_descriptors_that_open_files_keep_are_few_of_the_limit(text_file, mo
         for _ in range(100):
             file = stack.enter_context(Path(text_file.name).open())
             assert twice(lambda file: os.read(file.fileno(), 9))(file) == [b"a\nb\n"] * 2
-        assert open_descriptors() <= before + 100 + 800 // 8
-    assert "shares its position" in caplog.text
+        assert open_descriptors() <= before + 100 + 800 // 16 + 2
+    assert ["keep their numbers" in text for text in caplog.messages] == [True]
+
+
+@needs_proc
+async def test_the_descriptor_of_an_attempt_is_where_its_file_has_read(text_file):
+    async def attempt(file):
+        return file.readline(), os.read(file.fileno(), 9)
+
+    assert await attempts_of(attempt)(text_file) == ("a\n", b"b\n")
+
+
+@needs_proc
+async def test_a_file_does_not_follow_the_descriptor_of_a_last_attempt_that_failed(text_file):
+    async def attempt(file):
+        raise TimeoutError(file.fileno())
+
+    with pytest.raises(TimeoutError) as raised:
+        await attempts_of(attempt)(text_file)
+    assert (os.read(raised.value.args[0], 9), text_file.read()) == (b"a\nb\n", "a\nb\n")
+
+
+@needs_proc
+@pytest.mark.filterwarnings("ignore::ResourceWarning")
+def test_the_descriptors_of_a_file_that_is_not_closed_are_collected_with_it(text_file):
+    gc.collect()
+    before = open_descriptors()
+    twice(lambda file: file.fileno())(io.FileIO(text_file.name))
+    gc.collect()
+    assert open_descriptors() == before
 
 
 @needs_proc

@@ -161,6 +161,10 @@ class RetryBody(WrappingBody):
                     raise_if_stopped()
                     numbers = numbers or AttemptNumbers()
                     numbers.start_next()
+            except BaseException:
+                if readers is not None:
+                    readers.abandon()
+                raise
             finally:
                 if numbers is not None:
                     numbers.close()
@@ -193,6 +197,10 @@ class RetryBody(WrappingBody):
                     raise_if_stopped()
                     numbers = numbers or AttemptNumbers()
                     numbers.start_next()
+            except BaseException:
+                if readers is not None:
+                    readers.abandon()
+                raise
             finally:
                 if numbers is not None:
                     numbers.close()
