@@ -1,8 +1,11 @@
 """A change to the value of a cached property is not stored, so it is logged."""
 
 from collections import Counter
+from contextlib import suppress
 from dataclasses import dataclass, field
+from decimal import Decimal
 from functools import cached_property
+from random import Random
 
 import pytest
 from pydantic import BaseModel
@@ -28,13 +31,13 @@ class Cached:
         return sum(self.items)
 
     @cached_property
-    def squares(self):
-        return {each: each**2 for each in self.items}
+    def parts(self):
+        return {"items": self.items, "noise": Random()}
 
     @cached_property
     def rates(self):
         runs["rates"] += 1
-        return {"euro": 1}
+        return {"euro": Decimal(1)}
 
 
 @dataclass
@@ -59,7 +62,8 @@ async def handle(world, state, use, messages):
 
     node = await world.start(entities=[Till])
     for message in messages:
-        await world.client.ref(Till, "t").ask(message)
+        with suppress(TypeError):
+            await world.client.ref(Till, "t").ask(message)
     await world.stop(node)
 
 
@@ -78,6 +82,8 @@ def add_to_total(cart, amount):
         ("seen", lambda cart, number: cart.seen.append(number), [1]),
         ("meter", advance, [1, 2]),
         ("meter", advance, [*[0] * 20, 1, 2]),
+        ("meter", advance, [*[0] * 20, 1, 2, "fails"]),
+        ("rates", lambda cart, number: cart.rates.update(euro=Decimal(number)), [1, 2]),
         ("total", add_to_total, [1, 2]),
     ],
 )
@@ -92,10 +98,26 @@ async def test_the_change_of_a_cached_value_is_logged(world, warned, state, name
 async def test_a_cache_that_follows_the_fields_is_not_logged(world, warned, state):  # noqa: F811
     def add(cart, number):
         cart.items.append(number)
-        cart.squares[number] = number**2
         vars(cart).pop("total", None)
-        return cart.total * cart.rates["euro"], cart.seen
+        cart.parts["items"].append(number)
+        return cart.total * cart.rates["euro"], cart.seen, cart.parts["noise"].random()
 
     runs.clear()
     await handle(world, state, add, range(1, 6))
     assert (warned, runs) == ([], {"rates": 1})
+
+
+@simulated
+async def test_a_value_is_followed_from_the_start_and_through_copies_of_the_state(world, warned):  # noqa: F811
+    class Till(Entity[Model]):
+        def started(self):
+            assert self.state.rates
+
+        def receive(self, message, sender):
+            self.state = self.state.model_copy(update={"items": [message]})
+            self.state.rates["pound"] = message
+
+    runs.clear()
+    await world.start(entities=[Till])
+    await world.client.ref(Till, "t").ask(1)
+    assert ([text.split("'")[1] for text in warned], runs) == (["rates"], {"rates": 1})

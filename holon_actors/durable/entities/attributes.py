@@ -12,17 +12,17 @@ import logging
 from collections import Counter
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from types import CodeType
 from typing import Any, NamedTuple
 
 from holon_transports.codec.stored import is_data
 from holon_transports.errors import CodecError
 
 from holon_actors.durable.codec import value_digest, wire_digest
+from holon_actors.durable.entities.cached_values import CachedValues, cached_in, cached_properties
 from holon_actors.durable.entities.object_contents import RANDOM, Path, values_in
 from holon_actors.durable.entities.shared_objects import (
     Objects,
-    cached_properties,
+    is_mutable,
     objects_in,
     other_attributes,
     public_attributes,
@@ -32,10 +32,13 @@ from holon_actors.typed_values.hints import resolved_hints
 Digests = dict[tuple[int, str], tuple[Any, bytes | None]]  # (id, attribute): (object, digest)
 
 _COMPARED_TURNS = 16  # for each class of messages; later ones at growing intervals
-_CONTAINERS = {"list", "dict", "set", "int", "collections", "Counter", "defaultdict", "deque"}
 _DIFFERS = (
     "the attribute {!r} of {} is not stored, and a load would give it another value than the"
     " handlers see; make it a field, or a property, or keep a cache in an attribute of the entity"
+)
+_CACHED = (
+    "a handler has changed the cached property {!r} of {}, which is not stored; unless a load would"
+    " compute the same value, make it a field"
 )
 _CHANGED = (
     "a load changes the field {!r}, so the handlers see another value than the stored"
@@ -51,7 +54,6 @@ class _Value(NamedTuple):
 
 
 Values = dict[tuple[int, object], _Value]  # by the id of the owner, and the place
-Cached = dict[tuple[int, str], tuple[Any, set[_Value]]]  # (id, cached property): (object, values)
 
 
 @dataclasses.dataclass
@@ -63,7 +65,7 @@ class Watched:
     digests: Digests
     values: Values = dataclasses.field(default_factory=dict)
     owners: object = None  # so that no other object gets their ids
-    cached: Cached = dataclasses.field(default_factory=dict)  # when each was first seen or compared
+    cached: CachedValues | None = None
 
 
 class Attributes:
@@ -75,7 +77,7 @@ class Attributes:
         self._name, self._package = name, cls.__module__.partition(".")[0]
         self._fields = (*fields, "__pydantic_extra__")
         self.known = {*self._fields}  # and the private ones, and those that a constructor derives
-        self._has_nested = self._has_nested_public = self._has_nested_cached = False  # once dumped
+        self._has_nested = self._has_nested_public = False  # in a dumped state
         # The public containers of the class, and the public attributes that are known.
         self._derived = {name for name in _unhinted_containers(cls) if not name.startswith("_")}
         self._private: set[str] = set()
@@ -84,7 +86,7 @@ class Attributes:
             for each in (cls, *nested)
             for own in _unhinted_containers(each) - (self._derived if each is cls else set())
         }
-        self._has_cached = bool(cached_properties(cls))
+        self._has_cached, self._has_nested_cached = bool(cached_properties(cls)), False
         self._has_post_init = any(map(_has_post_init, (cls, *nested)))
         self._turns: Counter[type] = Counter()  # by the class of the message
         self._warnings: set[str] = set()
@@ -104,7 +106,7 @@ class Attributes:
 
     def note_nested(self, objects: Objects) -> None:
         """Note the attributes of the objects in a state."""
-        if any(map(cached_properties, objects)):
+        if not self._has_nested_cached and any(cached_in(objects)):
             self._has_cached = self._has_nested_cached = True
         for _, name in other_attributes(objects) if objects else ():
             self._has_nested = True
@@ -126,11 +128,31 @@ class Attributes:
         if self.are_watched:
             with suppress(Exception):  # of the user's classes; a warning must not fail the turn
                 watched.values, watched.owners = self._values(state)
+            self.check_cached(state, watched)
         return watched
 
-    def check(self, state: Any, watched: Watched, load: Callable[[], Any], handled: type) -> None:
+    def check_cached(
+        self, state: Any, watched: Watched, *, is_compared: bool = True, is_same: bool = False
+    ) -> None:
+        """Log the cached properties whose values have changed. See `CachedValues.changes`."""
+        if not self._has_cached:
+            return
+        cached = watched.cached = watched.cached or CachedValues(self._package, self._stored_ids)
+        with suppress(Exception):  # as in `watch`
+            objects = self._objects_in(state) if self._has_nested_cached else {}
+            objects.setdefault(type(state), []).append(state)
+            for each in cached.changes(state, objects, is_compared=is_compared, is_same=is_same):
+                self.warn_once(_CACHED.format(*each))
+
+    def _stored_ids(self, state: Any) -> set[int]:
+        objects = (each for alike in self._objects_in(state).values() for each in alike)
+        return {id(state), *(id(each) for each in objects if is_mutable(type(each)))}
+
+    def check(
+        self, state: Any, watched: Watched, load: Callable[[], Any], handled: type, is_same: bool
+    ) -> None:
         """Note the attributes after a turn. Raises `CodecError` if it has changed a public one to a
-        value that `load` would not derive again.
+        value that `load` would not derive again. `is_same` tells that it has changed no field.
         """
         before, after = watched.digests, self._digests(state)
         if changed := [key for key in after if after[key][1] != before.get(key, (None, b""))[1]]:
@@ -143,11 +165,10 @@ class Attributes:
                     raise self._not_a_field(owner, name)
         watched.digests = after
         self._turns[handled] = count = self._turns[handled] + 1
-        if count <= _COMPARED_TURNS or count.bit_count() == 1:  # a constructor may be slow
+        is_compared = count <= _COMPARED_TURNS or count.bit_count() == 1
+        self.check_cached(state, watched, is_compared=is_compared, is_same=is_same)
+        if is_compared:  # a constructor may be slow
             self.compare(state, watched, load)
-        elif self._has_cached:
-            with suppress(Exception):  # as in `watch`
-                watched.cached = self._cached(state, watched.cached)
 
     def compare(self, state: Any, watched: Watched, load: Callable[[], Any]) -> None:
         """Log the attributes that `load` would give other values."""
@@ -161,42 +182,6 @@ class Attributes:
                     self.warn_once(_CHANGED.format(name))
             for cls_name, name in sorted(self._differing(state, watched, first, load)):
                 self.warn_once(_DIFFERS.format(name, cls_name))
-            if self._has_cached:
-                self._compare_cached(state, watched, first)
-
-    def _compare_cached(self, state: Any, watched: Watched, loaded: Any) -> None:
-        """A cached property may be slow or have effects, so it runs for the loaded state only if
-        its value has changed, or if it does nothing but make a container.
-        """
-        before, now = watched.cached, self._cached(state, {})
-        watched.cached = now
-        own: dict[tuple[type, str], dict[bytes | None, set[_Value]]] = {}  # by the owner's digest
-        for key, (owner, values) in now.items():
-            cls: Any = type(owner)
-            is_changed = key in before and before[key][1] != values
-            if is_changed or _is_constant(cached_properties(cls)[key[1]]):
-                by_owner = own.setdefault((cls, key[1]), {})
-                by_owner.setdefault(_digest_of(owner), set()).update(values)
-        for (cls, name), by_owner in own.items():
-            text = _DIFFERS.format(name, cls.__name__)
-            for each in () if text in self._warnings else self._with_state(loaded).get(cls, ()):
-                values = by_owner.pop(_digest_of(each), set())
-                if values and values != self._values_in(each, name):
-                    self.warn_once(text)
-
-    def _cached(self, state: Any, known: Cached) -> Cached:
-        """Return the cached properties that have a value, at any depth."""
-        objects = self._with_state(state) if self._has_nested_cached else {type(state): [state]}
-        return {
-            (id(each), name): known.get((id(each), name)) or (each, self._values_in(each, name))
-            for cls, alike in objects.items()
-            for name in cached_properties(cls)
-            for each in alike
-            if name in attributes_of(each)
-        }
-
-    def _values_in(self, owner: Any, name: str) -> set[_Value]:
-        return {*self._values_of([(owner, name, getattr(owner, name))]).values()}
 
     def _differing(
         self, state: Any, watched: Watched, first: Any, load: Callable[[], Any]
@@ -218,11 +203,6 @@ class Attributes:
     def _objects_in(self, state: Any) -> Objects:
         return objects_in([getattr(state, name, None) for name in self._fields])
 
-    def _with_state(self, state: Any) -> Objects:
-        objects = self._objects_in(state)
-        objects.setdefault(type(state), []).append(state)
-        return objects
-
     def _digests(self, state: Any) -> Digests:
         """Return the digests of the public attributes at any depth."""
         places = [(state, name) for name in sorted(self._derived)]
@@ -240,10 +220,7 @@ class Attributes:
             places = ((each, name, getattr(each, name, None)) for each in alike)
             # Private data is stored with its object.
             found += (each for each in places if name[0] != "_" or not is_data(each[2]))
-        return self._values_of(found, id(state)), found
-
-    def _values_of(self, found: list[tuple[Any, str, Any]], *skipped: int) -> Values:
-        owners = {*skipped, *(id(owner) for owner, *_ in found)}
+        owners = {id(state), *(id(owner) for owner, *_ in found)}
         contents: dict[int, list[tuple[Path, object]]] = {}
         values: Values = {}
         for owner, name, value in found:
@@ -253,7 +230,7 @@ class Attributes:
             for path, content in contents[id(value)]:
                 place = type(owner).__name__, name, path
                 values[id(owner), place] = _Value(place, content)
-        return values
+        return values, found
 
     def warn_once(self, text: str) -> None:
         """Log a warning about the entity type, unless it was logged before."""
@@ -281,13 +258,6 @@ def _digest_of(value: Any, digest: Callable[[Any], bytes] = value_digest) -> byt
     with suppress(CodecError):
         return digest(value)
     return None
-
-
-def _is_constant(function: Any) -> bool:
-    if (code := getattr(function, "__code__", None)) is None:
-        return False
-    has_inner_code = any(type(each) is CodeType for each in code.co_consts)
-    return _CONTAINERS.issuperset(code.co_names + code.co_freevars) and not has_inner_code
 
 
 def _has_post_init(cls: type) -> bool:

@@ -22,6 +22,7 @@ RANDOM = "random state"  # ends the path of one
 _PARTS_MAX = 500
 _ITEMS_MAX, _BYTES_MAX = 10_000, 2**17  # of one container or array
 _CONTAINERS = (list, tuple, deque, dict, set, frozenset)
+_OF_VALUES = ("datetime", "decimal", "fractions", "uuid")
 _OBSERVERS = {"_io": "getvalue", "_hashlib": "digest", "queue": "qsize", "asyncio.queues": "qsize"}
 
 Path = tuple[object, ...]
@@ -54,6 +55,8 @@ def _content_of(value: Any, package: str) -> tuple[object, Iterable[tuple[object
     cls: Any = type(value)
     if cls in SCALARS or cls is count:
         return value if cls in (str, bytes) else repr(value), ()
+    if cls.__module__ in _OF_VALUES:
+        return value, ()
     if cls.__module__ in ("builtins", "collections") and issubclass(cls, _CONTAINERS):
         return _items_of(value)
     if hasattr(cls, observer := _OBSERVERS.get(cls.__module__, "")):

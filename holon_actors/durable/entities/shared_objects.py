@@ -78,18 +78,19 @@ def other_attributes(objects: Objects) -> list[tuple[list[Any], str]]:
     return [
         (alike, name)
         for cls, alike in objects.items()
-        for name in (_other_names(alike) if _kind_of(cls)[0] or is_dataclass(cls) else ())
+        for name in (_other_names(alike) if is_record(cls) else ())
         if not ismethoddescriptor(getattr(cls, name, None))  # a cached property
     ]
 
 
-@cache
-def cached_properties(cls: Any) -> dict[str, Any]:
-    """Return the functions of the cached properties of a class with stored fields, by name."""
-    bases = reversed(cls.__mro__) if _kind_of(cls)[0] or is_dataclass(cls) else ()
-    members = {name: each for base in bases for name, each in vars(base).items()}
-    found = {name: each for name, each in members.items() if ismethoddescriptor(each)}
-    return {name: each.func for name, each in found.items() if hasattr(each, "func")}
+def is_mutable(cls: Any) -> bool:
+    """Return whether the stored objects of a class can change."""
+    return _kind_of(cls)[1]
+
+
+def is_record(cls: Any) -> bool:
+    """Return whether the objects of a class are stored by their fields."""
+    return bool(_kind_of(cls)[0]) or is_dataclass(cls)
 
 
 def _other_names(alike: list[Any]) -> set[str]:

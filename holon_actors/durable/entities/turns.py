@@ -208,6 +208,7 @@ class Turns:
         if self._instance is not None and self._kind.attributes.are_watched:
             load = partial(self._state_in, self.state)
             self._kind.attributes.compare(self._instance.state, self._watched, load)
+            self._kind.attributes.check_cached(self._instance.state, self._watched)
         self._instance = self._retired = None
         if instance is None:
             return
@@ -384,7 +385,7 @@ class Turns:
         before, after = self.state, self._kind.dump(instance.state, self._unknown, max_bytes=limit)
         if (attributes := self._kind.attributes).are_watched:
             load = partial(self._state_in, after)
-            attributes.check(instance.state, self._watched, load, handled)
+            attributes.check(instance.state, self._watched, load, handled, after == self._expected)
         self.state = self._expected = after
         return Handled(data, None if self.state == before else self.state, effects)
 
@@ -394,6 +395,7 @@ class Turns:
         instance._effects = None
         effects.is_open = False
         self._mark(effects)
+        self._kind.attributes.check_cached(instance.state, self._watched)
         self._retire(instance)
         return self._error_of(error, "receive")
 
