@@ -11,9 +11,7 @@ from holon_actors.flows.context import (
     context as context,
     current_context as current_context,
 )
-from holon_actors.flows.decorator import (
-    flow as flow,
-)
+from holon_actors.flows.decorator import flow as flow
 from holon_actors.flows.flow import (
     AsyncFlow as AsyncFlow,
     AsyncFunction as AsyncFunction,
@@ -29,12 +27,8 @@ if TYPE_CHECKING:  # with the imports above the one list of public names; see `l
         current_clock as current_clock,
         using_clock as using_clock,
     )
-    from holon_actors.flows.clock import (
-        now as now,
-    )
-    from holon_actors.flows.function_calls import (
-        inline_executor as inline_executor,
-    )
+    from holon_actors.flows.clock import now as now
+    from holon_actors.flows.function_calls import inline_executor as inline_executor
     from holon_actors.flows.combinators.basic import (
         constant as constant,
         identity as identity,
@@ -47,43 +41,26 @@ if TYPE_CHECKING:  # with the imports above the one list of public names; see `l
         race as race,
         split as split,
     )
-    from holon_actors.flows.combinators.caching import (
-        memoize as memoize,
-    )
-    from holon_actors.flows.combinators.choice import (
-        loop as loop,
-        repeat as repeat,
-        when as when,
-    )
+    from holon_actors.flows.combinators.caching import memoize as memoize
+    from holon_actors.flows.combinators.choice import loop as loop, repeat as repeat, when as when
     from holon_actors.flows.combinators.failure import (
         fallback as fallback,
         maybe as maybe,
         result as result,
         retry as retry,
     )
-    from holon_actors.flows.combinators.items import (
-        filter as filter,
-        map as map,
-        reduce as reduce,
-    )
+    from holon_actors.flows.combinators.items import filter as filter, map as map, reduce as reduce
     from holon_actors.flows.combinators.pacing import (
         TurnStore as TurnStore,
         batch as batch,
         debounce as debounce,
         throttle as throttle,
     )
-    from holon_actors.flows.combinators.piping import (
-        compose as compose,
-        pipe as pipe,
-    )
+    from holon_actors.flows.combinators.piping import compose as compose, pipe as pipe
     from holon_actors.flows.combinators.sharing import rate_limit as rate_limit
-    from holon_actors.flows.combinators.sharing import (
-        ResultStore as ResultStore,
-    )
+    from holon_actors.flows.combinators.sharing import ResultStore as ResultStore
     from holon_actors.flows.combinators.shielding import shield as shield
-    from holon_actors.flows.combinators.timing import (
-        timeout as timeout,
-    )
+    from holon_actors.flows.combinators.timing import timeout as timeout
     from holon_actors.flows.combinators.waiting import (
         child as child,
         sleep as sleep,
@@ -103,17 +80,9 @@ if TYPE_CHECKING:  # with the imports above the one list of public names; see `l
         FlowGraph as FlowGraph,
         FlowNode as FlowNode,
     )
-    from holon_actors.flows.inputs import (
-        Args as Args,
-    )
-    from holon_actors.flows.job_output import (
-        emit as emit,
-        set_progress as set_progress,
-    )
-    from holon_actors.flows.loading import (
-        load_flow as load_flow,
-        load_flows as load_flows,
-    )
+    from holon_actors.flows.inputs import Args as Args
+    from holon_actors.flows.job_output import emit as emit, set_progress as set_progress
+    from holon_actors.flows.loading import load_flow as load_flow, load_flows as load_flows
     from holon_actors.flows.loading_errors import (
         AmbiguousFlow as AmbiguousFlow,
         FlowFileNotFound as FlowFileNotFound,
@@ -144,24 +113,15 @@ if TYPE_CHECKING:  # with the imports above the one list of public names; see `l
         current_call as current_call,
         idempotency_key as idempotency_key,
     )
-    from holon_actors.flows.results import (
-        Err as Err,
-        Ok as Ok,
-    )
-    from holon_actors.flows.retrying import (
-        RetryAfter as RetryAfter,
-    )
-    from holon_actors.flows.schema import (
-        coerce_input as coerce_input,
-    )
+    from holon_actors.flows.results import Err as Err, Ok as Ok
+    from holon_actors.flows.retrying import RetryAfter as RetryAfter
+    from holon_actors.flows.schema import coerce_input as coerce_input
     from holon_actors.flows.steps import (
         in_durable_function as in_durable_function,
         record as record,
         step as step,
     )
-    from holon_actors.flows.steps import (
-        submit as submit,
-    )
+    from holon_actors.flows.steps import submit as submit
 
 
 def __getattr__(name: str) -> object:

@@ -7,13 +7,8 @@ little of it.
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:  # the one list of public names: `lazy_names` reads it when the program runs
-    from holon_actors.runtime.engine import (
-        Engine as Engine,
-    )
-    from holon_actors.runtime.engine_actors import (
-        Execute as Execute,
-        GetStats as GetStats,
-    )
+    from holon_actors.runtime.engine import Engine as Engine
+    from holon_actors.runtime.engine_actors import Execute as Execute, GetStats as GetStats
     from holon_actors.runtime.errors import (
         CpuTimeExceeded as CpuTimeExceeded,
         EngineClosed as EngineClosed,
@@ -34,36 +29,18 @@ if TYPE_CHECKING:  # the one list of public names: `lazy_names` reads it when th
         WrongIsolation as WrongIsolation,
         WrongThread as WrongThread,
     )
-    from holon_actors.runtime.execution import (
-        Execution as Execution,
-    )
-    from holon_actors.runtime.nesting import (
-        time_remaining as time_remaining,
-    )
-    from holon_actors.runtime.execution import (
-        PriorityLevel as PriorityLevel,
-    )
-    from holon_actors.runtime.rate_limit import (
-        RateLimit as RateLimit,
-    )
+    from holon_actors.runtime.execution import Execution as Execution
+    from holon_actors.runtime.nesting import time_remaining as time_remaining
+    from holon_actors.runtime.execution import PriorityLevel as PriorityLevel
+    from holon_actors.runtime.rate_limit import RateLimit as RateLimit
     from holon_actors.runtime.recovery import (
         ErrorRecovery as ErrorRecovery,
         RetryBudget as RetryBudget,
     )
-    from holon_actors.runtime.resources import (
-        ResourceLimits as ResourceLimits,
-    )
-    from holon_actors.runtime.stats import (
-        EngineStats as EngineStats,
-        LeaseInfo as LeaseInfo,
-    )
-    from holon_actors.runtime.execution import (
-        Status as Status,
-    )
-    from holon_actors.runtime.trace import (
-        Span as Span,
-        Trace as Trace,
-    )
+    from holon_actors.runtime.resources import ResourceLimits as ResourceLimits
+    from holon_actors.runtime.stats import EngineStats as EngineStats, LeaseInfo as LeaseInfo
+    from holon_actors.runtime.execution import Status as Status
+    from holon_actors.runtime.trace import Span as Span, Trace as Trace
     from holon_actors.typed_values.units import (
         parse_duration as parse_duration,
         parse_size as parse_size,

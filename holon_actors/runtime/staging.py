@@ -299,9 +299,7 @@ def _pieces_of(pipe: AnyFlow, site: Site) -> Iterator[Part]:
                 yield Part("", build(SegmentBody(stages, offset), meta, NO_SETTINGS))
 
 
-def _with_one_limit(
-    parts: list[tuple[int, Part]],
-) -> Iterator[list[tuple[int, Part]]]:
+def _with_one_limit(parts: list[tuple[int, Part]]) -> Iterator[list[tuple[int, Part]]]:
     """Split adjacent stages so that no run has two limits, as each has processes of its own."""
     run: list[tuple[int, Part]] = []
     limits: frozenset[Limit] = frozenset()

@@ -65,11 +65,7 @@ class MemoryStore:
     """
 
     def __init__(
-        self,
-        clock: Callable[[], float],
-        *,
-        max_size: int = 100_000,
-        max_bytes: int = 100_000_000,
+        self, clock: Callable[[], float], *, max_size: int = 100_000, max_bytes: int = 100_000_000
     ) -> None:
         self._clock = clock
         self._max_size = max_size

@@ -37,11 +37,7 @@ def message(
 ) -> Callable[[type[T]], type[T]]: ...
 @dataclass_transform(frozen_default=True)
 def message(
-    cls: type[T] | None = None,
-    /,
-    *,
-    name: str | None = None,
-    aliases: Iterable[str] | None = None,
+    cls: type[T] | None = None, /, *, name: str | None = None, aliases: Iterable[str] | None = None
 ) -> type[T] | Callable[[type[T]], type[T]]:
     """Make a class a message: a frozen dataclass with slots and a wire name.
 

@@ -21,9 +21,7 @@ from holon_actors.cli.settings import Settings
 T = TypeVar("T")
 
 yes_option = click.option(
-    "--yes",
-    is_flag=True,
-    help="Skip the confirmation prompt that appears if ENDPOINT is omitted.",
+    "--yes", is_flag=True, help="Skip the confirmation prompt that appears if ENDPOINT is omitted."
 )
 
 

@@ -79,11 +79,7 @@ JSON of `submit`: `id`, or with --wait the result itself.
     metavar="N",
     help="Priority of the job. Higher priorities run first.",
 )
-@click.option(
-    "--deadline",
-    type=params.DURATION,
-    help="Fail the job if it takes longer than this.",
-)
+@click.option("--deadline", type=params.DURATION, help="Fail the job if it takes longer than this.")
 @click.option(
     "--delay",
     type=DELAY,

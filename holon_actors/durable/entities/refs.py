@@ -175,17 +175,11 @@ class EntityRef:
 
     @overload
     async def ask(
-        self,
-        message: Request[R],
-        timeout: Duration | None = ASK_TIMEOUT_S,
-        id: str | None = None,
+        self, message: Request[R], timeout: Duration | None = ASK_TIMEOUT_S, id: str | None = None
     ) -> R: ...
     @overload
     async def ask(
-        self,
-        message: object,
-        timeout: Duration | None = ASK_TIMEOUT_S,
-        id: str | None = None,
+        self, message: object, timeout: Duration | None = ASK_TIMEOUT_S, id: str | None = None
     ) -> object: ...
     async def ask(
         self,

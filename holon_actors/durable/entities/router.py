@@ -43,15 +43,7 @@ from holon_actors.durable.entities.states import EntityType
 from holon_actors.durable.entities.used_ids import reused
 from holon_actors.durable.entities.waits import ClosingWaits, Deadlines, RemoteCalls
 from holon_actors.durable.errors import StateUnreadable
-from holon_actors.durable.rows import (
-    EntityHead,
-    Lease,
-    Name,
-    Stored,
-    UsedId,
-    entity_layouts,
-    keys,
-)
+from holon_actors.durable.rows import EntityHead, Lease, Name, Stored, UsedId, entity_layouts, keys
 from holon_actors.trace_context import current_trace
 from holon_actors.util.asyncio_private import quiet_shield
 from holon_actors.util.backoff import backoff_s

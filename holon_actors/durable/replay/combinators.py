@@ -11,11 +11,7 @@ from typing import Any
 
 from holon_actors.durable.codec import value_digest, values
 from holon_actors.durable.replay.calls import Position, Watch, current_position, run_at
-from holon_actors.durable.replay.retries import (
-    retrying,
-    watch_cancellations,
-    with_unknown_outcomes,
-)
+from holon_actors.durable.replay.retries import retrying, watch_cancellations, with_unknown_outcomes
 from holon_actors.durable.replay.tasks import JobTask, current_job_task
 from holon_actors.errors import OutcomeUnknown as AnyOutcomeUnknown
 from holon_actors.flows import Flow, FlowTimeout, Ok

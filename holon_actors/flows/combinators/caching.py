@@ -35,10 +35,7 @@ from holon_actors.flows.read_once import readers_of
 from holon_actors.flows.resources import OVERRIDES
 from holon_actors.flows.running import current_caller, current_execution, current_step, shared_step
 from holon_actors.flows.stages import StageCancelled
-from holon_actors.typed_values.setting_checks import (
-    check_integer,
-    invalid_setting,
-)
+from holon_actors.typed_values.setting_checks import check_integer, invalid_setting
 
 if TYPE_CHECKING:
     from holon_actors.flows._shared import PerLoop, SharedError, SharedRun, Slot

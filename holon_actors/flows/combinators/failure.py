@@ -51,10 +51,7 @@ from holon_actors.flows.stopping import (
     raise_if_replaced,
     raise_if_stopped,
 )
-from holon_actors.typed_values.setting_checks import (
-    check_integer,
-    invalid_setting,
-)
+from holon_actors.typed_values.setting_checks import check_integer, invalid_setting
 from holon_actors.util.backoff import GROWTHS, Growth, backoff_s
 from holon_actors.util.retry_log import RetryLog, cause_of, retry_text, warn_of_long_delay
 

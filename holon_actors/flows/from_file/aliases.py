@@ -89,10 +89,7 @@ class AliasFinder:
 
     @classmethod
     def find_spec(
-        cls,
-        name: str,
-        path: Sequence[str] | None = None,
-        _target: ModuleType | None = None,
+        cls, name: str, path: Sequence[str] | None = None, _target: ModuleType | None = None
     ) -> ModuleSpec | None:
         """Return a spec that leads to the module of the alias, or None for other names."""
         if name.startswith(f"{_PACKAGE}._"):

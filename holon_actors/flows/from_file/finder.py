@@ -73,10 +73,7 @@ class PlaceFinder:
 
     @classmethod
     def find_spec(
-        cls,
-        name: str,
-        path: Sequence[str] | None = None,
-        _target: ModuleType | None = None,
+        cls, name: str, path: Sequence[str] | None = None, _target: ModuleType | None = None
     ) -> ModuleSpec | None:
         """Return the spec of a module from a flow file or of a neighbour, or None for others."""
         place = PLACES.get(name)

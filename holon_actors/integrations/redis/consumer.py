@@ -8,11 +8,7 @@ from typing import TYPE_CHECKING, Any
 from holon_actors.errors import ConfigError
 from holon_actors.flows.durations import Duration
 from holon_actors.integrations.consuming.consumer import Consumer
-from holon_actors.integrations.consuming.settings import (
-    ConsumerSettings,
-    FormatName,
-    warn_of_loops,
-)
+from holon_actors.integrations.consuming.settings import ConsumerSettings, FormatName, warn_of_loops
 from holon_actors.integrations.redis.connection import connect
 from holon_actors.integrations.redis.source import Membership, RedisSource, StreamSettings
 from holon_actors.integrations.redis.stream import retry_stream

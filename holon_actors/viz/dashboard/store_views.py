@@ -33,13 +33,7 @@ from holon_actors.durable.admin import (
     resume_selected,
     selected_by,
 )
-from holon_actors.durable.client import (
-    JobFilter,
-    JobStore,
-    check_id,
-    fork_job,
-    needs_force,
-)
+from holon_actors.durable.client import JobFilter, JobStore, check_id, fork_job, needs_force
 from holon_actors.errors import ConfigError, HolonError
 from holon_actors.jobs import FINISHED, STATUSES
 from holon_actors.storage.store import Store, StoreFailure

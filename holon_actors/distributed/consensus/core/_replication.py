@@ -13,12 +13,7 @@ from functools import partial
 
 from holon_actors.distributed.consensus.core import quorum
 from holon_actors.distributed.consensus.core._leader_state import Departing, LeaderState
-from holon_actors.distributed.consensus.core._progress import (
-    PROBE,
-    REPLICATE,
-    SNAPSHOT,
-    Progress,
-)
+from holon_actors.distributed.consensus.core._progress import PROBE, REPLICATE, SNAPSHOT, Progress
 from holon_actors.distributed.consensus.core._snapshots import SnapshotSender
 from holon_actors.distributed.consensus.core._state import CoreState
 from holon_actors.distributed.consensus.core.entries import Entry, EntryKind
@@ -218,13 +213,7 @@ class Replication:
         progress.sent_commit(min(log.commit, previous + len(entries)))
         state.outbox.send(
             AppendRequest(
-                state.node,
-                name,
-                state.term,
-                previous,
-                log.term_at(previous),
-                entries,
-                log.commit,
+                state.node, name, state.term, previous, log.term_at(previous), entries, log.commit
             )
         )
 

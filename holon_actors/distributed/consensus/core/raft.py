@@ -32,12 +32,7 @@ from holon_actors.distributed.consensus.core._snapshots import SnapshotReceiver,
 from holon_actors.distributed.consensus.core._state import CoreState
 from holon_actors.distributed.consensus.core._transfer import Transfers
 from holon_actors.distributed.consensus.core.configuration import Configuration
-from holon_actors.distributed.consensus.core.effects import (
-    NOTHING,
-    Effects,
-    Leadership,
-    Recovered,
-)
+from holon_actors.distributed.consensus.core.effects import NOTHING, Effects, Leadership, Recovered
 from holon_actors.distributed.consensus.core.entries import Entry
 from holon_actors.distributed.consensus.core.inputs import (
     ChunkStored,
@@ -197,12 +192,7 @@ class Raft:
         self._transfers = Transfers(state, self._replication)
         self._membership = Membership(state, self._replication, self._reads, self._transfers.retire)
         self._ticking = Ticking(
-            state,
-            self._election,
-            self._replication,
-            self._reads,
-            self._membership,
-            self._transfers,
+            state, self._election, self._replication, self._reads, self._membership, self._transfers
         )
         self._reported_leadership = (state.role, state.term, state.leader)
         self._message_handlers = self._handlers_of_messages()
