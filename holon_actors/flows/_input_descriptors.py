@@ -74,7 +74,7 @@ class _Numbers:
             if self.released.pop(old, None) and (numbers := of()) is not None:
                 warn_once(_CLOSED)
                 numbers._close(old, keeps_locks=True)
-        if most:
+        if new < limit - limit // 8:
             return new
         os.close(new)
         return None
@@ -154,14 +154,12 @@ class Descriptor(int):
         too, which has no effect on a file.
         """
         numbers = {int(each.name) for each in Path("/proc/self/fd").iterdir()}
-        others = filter(self.numbers.is_of_file, numbers.difference(self.numbers.owners))
+        alike = [*filter(self.numbers.is_of_file, numbers.difference(self.numbers.owners))]
         with suppress(OSError):  # another thread has closed one
-            alike = {each: os.get_blocking(each) for each in others}
-            os.set_blocking(self, not (is_blocking := os.get_blocking(self)))
-            try:
-                return any(os.get_blocking(each) != before for each, before in alike.items())
-            finally:
-                os.set_blocking(self, is_blocking)
+            for _ in range(8):  # another thread may do the same with its own
+                os.set_blocking(self, flag := not os.get_blocking(self))
+                alike = [each for each in alike if os.get_blocking(each) == flag]
+            return bool(alike)
         return False
 
 

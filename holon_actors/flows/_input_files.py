@@ -24,6 +24,7 @@ class FileReader(View):
     """A file with a position of its own. The latest one of a `Turns` has the real position."""
 
     _descriptor: Descriptor | None = None
+    _is_refused = False  # a descriptor; one that came later would miss what it has read since
     _shared = ""  # the part of the file itself that it has given out, which bypasses its position
 
     def __init__(self, file: Any, at: int | None, lock: RLock, turns: Any = None) -> None:
@@ -53,10 +54,11 @@ class FileReader(View):
         with self._lock:
             is_nested = self._at is None and issubclass(type(self._target), FileReader)
             shared: int = self._target._fileno(caller) if is_nested else self._file.fileno()
-            if self._needs_descriptor() and not may_lock(caller):
+            if self._needs_descriptor() and not (self._is_refused or may_lock(caller)):
                 if self._descriptor is None or not self._descriptor.is_open():
                     origin = shared if self._at is None else None
                     self._descriptor = further_descriptor(self._file, origin)
+                    self._is_refused = self._descriptor is None
                 if self._descriptor is not None:
                     if self._descriptor.origin is not None and self._at is None:
                         self._descriptor.drop_buffer(self._target)

@@ -418,6 +418,17 @@ def test_the_descriptors_of_a_file_that_is_not_closed_are_collected_with_it(text
 
 
 @needs_proc
+def test_a_branch_that_got_no_descriptor_of_its_own_reads_nothing_twice(text_file, monkeypatch):
+    def read(file):
+        with monkeypatch.context() as patched:
+            patched.setattr(os, "sysconf", lambda _: 1)
+            first = os.read(file.fileno(), 2)
+        return first + os.read(file.fileno(), 9)
+
+    assert twice(read)(text_file) == [b"a\nb\n"] * 2
+
+
+@needs_proc
 def test_a_lock_on_the_descriptor_of_a_branch_ends_with_that_branch(text_file, caplog):
     warn_once.cache_clear()
     locks = [lock]  # which hides it from `fileno`
