@@ -35,6 +35,10 @@ class Cached:
         return {"items": self.items, "noise": Random()}
 
     @cached_property
+    def grid(self):
+        return {(x, 0): [] for x in range(3)}
+
+    @cached_property
     def rates(self):
         runs["rates"] += 1
         return {"euro": Decimal(1)}
@@ -84,6 +88,8 @@ def add_to_total(cart, amount):
         ("meter", advance, [*[0] * 20, 1, 2]),
         ("meter", advance, [*[0] * 20, 1, 2, "fails"]),
         ("rates", lambda cart, number: cart.rates.update(euro=Decimal(number)), [1, 2]),
+        ("grid", lambda cart, number: cart.grid[0, 0].append(number), [1, 2]),
+        ("grid", lambda cart, y: cart.grid.update({(0, y): cart.grid.popitem()[1]}), [1, 2]),
         ("total", add_to_total, [1, 2]),
     ],
 )
@@ -121,3 +127,21 @@ async def test_a_value_is_followed_from_the_start_and_through_copies_of_the_stat
     await world.start(entities=[Till])
     await world.client.ref(Till, "t").ask(1)
     assert ([text.split("'")[1] for text in warned], runs) == (["rates"], {"rates": 1})
+
+
+@dataclass
+class Queue(Carts):
+    @cached_property
+    def order(self):
+        return [*self.carts]
+
+
+@pytest.mark.parametrize("is_reordered", [True, False])
+@simulated
+async def test_stored_objects_count_only_by_their_place(world, warned, is_reordered):  # noqa: F811
+    def use(queue, number):
+        queue.order[0].items.append(number)
+        queue.order.reverse() if is_reordered else queue.carts.pop()
+
+    await handle(world, Queue, use, [1, 2])
+    assert len(warned) == is_reordered

@@ -6,6 +6,7 @@ Such a property may be slow or have effects, so it is not computed again for a c
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from functools import cache
 from types import CodeType
 from typing import Any, NamedTuple
@@ -43,7 +44,7 @@ class CachedValues:
 
         def content_of(value: Any) -> dict[Path, int]:
             stored.update(() if stored else self._stored_ids(state))
-            found = values_in(value, stored, self._package)
+            found = values_in(value, stored, self._package, with_ids=True)
             return {path: each for path, each in found if path[-1:] != (RANDOM,)}
 
         for owner, name, value in cached_in(objects):
@@ -52,7 +53,7 @@ class CachedValues:
             if content is None or is_compared:
                 content = content_of(value)
             if constant is not None and content is not old:
-                old = content_of(constant(owner))
+                old = content_of(constant(None))
             elif is_same and key in before:
                 old = before[key].content
             if old and old is not content and any(old.get(p, x) != x for p, x in content.items()):
@@ -75,10 +76,12 @@ def cached_properties(cls: Any) -> dict[str, Callable[[Any], Any] | None]:
 
 
 def _is_constant(function: Any) -> bool:
-    if (code := getattr(function, "__code__", None)) is None:
-        return False
-    has_inner_code = any(type(each) is CodeType for each in code.co_consts)
-    return _CONTAINERS.issuperset(code.co_names + code.co_freevars) and not has_inner_code
+    with suppress(Exception):
+        code = function.__code__
+        has_inner_code = any(type(each) is CodeType for each in code.co_consts)
+        if _CONTAINERS.issuperset(code.co_names + code.co_freevars) and not has_inner_code:
+            return function(None) is not None  # which fails if it uses its object
+    return False
 
 
 def cached_in(objects: Objects) -> Iterator[tuple[Any, str, Any]]:

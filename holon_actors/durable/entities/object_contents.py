@@ -28,14 +28,19 @@ _OBSERVERS = {"_io": "getvalue", "_hashlib": "digest", "queue": "qsize", "asynci
 Path = tuple[object, ...]
 
 
-def values_in(value: Any, skipped: set[int], package: str) -> Iterator[tuple[Path, int]]:
+def values_in(
+    value: Any, skipped: set[int], package: str, *, with_ids: bool = False
+) -> Iterator[tuple[Path, int]]:
     """Yield the path and the hash of each value in the nearest parts of an object. The classes of
-    `package` are the user's even if that is installed. Objects with a `skipped` id are left out.
+    `package` are the user's even if that is installed. Objects with a `skipped` id are left out, or
+    `with_ids` count as that id.
     """
     parts: list[tuple[Path, Any]] = [((), value)]
     seen = set[int]()
     for path, part in islice(parts, _PARTS_MAX):
         cls: Any = type(part)
+        if with_ids and id(part) in skipped:
+            yield (*path, id), id(part)
         if id(part) in seen or id(part) in skipped or issubclass(cls, type | ModuleType):
             continue
         if getattr(cls, "getstate", None) is Random.getstate:
@@ -82,10 +87,10 @@ def _items_of(value: Any) -> tuple[object, Iterable[tuple[object, Any]]]:
         return len(value), ()
     items = [*dict.values(value)] if isinstance(value, dict) else [*value]
     keys = value if isinstance(value, dict | set | frozenset) else range(len(items))
-    steps = [key if type(key) in SCALARS else None for key in keys]
+    steps = [None if type(key).__hash__ is object.__hash__ else key for key in keys]
     if SCALARS.issuperset(map(type, items)):
         return (len(value), frozenset(zip(steps, items, strict=True))), ()
-    return len(value), zip(steps, items, strict=True)
+    return (len(value), frozenset(steps)), zip(steps, items, strict=True)
 
 
 def _is_of_library(module: str, package: str) -> bool:
