@@ -66,7 +66,7 @@ class _Numbers:
         most = min(limit // 16, _RELEASED_MAX) if new < limit // 2 else 0
         own = [number for number, of in released if of() is self]
         for old in own[:-1] if len(released) >= most // 2 else ():
-            if self.released.pop(old, None) and self.is_of_file(old):
+            if self.released.pop(old, None) and old in self.owners and self.is_of_file(old):
                 os.dup2(new, old, inheritable=False)
                 os.close(new)
                 return old

@@ -223,6 +223,7 @@ class Turns:
 
     def abandon(self) -> None:
         """Keep the descriptor of the latest reader from moving the file."""
-        with self._lock:
-            if (own := self._latest._descriptor) is not None and not own.separate():
-                self._latest._shared = "descriptor"
+        if (own := self._latest._descriptor) is not None:
+            with self._lock, suppress(OSError):  # another thread has closed the file
+                if not own.separate():
+                    self._latest._shared = "descriptor"

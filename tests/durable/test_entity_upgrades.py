@@ -201,5 +201,5 @@ def test_a_generated_private_attribute_is_logged_once_a_handler_sets_it(is_assig
     before = sessions.attributes.watch(state)
     if is_assigned:
         state._token = "chosen"
-    sessions.attributes.check(state, before, lambda: read(sessions, stored(sessions)), str)
+    sessions.attributes.check(state, before, lambda: read(sessions, stored(sessions)), str, False)
     assert ("the attribute '_token'" in caplog.text) == is_assigned
