@@ -136,8 +136,7 @@ class View:
             # At an earlier start of this node the clock was ahead: use a higher incarnation.
             self._put(replace(me, incarnation=record.incarnation).again(), now)
         elif not record.present:
-            self.changes.append(Announcement("self-down", self.me.ended("down")))
-            self._put(self.me.again(), now)
+            self._return_as_new(now)
         else:
             merged = merge(me, replace(record, version=me.version))
             if merged.state == "suspect":
@@ -145,6 +144,10 @@ class View:
                 merged = replace(merged, state="alive", votes=(), refutation=merged.refutation + 1)
             if merged != me:
                 self._put(merged, now)
+
+    def _return_as_new(self, now: float) -> None:
+        self.changes.append(Announcement("self-down", self.me.ended("down")))
+        self._put(self.me.again(), now)
 
     def _put(self, record: MemberRecord, now: float) -> None:
         self.table.replace(record, now)

@@ -324,12 +324,15 @@ class PoolCell(Cell, PoolRef[Any]):
         self._fill()
         if self._removed:
             self._check_removed_later()
-        children = (self._children or {}).values()
-        return _Removal([cell for cell in children if self._is_removed(cell)], self._is_removed)
+        return self._removal()
 
     def _surplus(self) -> list[Cell]:
         """Return the members that exceed the requested size."""
         return list(self._members)[self._size :][::-1]
+
+    def _removal(self) -> _Removal:
+        children = (self._children or {}).values()
+        return _Removal([cell for cell in children if self._is_removed(cell)], self._is_removed)
 
     def _is_removed(self, cell: Cell) -> bool:
         return cell._state is not State.STOPPED and cell not in self._members

@@ -115,9 +115,15 @@ class ParentCalls:
             if frames is None:
                 return
             for item in self._rpc.items(frames):
-                if item[0] in _REPLIES and isinstance(self._rpc.requests.get(item[1]), Reply):
+                if self._is_awaited(item):
                     self._rpc.handlers[item[0]](item, frames[1:])
                 else:
-                    if not self._kept:
-                        self._rpc.system.loop.call_soon(self._resume)
-                    self._kept.append((item, frames[1:]))
+                    self._keep(item, frames[1:])
+
+    def _is_awaited(self, item: list[Any]) -> bool:
+        return item[0] in _REPLIES and isinstance(self._rpc.requests.get(item[1]), Reply)
+
+    def _keep(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
+        if not self._kept:
+            self._rpc.system.loop.call_soon(self._resume)
+        self._kept.append((item, buffers))
