@@ -210,20 +210,19 @@ class Turns:
         self._file, self._at, self._latest = file, at, FileReader(file, at, self._lock)
 
     def __call__(self, _: bool) -> Any:
-        earlier = self._latest
         with self._lock, suppress(ValueError):  # the reader of a closed file gets this error itself
             with suppress(OSError):  # a text file has no position while it is iterated
-                earlier._at = self._file.tell()
+                self._latest._at = self._file.tell()
             self.abandon()
             rewind(self._file, self._at)
-        if earlier._shared:
-            warn_once(_SHARED, earlier._shared)
         self._latest = FileReader(self._file, None, self._lock, self)
         return self._latest
 
     def abandon(self) -> None:
-        """Keep the descriptor of the latest reader from moving the file."""
+        """Keep the descriptor of the latest reader from moving the file, or log that it can."""
         if (own := self._latest._descriptor) is not None:
             with self._lock, suppress(OSError):  # another thread has closed the file
                 if not own.separate():
                     self._latest._shared = "descriptor"
+        if self._latest._shared:
+            warn_once(_SHARED, self._latest._shared)

@@ -420,6 +420,8 @@ class Workload:
 
     def _give_up(self, execution: Execution[Any], status: Status) -> None:
         execution.withdrawn = True
+        if execution.readers is not None:
+            execution.readers.abandon()
         self._stop_waiting(execution)
         lease = execution.lease
         if execution.started and lease is not None:

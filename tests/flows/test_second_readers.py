@@ -19,8 +19,9 @@ from subprocess import PIPE
 
 import pytest
 
-from holon_actors import flow, flows
+from holon_actors import Engine, flow, flows
 from holon_actors.flows import FlowInputError
+from holon_actors.runtime import ErrorRecovery
 from holon_actors.util.flow_warnings import warn_once
 
 needs_proc = pytest.mark.skipif(sys.platform != "linux", reason="it needs /proc")
@@ -405,6 +406,21 @@ async def test_a_file_does_not_follow_the_descriptor_of_a_last_attempt_that_fail
     with pytest.raises(TimeoutError) as raised:
         await attempts_of(attempt)(text_file)
     assert (os.read(raised.value.args[0], 9), text_file.read()) == (b"a\nb\n", "a\nb\n")
+
+
+@needs_proc
+async def test_a_file_does_not_follow_the_descriptor_of_a_cancelled_execution(text_file):
+    descriptors = asyncio.Queue()
+
+    async def attempt(file):
+        descriptors.put_nowait(file.fileno())
+        await asyncio.Event().wait()
+
+    async with Engine(error_recovery=ErrorRecovery()) as engine:
+        execution = engine.submit(flow(attempt).timeout(600), text_file)
+        descriptor = await descriptors.get()
+        execution.cancel()
+    assert (os.read(descriptor, 9), text_file.read()) == (b"a\nb\n", "a\nb\n")
 
 
 @needs_proc
