@@ -9,7 +9,7 @@ from collections import defaultdict
 from typing import TYPE_CHECKING
 
 from holon_actors.actors.kernel import reasons
-from holon_actors.actors.kernel._dispatcher import BOUNDS_S
+from holon_actors.actors.kernel._dispatcher import BOUNDS_S, HandlerTimes
 from holon_actors.actors.kernel._inspect import oldest_arrival
 from holon_actors.actors.kernel._observed import measure
 from holon_actors.actors.remote.session import Phase
@@ -121,10 +121,7 @@ def _read(system: ActorSystem, readings: Readings) -> None:
     readings.declare(*METRICS[:9])
     _read_actors(system, readings)
     _read_counts(system, readings)
-    times = measure(system._dispatcher)
-    for cls, counts in times.counts.items():
-        taken = Distribution(BOUNDS_S, tuple(counts), times.seconds[cls])
-        readings.add(HANDLERS, taken, cls.__name__)
+    _read_handlers(measure(system._dispatcher), readings)
     if system._node is not None:
         for conversation in system._node.conversations():
             _read_link(conversation, readings)
@@ -165,6 +162,12 @@ def _read_counts(system: ActorSystem, readings: Readings) -> None:
         readings.add(RESTARTS, count, cls.__name__)
     for reason in _REASONS:  # from the start, or a rate would miss the first of its kind
         readings.add(DEAD_LETTERS, system._letters[reason], reason)
+
+
+def _read_handlers(times: HandlerTimes, readings: Readings) -> None:
+    for cls, counts in times.counts.items():
+        taken = Distribution(BOUNDS_S, tuple(counts), times.seconds[cls])
+        readings.add(HANDLERS, taken, cls.__name__)
 
 
 def _read_link(conversation: Conversation, readings: Readings) -> None:

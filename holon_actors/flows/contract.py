@@ -6,7 +6,7 @@ Nothing else inspects the function, so they cannot disagree about it.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from functools import cached_property, partial
 from inspect import Parameter, Signature, isfunction, ismethod, isroutine
 from types import MappingProxyType
@@ -106,13 +106,7 @@ class Contract:
 
     @cached_property
     def _inputs(self) -> Signature:
-        seen = with_real_defaults(self._declared or _ONE_VALUE)
-        if not self._resources:
-            return seen
-        kept = [p for p in seen.parameters.values() if p.name not in self._resources]
-        return Signature(
-            kept, return_annotation=seen.return_annotation, __validate_parameters__=False
-        )
+        return _without(with_real_defaults(self._declared or _ONE_VALUE), self._resources)
 
     @cached_property
     def parameters(self) -> Parameters:
@@ -177,3 +171,10 @@ class Contract:
             return_annotation=shown("return", seen.return_annotation),
             __validate_parameters__=False,
         )
+
+
+def _without(seen: Signature, names: Collection[str]) -> Signature:
+    if not names:
+        return seen
+    kept = [p for p in seen.parameters.values() if p.name not in names]
+    return Signature(kept, return_annotation=seen.return_annotation, __validate_parameters__=False)

@@ -55,8 +55,7 @@ def packed_variables(context: Context) -> bytes | None:
             key = _keys[variable] = "" if _EVENT_LOOP in places else " ".join(places)
         if key and (variable, type(value)) not in _unsendable:
             try:
-                data = pickle.dumps(value) if type(value) in _SCALARS else code_dumps(value)
-                found.append((key, data))
+                found.append((key, _value_dumps(value)))
             except Exception:  # noqa: BLE001  # user code may run, and raise anything, while pickling
                 if type(value) not in _CONTAINERS:
                     _unsendable.add((variable, type(value)))
@@ -79,6 +78,10 @@ def code_dumps(value: Any) -> bytes:
     file = io.BytesIO()
     code_pickler()(file, protocol=pickle.HIGHEST_PROTOCOL).dump(value)
     return file.getvalue()
+
+
+def _value_dumps(value: Any) -> bytes:
+    return pickle.dumps(value) if type(value) in _SCALARS else code_dumps(value)
 
 
 @cache

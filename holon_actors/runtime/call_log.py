@@ -377,9 +377,7 @@ class CallLog:
             flow.counts.rejected += 1
         else:
             flow.counts.failed += 1
-            if self.is_served:
-                sampler = self.failing[name][1] if name in self.failing else Sampler()
-                self.failing[name] = now + TRACED_S, sampler
+            self._trace_next(name, now)
             with suppress(Exception):  # the error's class is the application's code
                 cause = _cause_of(flow, error)
                 if (cause.untraced if spans is None else cause.traced).takes(now):
@@ -410,6 +408,11 @@ class CallLog:
             if cause.untraced.takes(now):
                 cause.samples.append(self._sample(name, 0.0, ..., None, None, error))
         return flow.counts
+
+    def _trace_next(self, name: str, now: float) -> None:
+        if self.is_served:
+            sampler = self.failing[name][1] if name in self.failing else Sampler()
+            self.failing[name] = now + TRACED_S, sampler
 
     def _flow(self, name: str, now: float) -> _FlowCalls:
         flow = self._flows.get(name)

@@ -106,14 +106,17 @@ class Scheduler(Actor):
             lease = unplaced[0]
             executor = executor_pool.assign(lease.isolation, lease)
             if executor is None:
-                missing = len(unplaced) - engine_state.spawning
-                if missing > 0:
-                    engine_state.spawning += missing
-                    self.parent.tell(AddExecutors(missing))
+                self._request_executors(len(unplaced))
                 return
             unplaced.popleft()
             lease.executor = executor
             executor.tell(RunLease(lease))
+
+    def _request_executors(self, needed: int) -> None:
+        missing = needed - self._engine_state.spawning
+        if missing > 0:
+            self._engine_state.spawning += missing
+            self.parent.tell(AddExecutors(missing))
 
     def _stop_surplus(self) -> None:
         """Stop executors beyond the number of slots. Nested executions may have needed them."""

@@ -105,9 +105,7 @@ class KernelFlusher:
             taken = 0
         if not taken:
             del self._running[self._last_id]
-            if self._threads is None:
-                self._threads = ThreadFlusher(self.loop)
-            self._threads.begin(fd, names, ended)
+            self._start_in_thread(fd, names, ended)
 
     def close(self) -> None:
         """Accept no more flushes, and release the kernel's queue once the last one has ended."""
@@ -115,6 +113,11 @@ class KernelFlusher:
         if self._threads is not None:
             self._threads.close()
         self._release()
+
+    def _start_in_thread(self, fd: int, names: bool, ended: Ended) -> None:
+        if self._threads is None:
+            self._threads = ThreadFlusher(self.loop)
+        self._threads.begin(fd, names, ended)
 
     def _wake(self) -> None:
         if self._context is None:

@@ -95,9 +95,8 @@ class SimulationFailure(HolonError, AssertionError):
 def _text(failure: SimulationFailure) -> str:
     error = failure.error
     shown = failure.shrunk or Run(error, failure.trace, failure.tape, failure.faults)
-    when = "on the first run" if failure.runs == 1 else f"after {failure.runs - 1} passing runs"
     parts = [
-        f"seed {failure.seed} fails, {when}: {_named(error)}",
+        f"seed {failure.seed} fails, {_ordinal(failure.runs)}: {_named(error)}",
         f"run it again: {failure.again or failure.replay}",
     ]
     if shown.faults is not None:
@@ -108,6 +107,10 @@ def _text(failure: SimulationFailure) -> str:
     parts.append(_tail(trace))
     parts.append("the same as a Mermaid sequence diagram:\n" + trace.mermaid(_DRAWN))
     return "\n".join(parts)
+
+
+def _ordinal(runs: int) -> str:
+    return "on the first run" if runs == 1 else f"after {runs - 1} passing runs"
 
 
 def _named(error: BaseException) -> str:

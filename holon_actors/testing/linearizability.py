@@ -95,8 +95,7 @@ def check_linearizable(history: Iterable[Operation], model: Model[Any]) -> Verdi
         if failed is not None:
             failures.append((search.history.returns[failed], failed, search))
     if not failures:
-        order = _merged([search.explain_all() for search in searches])
-        return Verdict(True, f"one order explains all results, with {len(order)} calls", order)
+        return _explained(searches)
     operation, failed, search = min(failures, key=lambda failure: failure[0].end or 0)
     return _refuted(operation, failed, search)
 
@@ -109,6 +108,11 @@ def _parts(operations: list[Operation], model: Model[Any]) -> Iterable[list[Oper
     for operation in operations:
         parts.setdefault(partition(operation.call), []).append(operation)
     return parts.values()
+
+
+def _explained(searches: list[Search]) -> Verdict:
+    order = _merged([search.explain_all() for search in searches])
+    return Verdict(True, f"one order explains all results, with {len(order)} calls", order)
 
 
 def _merged(orders: list[list[Operation]]) -> tuple[Operation, ...]:

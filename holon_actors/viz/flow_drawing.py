@@ -63,11 +63,14 @@ class _Artist:
         placed = [self.place(part) for part in parts]
         items = [item for item, _ends in placed]
         ends = [ends for _item, ends in placed]
-        if any((a.id, b.id) not in self._chained for a, b in pairwise(parts)):
+        if len(parts) > 1 and not self._is_chain(parts):
             return self._fork(node, parts, items, ends)
         for (_, leaves), (enters, _) in pairwise(ends):
             self.arrows.append(Arrow(leaves, enters))
         return self._frame(node, items), (ends[0][0], ends[-1][1])
+
+    def _is_chain(self, parts: list[FlowNode]) -> bool:
+        return all((a.id, b.id) in self._chained for a, b in pairwise(parts))
 
     def _fork(
         self, node: FlowNode, parts: list[FlowNode], items: list[Item], ends: list[Ends]

@@ -415,8 +415,7 @@ class Swim:
     def _sync(self, now: float) -> None:
         if now >= self._sync_at:
             self._sync_at = now + self._settings.sync_interval_s * (0.5 + self._rng.random())
-            for address in self._view.table.forget(now, self._settings.forget_after_s):
-                self._view.broadcasts.drop(address)
+            self._forget(now)
             for address in self._some(1):
                 self._post(address, self._digest_only())
 
@@ -430,6 +429,10 @@ class Swim:
         lost = [e.record.address for e in self._view.table if e.record.state in wanted]
         if lost:
             self._post(self._rng.choice(lost), self._digest_only())
+
+    def _forget(self, now: float) -> None:
+        for address in self._view.table.forget(now, self._settings.forget_after_s):
+            self._view.broadcasts.drop(address)
 
     def _announce_leave(self, now: float) -> None:
         if self.leave_acknowledged or now < self._gossip_at:

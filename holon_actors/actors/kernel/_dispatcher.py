@@ -117,8 +117,7 @@ class LoopWatchdog:
             if item is None:
                 seen = reported = None  # a message may be large
                 if dispatcher.turns == seen_turns:
-                    with self._condition:
-                        self.parked = True
+                    self._park()
                 seen_turns = dispatcher.turns
             elif item is not seen or dispatcher.now != seen_at:
                 seen, seen_at, periods = item, dispatcher.now, 0
@@ -139,6 +138,10 @@ class LoopWatchdog:
             if not self._stopped:
                 self._condition.wait(None if self.parked else self.period_s)
             return not self._stopped
+
+    def _park(self) -> None:
+        with self._condition:
+            self.parked = True
 
     def _where(self) -> str:
         """Return file, line and function that the event loop's thread is executing."""

@@ -38,8 +38,7 @@ class ForwardingCell(ProxyCell):
 
     def __eq__(self, other: object) -> bool:
         # In a simulation, the `GuestCell` with the same address is in this process too.
-        is_guest = isinstance(other, CellBase) and other.is_guest
-        return ActorRef.__eq__(self, other) if is_guest else super().__eq__(other)
+        return ActorRef.__eq__(self, other) if _is_guest(other) else super().__eq__(other)
 
     __hash__ = ProxyCell.__hash__
 
@@ -244,3 +243,7 @@ class ForwardingCell(ProxyCell):
     def _ended(self) -> None:
         """Release the real instance. The mailbox still has its messages."""
         raise NotImplementedError
+
+
+def _is_guest(ref: object) -> bool:
+    return isinstance(ref, CellBase) and ref.is_guest

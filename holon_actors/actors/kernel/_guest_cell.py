@@ -277,6 +277,12 @@ class GuestCell(Cell):
         super()._handle_signal()
         self.home.progressed()
 
+    def _drop_unread_of_home(self) -> None:
+        inbox = self.inbox
+        inbox.finish()
+        self._take_unread(lambda item: id(item) in inbox.numbers)
+        inbox.numbers.clear()
+
     def take_local_messages(self) -> list[Envelope]:
         """Remove and return the stashed and unread messages that actors of this system sent."""
 
@@ -380,10 +386,7 @@ class GuestCell(Cell):
         elif state is State.FAILED and self.is_retired:
             self.home.retired()
         elif state is State.STOPPING:
-            inbox = self.inbox
-            inbox.finish()
-            self._take_unread(lambda item: id(item) in inbox.numbers)
-            inbox.numbers.clear()
+            self._drop_unread_of_home()
             self.home.stopping()
         elif state is State.STOPPED:
             self.home.stopped()

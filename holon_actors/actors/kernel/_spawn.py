@@ -69,8 +69,8 @@ def spawn(
     check_class(cls)
     system = parent.system
     name = options.name
-    if name is not None and parent._child(check_name(name)) is not None:
-        raise NameTaken(f"{parent.path}/{name}")
+    if name is not None:
+        _check_free(parent, check_name(name))
     if system._live >= system.max_actors:
         _check_limit(parent)
     if parent._state in ENDED:
@@ -145,3 +145,8 @@ def _check_limit(parent: Cell) -> None:
     system = parent.system
     if parent is not system._own and system._users_actors() >= system.max_actors:
         raise ActorLimitReached(parent.path, system.max_actors)
+
+
+def _check_free(parent: Cell, name: str) -> None:
+    if parent._child(name) is not None:
+        raise NameTaken(f"{parent.path}/{name}")

@@ -13,7 +13,7 @@ from holon_actors.actors.kernel._running import is_of_holon
 from holon_actors.actors.kernel._shutdown_limit import shutdown_s
 from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel.actor import Actor
-from holon_actors.actors.kernel.mailbox import Mailbox, is_pooled
+from holon_actors.actors.kernel.mailbox import is_pooled
 from holon_actors.actors.kernel.reasons import KILLED, STOPPED
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Drained, Signal, Terminated
@@ -24,6 +24,7 @@ from holon_actors.errors import ConfigError
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel._cell import Cell
+    from holon_actors.actors.kernel.mailbox import Mailbox
     from holon_actors.actors.kernel.supervision import Strategy
     from holon_actors.actors.placement.host_link import HostLink
     from holon_actors.actors.placement.spec import Remote
@@ -244,12 +245,7 @@ class RemoteCell(ForwardingCell):
         """Pass on the item that the proxy has got."""
         envelope = self.current_item
         if isinstance(envelope[0], Terminated) and envelope[0].ref in self._watched_as:
-            signal = envelope[0]
-            if self.stay is None:
-                self.note_watch(signal.ref)
-                self.put_back_all([(signal, signal.ref, None, None)])
-            else:
-                self.stay.notice(self._watched_as[signal.ref], signal)
+            self._pass_notification(envelope[0])
             return
         self.leave_reply()
         if self.stay is None:
@@ -282,3 +278,10 @@ class RemoteCell(ForwardingCell):
         if ref is not None:
             self._watched_as.pop(ref, None)
             ref._remove_watcher(self)
+
+    def _pass_notification(self, signal: Terminated) -> None:
+        if self.stay is None:
+            self.note_watch(signal.ref)
+            self.put_back_all([(signal, signal.ref, None, None)])
+        else:
+            self.stay.notice(self._watched_as[signal.ref], signal)

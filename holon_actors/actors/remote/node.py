@@ -467,11 +467,14 @@ class Node:
         letters = NODE_LOST if was_up else UNREACHABLE
         unknown = conversation.end(reason, letters)
         if was_up or conversation.dialling:
-            down = LinkDown(*_peer_of(conversation), reason, unknown)
-            if self.log.down(down):
-                self.system.events.publish(down)
+            self._report_down(conversation, reason, unknown)
         if link.empty:
             self._forget(link)
+
+    def _report_down(self, conversation: Conversation, reason: str, unknown: int) -> None:
+        down = LinkDown(*_peer_of(conversation), reason, unknown)
+        if self.log.down(down):
+            self.system.events.publish(down)
 
     def report_busy(self, conversation: Conversation) -> None:
         """Report that a peer has become busy or responsive, if it has."""

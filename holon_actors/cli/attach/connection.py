@@ -69,10 +69,7 @@ class Attached:
                 raise NodeNotAnswering(
                     self.label, type(request).__name__, None, _blocker_text(answer)
                 )
-            if not self._warned:
-                self._warned = True
-                blocker = _blocker_text(answer)
-                note(f"warning: {self.label}: {blocker}; inspected from another thread")
+            self._warn(answer)
             answer = answer.answer
         if isinstance(answer, Refused):
             raise Declined(answer.kind, answer.error, answer.text)
@@ -96,6 +93,11 @@ class Attached:
                     pass
         hint = "its event loop may be blocked; attach from the same machine to see the cause"
         raise NodeNotAnswering(self.label, type(request).__name__, limit, hint)
+
+    def _warn(self, blocked: LoopBlocked) -> None:
+        if not self._warned:
+            self._warned = True
+            note(f"warning: {self.label}: {_blocker_text(blocked)}; inspected from another thread")
 
 
 def check_complete(page: ActorPage, advice: str, *, is_limit_chosen: bool = False) -> None:
@@ -176,8 +178,7 @@ class _LocalLink:
                 if isinstance(error, TimeoutError):
                     raise
                 why = "the system has stopped" if isinstance(error, EOFError) else str(error)
-                name = f"{self._system.name} (pid {self._system.pid})"
-                raise NodeNotReached(name, why) from error
+                raise NodeNotReached(_name(self._system), why) from error
             finally:
                 if not answered:
                     await self.close()
@@ -197,6 +198,10 @@ class _LocalLink:
             await writer.wait_closed()
         except OSError:
             pass  # the other end has closed it already
+
+
+def _name(system: LocalSystem) -> str:
+    return f"{system.name} (pid {system.pid})"
 
 
 @asynccontextmanager

@@ -120,9 +120,7 @@ class CoordinatorActor(Actor):
             case Lead(epoch=epoch):
                 self._lead(epoch)
             case Drain(done=done):
-                self._drained = done
-                if self._runner is not None:
-                    self._runner.is_draining = True
+                self._drain(done)
             case _Tick():
                 if self._runner is not None:
                     self._runner.tick(expects_workers=bool(self._busy))
@@ -147,6 +145,11 @@ class CoordinatorActor(Actor):
             self._runner.assign()
         if self._drained is not None and not (self._runner and self._runner.jobs):
             self._drained.set()
+
+    def _drain(self, done: asyncio.Event) -> None:
+        self._drained = done
+        if self._runner is not None:
+            self._runner.is_draining = True
 
     def _on_question(
         self, message: DescribeJob | DescribeJobs | DescribeWorkers | ReadKept

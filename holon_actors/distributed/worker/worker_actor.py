@@ -167,9 +167,7 @@ class WorkerActor(Actor):
             case SendKept() | DropKept() if sender is not None:
                 self._on_kept(message, sender)
             case Leave():
-                self._leaving = True
-                for coordinator in self._epochs:
-                    self._send(coordinator, WorkerLeaving())
+                self._leave()
             case FlowsChanged():
                 self._offers.forget()
                 for coordinator in self._epochs:
@@ -199,6 +197,11 @@ class WorkerActor(Actor):
         self._admission.clear()
         for key in list(self._running):
             self._cancel(key)
+
+    def _leave(self) -> None:
+        self._leaving = True
+        for coordinator in self._epochs:
+            self._send(coordinator, WorkerLeaving())
 
     def _offer(self, coordinator: ActorRef[Any]) -> None:
         if self._leaving:

@@ -59,11 +59,7 @@ class Found:
 async def find_jobs(jobs: JobStore, search: Search) -> Found:
     """Return a page of the jobs that match."""
     if not search.prefix:
-        heads = await jobs.listed.newest(search.limit + 1, search.filter, search.after)
-        if len(heads) <= search.limit:
-            return Found(heads)
-        last = heads[search.limit - 1]
-        return Found(heads[: search.limit], position_of(last.created_at, last.id))
+        return await _newest(jobs, search)
     await jobs.connection.catch_up()
     found = None
     if search.filter != JobFilter():
@@ -73,6 +69,14 @@ async def find_jobs(jobs: JobStore, search: Search) -> Found:
     exact = [] if search.after else await _heads(jobs, [search.prefix], search)
     others = [head for head in found.heads if head.id != search.prefix]
     return Found(exact + others, found.next, found.is_partial)
+
+
+async def _newest(jobs: JobStore, search: Search) -> Found:
+    heads = await jobs.listed.newest(search.limit + 1, search.filter, search.after)
+    if len(heads) <= search.limit:
+        return Found(heads)
+    last = heads[search.limit - 1]
+    return Found(heads[: search.limit], position_of(last.created_at, last.id))
 
 
 async def _by_id_in_lists(jobs: JobStore, search: Search) -> Found | None:

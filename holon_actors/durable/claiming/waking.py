@@ -176,11 +176,13 @@ class Timers:
             if is_applied and write.stamp in due_spans:
                 self._spans.record(due_spans[write.stamp])
             if is_applied and write.value is not None:
-                head = Head.of(write.value)
-                if (outcome := dict(write.puts).get(keys.outcome(head.id))) is not None:
-                    self._on_stopped(head, Outcome.of(outcome))
+                self._report_outcome(write, Head.of(write.value))
         self.is_catching_up = is_behind and bool(writes)
         return any(results) or is_full
+
+    def _report_outcome(self, write: Write, head: Head) -> None:
+        if (outcome := dict(write.puts).get(keys.outcome(head.id))) is not None:
+            self._on_stopped(head, Outcome.of(outcome))
 
     def _notify_owned_jobs(self, rows: Sequence[Row]) -> dict[tuple[str, bytes], list[Row]]:
         """Pass markers to the jobs in memory. Returns the rows of other jobs, by id and nonce."""

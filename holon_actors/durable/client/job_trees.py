@@ -187,7 +187,7 @@ async def _prepare_resume(
         if child.head.status not in FINISHED
         if child.head.status == "paused" or child.head.has_children or _is_detached(child.head)
     ]
-    if job.head.status not in FINISHED and job.head.status != "paused":
+    if not _has_stopped(job.head):
         return [] if job.head.needs_place else following
     resumption = Resumption(job, records, force=force)
     failed = resumption.failed_children
@@ -210,6 +210,10 @@ async def _prepare_resume(
             await plan_resume(connection, child, force=False, parent=job.head)
     resumption.apply(heads, connection.now())
     return following
+
+
+def _has_stopped(head: Head) -> bool:
+    return head.status in FINISHED or head.status == "paused"
 
 
 # --- terminating ---

@@ -93,7 +93,7 @@ def check_format(data: bytes) -> None:
 
 def dump_error(error: BaseException) -> bytes:
     """Return the bytes of any exception. Details beyond about 1 MB are left out."""
-    return bytes((FORMAT,)) + dumps(record_of(error))
+    return _bytes_of(record_of(error))
 
 
 def load_error(data: bytes) -> Exception:
@@ -113,6 +113,10 @@ def error_text(data: bytes) -> str:
 def error_traceback(data: bytes) -> str:
     """Return the traceback of a stored exception, with its notes, causes and members."""
     return "".join(_lines(_record_in(data)))
+
+
+def _bytes_of(record: ErrorRecord) -> bytes:
+    return bytes((FORMAT,)) + dumps(record)
 
 
 def _record_in(data: bytes) -> ErrorRecord:

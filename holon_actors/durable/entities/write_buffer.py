@@ -93,8 +93,7 @@ class WriteBuffer:
         for to, data, version in effects.messages:
             head.sent_at = max(now, head.sent_at + keys.TICK_S)
             message = Stored(data, head.sent_at, [*self.name], version=version, trace=effects.trace)
-            for key, value in entity_layouts.delivery(to, message, self._unique()):
-                self.put(key, value)
+            self._put_all(entity_layouts.delivery(to, message, self._unique()))
         self.submitted = []
         for job in effects.jobs:
             head.sent_at = max(now, head.sent_at + keys.TICK_S)
@@ -141,6 +140,10 @@ class WriteBuffer:
         self.put(name.last_deleted_event, pack(last))
         self._last_deleted_event = last
         self.head.events = 0
+
+    def _put_all(self, rows: Iterable[tuple[bytes, bytes]]) -> None:
+        for key, value in rows:
+            self.put(key, value)
 
     def put_inbox_marker(self) -> None:
         """Have the owner check the inbox, or a host activate the entity."""

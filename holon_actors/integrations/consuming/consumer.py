@@ -238,9 +238,7 @@ class SessionActor(Actor):
             case _Ended(task) if task is self._task:
                 await self._on_end(task)
             case _Ended(task) if task is self._watching:
-                if not self._consumer._is_leaving and not task.cancelled():
-                    text = f"{self._session.source.name}: no progress for {liveness.STUCK_S:g} s"
-                    await self._fail(task.exception() or ConsumerStuck(text))
+                await self._on_stuck(task)
             case _Ended():  # the mailbox outlives a restart, and so an earlier session
                 pass
             case _:
@@ -254,6 +252,11 @@ class SessionActor(Actor):
             self._opened.set_exception(error)  # for the caller of `start`
             return
         await self._fail(error)
+
+    async def _on_stuck(self, task: asyncio.Task[None]) -> None:
+        if not self._consumer._is_leaving and not task.cancelled():
+            text = f"{self._session.source.name}: no progress for {liveness.STUCK_S:g} s"
+            await self._fail(task.exception() or ConsumerStuck(text))
 
     async def _fail(self, error: BaseException) -> None:
         """End the session first. `stopped` comes only after the pause before the restart, and an

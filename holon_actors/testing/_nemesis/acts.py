@@ -173,11 +173,7 @@ class FaultPlanner:
         if fault == "skew":
             return self._skew(view)
         if fault in _OUTAGES:
-            node = self._victim(view, fault)
-            if node is None:
-                return []
-            start, end = _OUTAGES[fault]
-            return self._lasting(now_ns, fault, start(node), end(node))
+            return self._outage(fault, now_ns, view)
         return self._link_fault(fault, now_ns, view)
 
     def _partition(self, now_ns: int, view: NodesView) -> list[Act]:
@@ -197,6 +193,13 @@ class FaultPlanner:
         if fault == "clog":
             return self._lasting(now_ns, fault, Clog(*pair), Unclog(*pair))
         return self._lasting(now_ns, fault, Slow(*pair, self._plan.slow_factor), Slow(*pair, 1.0))
+
+    def _outage(self, fault: str, now_ns: int, view: NodesView) -> list[Act]:
+        node = self._victim(view, fault)
+        if node is None:
+            return []
+        start, end = _OUTAGES[fault]
+        return self._lasting(now_ns, fault, start(node), end(node))
 
     def _skew(self, view: NodesView) -> list[Act]:
         plan = self._plan

@@ -209,9 +209,12 @@ class SimulationRun:
         self.cluster.resume_all()
         self.calm()
         for system in tuple(self.platform.systems):
-            life: Any = getattr(system._dispatcher, "life", None)
-            if life is None or life.state is not CRASHED:
+            if not self._crashed(system):
                 await system.shutdown(_SHUTDOWN_S)
+
+    def _crashed(self, system: ActorSystem) -> bool:
+        life: Any = getattr(system._dispatcher, "life", None)
+        return life is not None and life.state is CRASHED
 
     def node_crashed(self, name: str, torn: bool) -> None:
         """Close the network connections of a crashed node, and crash its disk."""

@@ -223,9 +223,7 @@ class PageServer:
             while not self._ended.is_set():
                 news = feed.news(await self._look(request.query, feed))
                 await response.write(f"id: {feed.cursor}\ndata: {json.dumps(news)}\n\n".encode())
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(feed.pause_s):
-                        await self._ended.wait()
+                await self._pause(feed.pause_s)
         except ConnectionResetError:
             pass  # the page was closed
         finally:
@@ -238,6 +236,11 @@ class PageServer:
         feed.wants_parts = True
         news = feed.news(await self._look(request.query, feed))
         return news | {"cursor": str(feed.cursor)}
+
+    async def _pause(self, seconds: float) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                await self._ended.wait()
 
     async def _actor(self, request: web.Request) -> web.Response:
         """Return everything about one actor, with its first unread messages."""

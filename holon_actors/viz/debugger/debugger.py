@@ -218,9 +218,7 @@ class Debugger:
             return
         self._launched.abandon()
         while self._outcome is None:
-            change: asyncio.Future[DebugState] = self._loop.create_future()
-            self._waiting.append(change)
-            await change
+            await self._next_change()
 
     async def __aenter__(self) -> Self:
         return self
@@ -315,6 +313,11 @@ class Debugger:
         else:
             waiting.set_result(state)
         return waiting
+
+    async def _next_change(self) -> None:
+        change: asyncio.Future[DebugState] = self._loop.create_future()
+        self._waiting.append(change)
+        await change
 
     def _ended(self, succeeded: bool, result: Any) -> None:
         self._runner.end_run_to()

@@ -118,6 +118,9 @@ class _State:
         names = [] if issubclass(self._cls, tuple) else dataclasses.fields(self._cls)
         return [each.name for each in names if each.name not in self._fields]
 
+    def _is_attribute(self, name: Any) -> bool:
+        return type(name) is str and name not in self._fields and is_settable(self._cls, name)
+
     @cached_property
     def _checks(self) -> dict[str, Callable[[Any], bool]]:
         hints = resolved_hints(self._cls)[0]
@@ -131,7 +134,7 @@ class _State:
         attributes = {
             name: item
             for name, item in sent.items()
-            if type(name) is str and name not in self._fields and is_settable(self._cls, name)
+            if self._is_attribute(name)
             if item is None or name not in self._checks or self._checks[name](item)
         }
         # The sender's class may be another version, which lacks a field or an attribute.

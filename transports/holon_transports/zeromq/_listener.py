@@ -445,12 +445,15 @@ class Listener:
             if frames is None or self.send(channel.identity, frames):
                 any_sent = True
                 self._without_capacity.pop(channel, None)
-                channel.pending = None
-                if channel.refused:
-                    channel.refused = False
-                    self._receiver.drained(channel)
+                self._report_capacity(channel)
         self._driver.wants_capacity = bool(self._without_capacity)
         return any_sent
+
+    def _report_capacity(self, channel: AcceptedChannel) -> None:
+        channel.pending = None
+        if channel.refused:
+            channel.refused = False
+            self._receiver.drained(channel)
 
     def _probe_later(self) -> None:
         # The descriptor signals when a peer has read. This timer is for signals that were reset by

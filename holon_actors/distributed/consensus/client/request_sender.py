@@ -157,16 +157,19 @@ class RequestSender:
 
     def _on_link(self, event: LinkBusy | LinkDown) -> None:
         if isinstance(event, LinkDown):
-            endpoint = event.node.partition("@")[2]
-            for name in list(self._up):
-                url = self.targets.addresses.get(name)
-                if url is None or endpoint_text(url) == endpoint:
-                    self._up.discard(name)
+            self._down(event)
             return
         # The others elect a new leader meanwhile, so a busy member is not waited for.
         for scope, ref in self._waiting.items():
             if self._system.is_busy(ref) and not scope.expired():
                 scope.reschedule(self._system.loop.time())
+
+    def _down(self, event: LinkDown) -> None:
+        endpoint = event.node.partition("@")[2]
+        for name in list(self._up):
+            url = self.targets.addresses.get(name)
+            if url is None or endpoint_text(url) == endpoint:
+                self._up.discard(name)
 
     def moved(self, leader: str | None) -> None:
         """Handle a change of leader: requests that wait for another member end now, and can be

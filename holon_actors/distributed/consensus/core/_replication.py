@@ -241,13 +241,16 @@ class Replication:
             return  # the member was removed since
         progress.active = True
         if message.rejected:
-            guess = self._state.log.last_not_above(message.hint_index, message.hint_term)
-            if progress.reject(message.index, guess):
-                self.send(message.sender, progress)
+            self._on_rejected(progress, message)
         else:
             self._on_match(leader_state, progress, message.index)
             if self._state.leader_state is leader_state:
                 self.send(message.sender, progress)
+
+    def _on_rejected(self, progress: Progress, message: AppendReply) -> None:
+        guess = self._state.log.last_not_above(message.hint_index, message.hint_term)
+        if progress.reject(message.index, guess):
+            self.send(message.sender, progress)
 
     def _on_match(self, leader_state: LeaderState, progress: Progress, index: int) -> None:
         news = progress.acknowledge(index)

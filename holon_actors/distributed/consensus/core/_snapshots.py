@@ -126,15 +126,19 @@ class SnapshotReceiver:
             return
         self._receiving = None
         if not self._is_known(event.meta):
-            self._state.log.reset(event.meta)
-            self._state.journal.reset(event.meta.index)
-            self._state.outbox.restore(event.meta)
+            self._install(event.meta)
         self._reply(event.meta, receiving.sender, installed=True)
 
     def on_rejected(self, event: SnapshotRejected) -> None:
         """Drop a damaged snapshot. It restarts with the next chunk that the leader sends."""
         if self._receiving is not None and self._receiving.meta == event.meta:
             self._receiving = None
+
+    def _install(self, meta: SnapshotMeta) -> None:
+        state = self._state
+        state.log.reset(meta)
+        state.journal.reset(meta.index)
+        state.outbox.restore(meta)
 
     def _reply(
         self,

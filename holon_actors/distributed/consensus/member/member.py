@@ -84,9 +84,13 @@ class DiskWatch:
             else:
                 self._log.warning("its disk is storing records again")
         if core.disk_hangs and not member_state.leads:
-            for call, changes in self._calls.take_waiting():
-                call.reject(DISK_HANGS, "", changes, member_state.make_reply)
-            self._reads.release()
+            self._reject_waiting()
+
+    def _reject_waiting(self) -> None:
+        make_reply = self._member_state.make_reply
+        for call, changes in self._calls.take_waiting():
+            call.reject(DISK_HANGS, "", changes, make_reply)
+        self._reads.release()
 
 
 # Detects that a leader has committed nothing for 2 ms.

@@ -111,8 +111,7 @@ class Snapshots:
         ignored. Check `pending` before adding many more.
         """
         if offset == 0:
-            self.discard()
-            self._receiving = (meta, self._partial(keep=False))
+            self._start(meta)
         file = self._partial_of(meta)
         if file is None:
             return 0
@@ -204,6 +203,10 @@ class Snapshots:
         if self._receiving is None or self._receiving[0] != meta:
             return None
         return self._receiving[1]
+
+    def _start(self, meta: SnapshotMeta) -> None:
+        self.discard()
+        self._receiving = (meta, self._partial(keep=False))
 
     def _partial(self, *, keep: bool) -> PartialFile:
         self._started += 1

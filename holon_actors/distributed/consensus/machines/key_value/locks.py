@@ -66,10 +66,7 @@ class Locks:
         lock = self._locks.get(name)
         if lock is None or self.ticket(name, lease) is None:
             return False
-        names = self._names[lease]
-        del names[name]
-        if not names:
-            del self._names[lease]
+        self._forget_name(name, lease)
         self.on_change(lease)
         if lock.lease == lease:
             self._pass_on(name, lock)
@@ -96,6 +93,12 @@ class Locks:
     def _next_token(self) -> int:
         self.last_token += 1
         return self.last_token
+
+    def _forget_name(self, name: str, lease: int) -> None:
+        names = self._names[lease]
+        del names[name]
+        if not names:
+            del self._names[lease]
 
     def state(self) -> dict[str, Any]:
         """Return the locks for a snapshot."""
