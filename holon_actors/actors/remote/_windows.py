@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Any
 
 from holon_transports.transport import Buffer
@@ -39,21 +39,28 @@ _RATE_MIN = 1024 * 1024
 # Pure: times are arguments.
 
 
-@dataclass(slots=True, eq=False, repr=False)
 class ReceiveWindow:
     """The receive window of a session."""
 
-    _settings: LinkSettings
-    _ack_delay_s: float = field(init=False)
-    # Invariant: all keys are above `expected`, by less than the window.
-    early: dict[int, Packet] = field(default_factory=dict)
-    _early_bytes: int = 0
-    _unacknowledged: int = 0
-    expected: int = 1
-    due: float | None = None  # when an acknowledgement must be sent at the latest
+    __slots__ = (
+        "_ack_delay_s",
+        "_early_bytes",
+        "_settings",
+        "_unacknowledged",
+        "due",
+        "early",
+        "expected",
+    )
 
-    def __post_init__(self) -> None:
-        self._ack_delay_s = min(0.02, self._settings.heartbeat_s / 50)
+    def __init__(self, settings: LinkSettings) -> None:
+        self._settings = settings
+        self._ack_delay_s = min(0.02, settings.heartbeat_s / 50)
+        # Invariant: all keys are above `expected`, by less than the window.
+        self.early: dict[int, Packet] = {}
+        self._early_bytes = 0
+        self._unacknowledged = 0
+        self.expected = 1
+        self.due: float | None = None  # when an acknowledgement must be sent at the latest
 
     def take(self, packet: Packet, now: float) -> list[Packet]:
         """Take in a DATA packet. Returns the packets that are now next in order, if any."""
@@ -136,33 +143,48 @@ class PendingPacket:
     arrived: bool = False  # the peer has the packet, but not all earlier ones
 
 
-@dataclass(slots=True, eq=False, repr=False)
 class SendWindow:
     """The send window of a session."""
 
-    _settings: LinkSettings
-    waiting: deque[PendingPacket] = field(default_factory=deque)
-    # Sent, in the order of their numbers.
-    in_flight: deque[PendingPacket] = field(default_factory=deque)
-    to_resend: deque[PendingPacket] = field(default_factory=deque)  # to be sent again
-    _in_flight_bytes: int = 0
-    # Invariant: the sums over all packets that are not acknowledged.
-    held_messages: int = 0
-    held_bytes: int = 0
-    own_messages: int = 0
-    own_bytes: int = 0
-    next_number: int = 1  # the next number to assign; no packet has it or a larger one
-    _srtt_s: float | None = None
-    _rttvar_s: float = 0.0
-    _rto_min_s: float = field(init=False)
-    _backoff: int = 1
-    # Packets below this number that were sent before the last timeout count as lost with the
-    # packet that timed out.
-    _probe_until: int = 0
-    due: float | None = None  # when the oldest packet is sent again
+    __slots__ = (
+        "_backoff",
+        "_in_flight_bytes",
+        "_probe_until",
+        "_rto_min_s",
+        "_rttvar_s",
+        "_settings",
+        "_srtt_s",
+        "due",
+        "held_bytes",
+        "held_messages",
+        "in_flight",
+        "next_number",
+        "own_bytes",
+        "own_messages",
+        "to_resend",
+        "waiting",
+    )
 
-    def __post_init__(self) -> None:
-        self._rto_min_s = min(0.1, self._settings.heartbeat_s / 10)
+    def __init__(self, settings: LinkSettings) -> None:
+        self._settings = settings
+        self.waiting: deque[PendingPacket] = deque()
+        self.in_flight: deque[PendingPacket] = deque()  # sent, in the order of their numbers
+        self.to_resend: deque[PendingPacket] = deque()  # to be sent again
+        self._in_flight_bytes = 0
+        # Invariant: the sums over all packets that are not acknowledged.
+        self.held_messages = 0
+        self.held_bytes = 0
+        self.own_messages = 0
+        self.own_bytes = 0
+        self.next_number = 1  # the next number to assign; no packet has it or a larger one
+        self._srtt_s: float | None = None
+        self._rttvar_s = 0.0
+        self._rto_min_s = min(0.1, settings.heartbeat_s / 10)
+        self._backoff = 1
+        # Packets below this number that were sent before the last timeout count as lost with the
+        # packet that timed out.
+        self._probe_until = 0
+        self.due: float | None = None  # when the oldest packet is sent again
 
     @property
     def idle(self) -> bool:

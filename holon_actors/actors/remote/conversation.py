@@ -12,7 +12,6 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
@@ -43,7 +42,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.remote.link import Link
     from holon_actors.actors.remote.node import Node
     from holon_actors.actors.remote.remote_ref import RemoteRef
-    from holon_actors.actors.system import ActorSystem
 
 
 # With more own messages unacknowledged, replies count as users'. No protocol has that many in
@@ -157,56 +155,75 @@ class Exchange(Protocol):
         """Note the end of the session."""
 
 
-@dataclass(slots=True, eq=False, repr=False)
 class Conversation:
     """The envelopes, tables and channel of one session."""
 
-    node: Node
-    link: Link
-    session: Session
-    system: ActorSystem = field(init=False)
-    clock: Callable[[], float] = field(init=False)
-    channel: Channel | None = None
-    channel_received_at: float = 0.0
-    blocked: bool = False  # the channel has no capacity
-    dialling: bool = False  # this end sends HELLO packets
-    was_up: bool = False
-    over: bool = False
-    reason: str = ""
-    outbound: Outbound = field(init=False)
-    tell: Callable[..., None] = field(init=False)
-    decoder: Decoder = field(init=False)
-    assembly: Assembly = field(init=False)
-    # The meanings of the peer's numbers: targets are actors of this node, sources are senders.
-    targets: DecompressionTable[ActorRef[Any]] = field(init=False)
-    sources: DecompressionTable[ActorRef[Any]] = field(init=False)
-    datagrams: Datagrams = field(init=False)
-    incoming_sends: IncomingSends = field(init=False)
-    watches: Watches = field(init=False)
-    placement: Exchange | None = None  # from its first use
-    # See `when_arrived`.
-    steps: deque[tuple[PendingPacket, Callable[[], None]]] = field(default_factory=deque)
-    # Pending asks to the peer, with the reference that was asked; and asks that the peer has
-    # pending here.
-    asks: dict[int, tuple[asyncio.Future[Any], RemoteRef]] = field(default_factory=dict)
-    _last_ask: int = 0
-    askers: dict[int, AskerProxy] = field(default_factory=dict)
-    # Resolved when the session is up or over.
-    _up_waiters: list[asyncio.Future[None]] = field(default_factory=list)
+    __slots__ = (
+        "_last_ask",
+        "_up_waiters",
+        "askers",
+        "asks",
+        "assembly",
+        "blocked",
+        "channel",
+        "channel_received_at",
+        "clock",
+        "datagrams",
+        "decoder",
+        "dialling",
+        "incoming_sends",
+        "link",
+        "node",
+        "outbound",
+        "over",
+        "placement",
+        "reason",
+        "session",
+        "sources",
+        "steps",
+        "system",
+        "targets",
+        "tell",
+        "was_up",
+        "watches",
+    )
 
-    def __post_init__(self) -> None:
-        self.system = self.node.system
-        self.clock = self.node.system._dispatcher.clock
-        self.outbound = Outbound(self.node, self.session, self.wake, self._send_full_packet)
+    def __init__(self, node: Node, link: Link, session: Session) -> None:
+        self.node = node
+        self.system = node.system
+        self.clock = node.system._dispatcher.clock
+        self.link = link
+        self.session = session
+        self.channel: Channel | None = None
+        self.channel_received_at = 0.0
+        self.blocked = False  # the channel has no capacity
+        self.dialling = False  # this end sends HELLO packets
+        self.was_up = False
+        self.over = False
+        self.reason = ""
+        self.outbound = Outbound(node, session, self.wake, self._send_full_packet)
         self.tell = tell_of(self)
-        limits = received_limits(self.node.limits)
-        self.decoder = Decoder(limits, resolve=self.node.addresses.resolve)
+        limits = received_limits(node.limits)
+        self.decoder = Decoder(limits, resolve=node.addresses.resolve)
         self.assembly = Assembly(limits)
-        self.targets = DecompressionTable(self.node.settings.names_max)
-        self.sources = DecompressionTable(self.node.settings.names_max)
+        # The meanings of the peer's numbers: targets are actors of this node, sources are senders.
+        self.targets: DecompressionTable[ActorRef[Any]] = DecompressionTable(
+            node.settings.names_max
+        )
+        self.sources: DecompressionTable[ActorRef[Any]] = DecompressionTable(
+            node.settings.names_max
+        )
         self.datagrams = Datagrams(self)
         self.incoming_sends = IncomingSends(self)
         self.watches = Watches(self)
+        self.placement: Exchange | None = None  # from its first use
+        self.steps: deque[tuple[PendingPacket, Callable[[], None]]] = deque()  # see `when_arrived`
+        # Pending asks to the peer, with the reference that was asked; and asks that the peer has
+        # pending here.
+        self.asks: dict[int, tuple[asyncio.Future[Any], RemoteRef]] = {}
+        self._last_ask = 0
+        self.askers: dict[int, AskerProxy] = {}
+        self._up_waiters: list[asyncio.Future[None]] = []  # resolved when the session is up or over
 
     def wake(self) -> None:
         """Schedule a flush at the end of this turn of the event loop."""

@@ -13,7 +13,7 @@ when read.
 from __future__ import annotations
 
 import struct
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.errors import InvalidAddress
@@ -80,7 +80,6 @@ class DatagramRoute:
         return conversation.datagrams if len(self._names) <= _NAMES_BYTES else None
 
 
-@dataclass(slots=True, eq=False, repr=False)
 class Datagrams:
     """The datagrams of one conversation, in both directions.
 
@@ -89,22 +88,31 @@ class Datagrams:
     (Nagle's algorithm).
     """
 
-    _conversation: Conversation
-    session: Session = field(init=False)
-    _head: bytes = b""
-    _unread: int = 0  # packets sent since `_unread_since`
-    _unread_since: float = field(init=False)
-    _answered: bool = True  # the peer has sent datagrams since this end did
-    _single: bool = True  # the last packet had a single datagram
-    # To be sent at the end of the turn.
-    _gathered: list[tuple[DatagramRoute, bytes, bytes]] = field(default_factory=list)
-    _size: int = 0
-    # Both ends, by their names.
-    _ends: dict[bytes, tuple[ActorRef[Any], ActorRef[Any]]] = field(default_factory=dict)
+    __slots__ = (
+        "_answered",
+        "_conversation",
+        "_ends",
+        "_gathered",
+        "_head",
+        "_single",
+        "_size",
+        "_unread",
+        "_unread_since",
+        "session",
+    )
 
-    def __post_init__(self) -> None:
-        self.session = self._conversation.session
-        self._unread_since = self._conversation.clock()
+    def __init__(self, conversation: Conversation) -> None:
+        self._conversation = conversation
+        self.session = conversation.session
+        self._head = b""
+        self._unread = 0  # packets sent since `_unread_since`
+        self._unread_since = conversation.clock()
+        self._answered = True  # the peer has sent datagrams since this end did
+        self._single = True  # the last packet had a single datagram
+        # To be sent at the end of the turn.
+        self._gathered: list[tuple[DatagramRoute, bytes, bytes]] = []
+        self._size = 0
+        self._ends: dict[bytes, tuple[ActorRef[Any], ActorRef[Any]]] = {}  # by names
 
     @property
     def over(self) -> bool:

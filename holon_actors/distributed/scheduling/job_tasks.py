@@ -7,7 +7,7 @@ task is an element, and a batch is the slice that one call of the flow gets.
 from __future__ import annotations
 
 from collections.abc import Hashable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from math import ceil
 from typing import TYPE_CHECKING
 
@@ -50,7 +50,6 @@ class JobPlan:
         return self.priority, self.depth
 
 
-@dataclass(slots=True, eq=False, repr=False)
 class JobTasks:
     """The tasks of a job.
 
@@ -58,27 +57,41 @@ class JobTasks:
     out twice.
     """
 
-    plan: JobPlan
-    work: FlowWork  # the workers that may run it
-    code: str | None = None  # the fingerprints of the last worker that had tasks
-    task_bytes: int = field(init=False)  # of an input or a result, the most that was seen
-    piece: int = 1  # of a partition: tasks whose input is sent together
-    waiting: Spans = field(init=False)
-    # Tasks that have to run alone, as the next death is the last.
-    suspects: Spans = field(default_factory=Spans)
-    done: Spans = field(default_factory=Spans)
-    end: int = ENDLESS  # tasks from here on are not needed
-    held_from: int | None = None  # tasks from here on wait for the job's reader
-    is_growing: bool = False  # more input will come
-    is_queued: bool = False  # in a line
-    leases: dict[int, Lease] = field(default_factory=dict)
-    pace_s: float | None = None  # of a worker for one task
-    retried: int = 0
-    deaths: Deaths = field(init=False)
+    __slots__ = (
+        "code",
+        "deaths",
+        "done",
+        "end",
+        "held_from",
+        "is_growing",
+        "is_queued",
+        "leases",
+        "pace_s",
+        "piece",
+        "plan",
+        "retried",
+        "suspects",
+        "task_bytes",
+        "waiting",
+        "work",
+    )
 
-    def __post_init__(self) -> None:
-        self.task_bytes = self.plan.task_bytes
-        self.waiting = Spans.of(0, self.plan.count) if self.plan.count else Spans()
+    def __init__(self, plan: JobPlan, work: FlowWork) -> None:
+        self.plan = plan
+        self.work = work  # the workers that may run it
+        self.code: str | None = None  # the fingerprints of the last worker that had tasks
+        self.task_bytes = plan.task_bytes  # of an input or a result, the most that was seen
+        self.piece = 1  # of a partition: tasks whose input is sent together
+        self.waiting = Spans.of(0, plan.count) if plan.count else Spans()
+        self.suspects = Spans()  # have to run alone, as the next death is the last
+        self.done = Spans()
+        self.end = ENDLESS  # tasks from here on are not needed
+        self.held_from: int | None = None  # tasks from here on wait for the job's reader
+        self.is_growing = False  # more input will come
+        self.is_queued = False  # in a line
+        self.leases: dict[int, Lease] = {}
+        self.pace_s: float | None = None  # of a worker for one task
+        self.retried = 0
         self.deaths = Deaths()
 
     @property

@@ -6,7 +6,6 @@ import math
 import zlib
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
 from itertools import chain, groupby, islice, zip_longest
 from typing import NamedTuple, Protocol
 
@@ -84,25 +83,29 @@ class _Offers(NamedTuple):
     waiting: dict[bytes, list[Row]]  # by wait list
 
 
-@dataclass(eq=False, repr=False)
 class NextJobs:
     """Passes the next jobs to `claim`: those that find a free slot, or a reserved one."""
 
-    _claimer: Claimer
-    _limits: JobLimits
-    _reservations: Reservations
-    _wait_list_jobs: WaitListJobs
-    has_blocked_flow: bool = False  # the last poll has left its jobs, see `Capacity.is_blocked`
-    _wait_lists: WaitLists = field(default_factory=WaitLists)
-    _rate: ClaimRate = field(default_factory=ClaimRate)
-    _spread: float = 1.0  # see `next_spread`
-    _served_at: float = 0.0  # the jobs without a key
-
-    def __post_init__(self) -> None:
+    def __init__(
+        self,
+        claimer: Claimer,
+        limits: JobLimits,
+        reservations: Reservations,
+        wait_list_jobs: WaitListJobs,
+    ) -> None:
+        self._claimer = claimer
+        self._limits = limits
+        self._reservations = reservations
+        self._wait_list_jobs = wait_list_jobs
         self._queues = FlowRanges(keys.QUEUE)
-        self.limited = LimitedJobs(self._claimer, self._limits)
-        self._keyed_jobs = KeyedJobs(self._claimer)
-        self._ready_jobs = ReadyJobs(self._claimer, self._limits, self._wait_list_jobs.order)
+        self.limited = LimitedJobs(claimer, limits)
+        self.has_blocked_flow = False  # the last poll has left its jobs, see `Capacity.is_blocked`
+        self._wait_lists = WaitLists()
+        self._keyed_jobs = KeyedJobs(claimer)
+        self._ready_jobs = ReadyJobs(claimer, limits, wait_list_jobs.order)
+        self._rate = ClaimRate()
+        self._spread = 1.0  # see `next_spread`
+        self._served_at = 0.0  # the jobs without a key
 
     def plan_read(self, *, is_on_duty: bool) -> QueueRead:
         """Return what the next poll reads."""
@@ -396,20 +399,26 @@ class _Upkeep:
         return 1.0 if is_simulated(self._connection.loop) else _ASLEEP_S
 
 
-@dataclass(eq=False, repr=False)
 class Poller:
     """Finds the work of one engine."""
 
-    _connection: StoreConnection
-    _leases: Leases
-    _takeover: Takeover
-    _timers: Timers
-    _next_jobs: NextJobs
-    _stopping_jobs: StoppingJobs
-    applies_staged_calls: bool = False  # the store gets some, and no engine is newer
-
-    def __post_init__(self) -> None:
-        self.watchers: list[Watcher] = [self._next_jobs.limited]
+    def __init__(
+        self,
+        connection: StoreConnection,
+        leases: Leases,
+        takeover: Takeover,
+        timers: Timers,
+        next_jobs: NextJobs,
+        stopping_jobs: StoppingJobs,
+    ) -> None:
+        self._connection = connection
+        self._leases = leases
+        self._takeover = takeover
+        self._timers = timers
+        self._next_jobs = next_jobs
+        self._stopping_jobs = stopping_jobs
+        self.watchers: list[Watcher] = [next_jobs.limited]
+        self.applies_staged_calls = False  # the store gets some, and no engine is newer
 
     def upkeep(self, name: str, work: Work, wanted: Callable[[], list[Range]]) -> PeriodicTask:
         """Return periodic work that is skipped while polls find no row in some ranges."""

@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable
 from contextlib import suppress
-from dataclasses import dataclass, field
 from typing import Any, Literal, TypeVar
 
 from holon_actors.durable.claiming import Release
@@ -30,27 +29,35 @@ from holon_actors.runtime.submission import submit_valid
 T = TypeVar("T")
 
 
-@dataclass(eq=False, repr=False)
 class SingleStepRun:
     """A job whose `call` is its `SingleStep.first_call`. `free_slot` frees the slot of that."""
 
-    _runner: Runner
-    _services: JobServices
-    _rows: JobRows
-    _flow: Flow[Any, Any]
-    _given: JobInput
-    _call: JobCall
-    _free_slot: Release
-    _state: Literal["starting", "running", "finishing", "gone"] = "starting"
-    _is_released: bool = False
-    _markers: tuple[bytes, ...] = ()  # that have come while it was starting
     # Once the step has been called.
-    _output: JobOutput = field(init=False)
-    _step: StartedStep = field(init=False)
-    _outcome: Outcome = field(init=False)
+    _output: JobOutput
+    _step: StartedStep
+    _outcome: Outcome
 
-    def __post_init__(self) -> None:
-        self.head = self._rows.head
+    def __init__(
+        self,
+        runner: Runner,
+        services: JobServices,
+        rows: JobRows,
+        flow: Flow[Any, Any],
+        given: JobInput,
+        call: JobCall,
+        free_slot: Release,
+    ) -> None:
+        self.head = rows.head
+        self._runner = runner
+        self._services = services
+        self._rows = rows
+        self._flow = flow
+        self._given = given
+        self._call = call
+        self._free_slot = free_slot
+        self._state: Literal["starting", "running", "finishing", "gone"] = "starting"
+        self._is_released = False
+        self._markers: tuple[bytes, ...] = ()  # that have come while it was starting
 
     # --- the usual course ---
 

@@ -440,29 +440,38 @@ class Scheduler:
             each.wake()
 
 
-@dataclass(eq=False, repr=False)
 class _Declared:
     """One schedule on one engine."""
 
-    _schedule: Schedule
-    _flow: NamedFlow
-    _connection: StoreConnection
-    _context: Context
-    _leases: Leases
-    _capacity: Capacity
-    _report: Report
-    _on_created: Callable[[], None]
-    is_waiting: bool = False  # for the previous job
-    _since: int | None = None
-    _logged: int = 0  # the last time that was logged as waiting
-    _watch_at: float | None = None  # while it is left to newer engines
-    _peers: Peers | None = None  # at that time
-    _newer: int = 0  # among those, that declare it
-    periodic_task: PeriodicTask = field(init=False)
+    periodic_task: PeriodicTask
 
-    def __post_init__(self) -> None:
-        self.name = self._schedule.name
-        self.times = self._schedule._times
+    def __init__(
+        self,
+        schedule: Schedule,
+        flow: NamedFlow,
+        connection: StoreConnection,
+        context: Context,
+        leases: Leases,
+        capacity: Capacity,
+        report: Report,
+        on_created: Callable[[], None],
+    ) -> None:
+        self.name = schedule.name
+        self.times = schedule._times
+        self.is_waiting = False  # for the previous job
+        self._context = context
+        self._capacity = capacity
+        self._report = report
+        self._on_created = on_created
+        self._connection = connection
+        self._schedule = schedule
+        self._flow = flow
+        self._since: int | None = None
+        self._logged = 0  # the last time that was logged as waiting
+        self._leases = leases
+        self._watch_at: float | None = None  # while it is left to newer engines
+        self._peers: Peers | None = None  # at that time
+        self._newer = 0  # among those, that declare it
 
     def is_watched(self, now: float) -> bool:
         """Return whether a poll has to read the row."""

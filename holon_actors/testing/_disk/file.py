@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import errno
 from collections.abc import Callable
-from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
@@ -17,20 +16,26 @@ from holon_actors.testing._disk.device import Device
 from holon_actors.testing._disk.state import DiskState, Inode, Truncate, Write
 
 
-@dataclass(eq=False, repr=False)
 class SimFile:
     """An open file, the counterpart of `OsFile`. `usable()` returns False once the disk has closed
     the file.
     """
 
-    _state: DiskState
-    _device: Device
-    _inode: Inode
-    name: str
-    _path: str
-    _usable: Callable[[], bool]
-
-    def __post_init__(self) -> None:
+    def __init__(
+        self,
+        state: DiskState,
+        device: Device,
+        inode: Inode,
+        name: str,
+        path: str,
+        usable: Callable[[], bool],
+    ) -> None:
+        self.name = name
+        self._state = state
+        self._device = device
+        self._inode = inode
+        self._path = path
+        self._usable = usable
         self._sync = SharedSync(self._start_sync, self._synced)
 
     @property

@@ -10,7 +10,6 @@ import collections.abc
 import types
 import typing
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Any
 
 from holon_transports.codec._hints import is_typed_dict, required_keys, resolved_hints, value_of
@@ -19,7 +18,6 @@ from holon_transports.codec._hints import is_typed_dict, required_keys, resolved
 LEAVES = frozenset({type(None), bool, int, float, str, bytes})
 
 
-@dataclass(slots=True, eq=False, repr=False)
 class Check:
     """A compiled type hint.
 
@@ -27,9 +25,14 @@ class Check:
     a value of any other type is accepted.
     """
 
-    leaves: frozenset[type]
-    fits: Callable[[Any], bool]
-    text: str = "anything"
+    __slots__ = ("fits", "leaves", "text")
+
+    def __init__(
+        self, leaves: frozenset[type], fits: Callable[[Any], bool], text: str = "anything"
+    ) -> None:
+        self.leaves = leaves
+        self.fits = fits
+        self.text = text
 
 
 def _always(value: Any) -> bool:

@@ -18,7 +18,6 @@ itself, and then steps down (thesis 4.2.2).
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 
 from holon_actors.distributed.consensus.core import changes, quorum
 from holon_actors.distributed.consensus.core._leader_state import (
@@ -46,14 +45,22 @@ from holon_actors.distributed.consensus.core.reasons import (
 )
 
 
-@dataclass(slots=True, eq=False, repr=False)
 class Membership:
     """Carries out changes of members. Calls `retire` when this leader is no longer a voter."""
 
-    _state: CoreState
-    _replication: Replication
-    _reads: ReadIndexes
-    _retire: Callable[[LeaderState], None]
+    __slots__ = ("_reads", "_replication", "_retire", "_state")
+
+    def __init__(
+        self,
+        state: CoreState,
+        replication: Replication,
+        reads: ReadIndexes,
+        retire: Callable[[LeaderState], None],
+    ) -> None:
+        self._state = state
+        self._replication = replication
+        self._reads = reads
+        self._retire = retire
 
     def on_change(self, event: ConfigurationChange) -> None:
         """Start a change, or reject it."""

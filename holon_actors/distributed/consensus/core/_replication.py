@@ -8,7 +8,6 @@ leader's own term is committed by counting; earlier entries are committed with i
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from functools import partial
 
 from holon_actors.distributed.consensus.core import quorum
@@ -100,15 +99,22 @@ class Follower:
             state.outbox.send(HeartbeatReply(state.node, message.sender, state.term, message.round))
 
 
-@dataclass(slots=True, eq=False, repr=False)
 class Replication:
     """Makes the other logs follow the leader's. Calls `committed` when the commit index has
     advanced.
     """
 
-    _state: CoreState
-    _snapshots: SnapshotSender
-    _committed: Callable[[LeaderState, int], None]
+    __slots__ = ("_committed", "_snapshots", "_state")
+
+    def __init__(
+        self,
+        state: CoreState,
+        snapshots: SnapshotSender,
+        committed: Callable[[LeaderState, int], None],
+    ) -> None:
+        self._state = state
+        self._snapshots = snapshots
+        self._committed = committed
 
     # --- the leader's log ---
 
