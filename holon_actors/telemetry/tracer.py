@@ -14,7 +14,7 @@ import math
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
-from dataclasses import KW_ONLY, InitVar, dataclass, field
+from dataclasses import dataclass, field
 from types import MappingProxyType
 from typing import Literal, TypeAlias
 
@@ -60,7 +60,6 @@ class SpanRecord:
         return self.end - self.start
 
 
-@dataclass(slots=True, eq=False, repr=False)
 class Tracer:
     """Decides which traces are recorded, and gives spans that have ended to `finished`. That may be
     called on any thread, and must not block.
@@ -70,30 +69,50 @@ class Tracer:
     is replaced by one that depends on the id of the trace.
     """
 
-    system: str
-    sample: float
-    finished: Callable[[SpanRecord], object]
-    _: KW_ONLY
-    rng: RandomSource
-    clock: Callable[[], float]
-    wall: InitVar[float]
-    follows_callers: bool = True
-    # Name and attributes of the spans of messages, by actor and class of the message.
-    labels: dict[tuple[int, type], tuple[str, Attributes]] = field(default_factory=dict)
-    _origin_s: float = field(init=False)
-    # Of the current second: messages that were recorded, in all and by trace.
-    _period_ends: float = 0.0
-    _recorded: int = 0
-    _messages: dict[str, int] = field(default_factory=dict)
-    # Messages until the next one that starts a trace. They are counted a turn at a time, so it
-    # may fall below 0, and the next gap is that much shorter.
-    left: float = field(init=False)
-    _scale: float = field(init=False)
+    __slots__ = (
+        "_messages",
+        "_origin_s",
+        "_period_ends",
+        "_recorded",
+        "_scale",
+        "clock",
+        "finished",
+        "follows_callers",
+        "labels",
+        "left",
+        "rng",
+        "sample",
+        "system",
+    )
 
-    def __post_init__(self, wall: float) -> None:
-        self._origin_s = wall - self.clock()
-        self.left = math.inf if self.sample <= 0 else 0
-        self._scale = 0.0 if not 0 < self.sample < 1 else 1 / math.log(1 - self.sample)
+    def __init__(
+        self,
+        system: str,
+        sample: float,
+        finished: Callable[[SpanRecord], object],
+        *,
+        rng: RandomSource,
+        clock: Callable[[], float],
+        wall: float,
+        follows_callers: bool = True,
+    ) -> None:
+        self.follows_callers = follows_callers
+        self.system = system
+        self.sample = sample
+        self.finished = finished
+        self.rng = rng
+        self.clock = clock
+        # Name and attributes of the spans of messages, by actor and class of the message.
+        self.labels: dict[tuple[int, type], tuple[str, Attributes]] = {}
+        self._origin_s = wall - clock()
+        # Of the current second: messages that were recorded, in all and by trace.
+        self._period_ends = 0.0
+        self._recorded = 0
+        self._messages: dict[str, int] = {}
+        # Messages until the next one that starts a trace. They are counted a turn at a time, so it
+        # may fall below 0, and the next gap is that much shorter.
+        self.left: float = math.inf if sample <= 0 else 0
+        self._scale = 0.0 if not 0 < sample < 1 else 1 / math.log(1 - sample)
 
     def begin(self) -> TraceContext | None:
         """Return the first span of a new trace, and draw which message starts the next one: as if

@@ -9,7 +9,7 @@ votes on its own evidence. (In SWIM, the accusation of a single node is enough.)
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
-from dataclasses import InitVar, dataclass
+from dataclasses import dataclass
 
 from holon_actors.actors.cluster.messages import Ack, Message, Nack, Ping, PingRequest
 from holon_actors.actors.cluster.settings import SwimSettings
@@ -98,28 +98,34 @@ class Probes:
         return min(dues, default=float("inf"))
 
 
-@dataclass(eq=False, repr=False)
 class Detector:
     """Probes the members of a view and accuses members that do not reply.
 
-    `_heard_at` returns when the link with an address last received anything, which includes the
-    signs of life of a busy member. `_is_busy` returns whether a member is known to be busy.
+    `heard_at` returns when the link with an address last received anything, which includes the
+    signs of life of a busy member. `is_busy` returns whether a member is known to be busy.
     """
 
-    _view: View
-    _settings: SwimSettings
-    _rng: RandomSource
-    _send: Callable[[str, Message], None]
-    _heard_at: Callable[[str], float]
-    now: InitVar[float]
-    _is_busy: Callable[[str], bool]
-
-    def __post_init__(self, now: float) -> None:
+    def __init__(
+        self,
+        view: View,
+        settings: SwimSettings,
+        rng: RandomSource,
+        send: Callable[[str, Message], None],
+        heard_at: Callable[[str], float],
+        now: float,
+        is_busy: Callable[[str], bool],
+    ) -> None:
+        self._is_busy = is_busy
+        self._view = view
+        self._settings = settings
+        self._rng = rng
+        self._send = send
+        self._heard_at = heard_at
         self._order = RoundRobin()
         self._pending = Probes()
-        self.health = LocalHealth(self._settings.health_max)
+        self.health = LocalHealth(settings.health_max)
         # A random start, so that nodes that start together do not probe in step.
-        self._probe_at = now + self._rng.random() * self._settings.probe_interval_s
+        self._probe_at = now + rng.random() * settings.probe_interval_s
 
     @property
     def next_due(self) -> float:

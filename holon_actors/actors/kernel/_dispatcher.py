@@ -164,38 +164,61 @@ class _NoWatchdog:
 NO_WATCHDOG: Any = _NoWatchdog()
 
 
-@dataclass(slots=True, eq=False, repr=False)
 class Dispatcher:
     """Runs the ready actors of one system on its event loop."""
+
+    __slots__ = (
+        "_context",
+        "_loop",
+        "_report_slow",
+        "_reported_at",
+        "_run_now_left",
+        "_slow_s",
+        "_thread",
+        "_watchdog",
+        "awake",
+        "clock",
+        "current",
+        "listener",
+        "lock",
+        "now",
+        "ready",
+        "times",
+        "tracer",
+        "turns",
+    )
 
     # The number of messages that the task of a waiting handler may handle after the first.
     batch = BATCH
     # The number of askers that may go on at once when a packet from another node has their replies.
     askers = 64
 
-    _loop: asyncio.AbstractEventLoop
-    _context: Context
-    _slow_s: float
-    _report_slow: Callable[[Cell, float, int], None]
-    _watchdog: LoopWatchdog
-    _thread: int = field(init=False)
-    _run_now_left: int = RUN_NOW
-    _reported_at: float = 0.0  # when a slow step was last reported
-    ready: deque[Cell] = field(default_factory=deque)
-    awake: bool = False  # the event loop will call `_turn`
-    turns: int = 0
-    tracer: Tracer | None = None  # while traces are recorded, see `_observed`
-    times: HandlerTimes | None = None  # see `_observed.measure`
-    # Held while queues are made or removed, as any thread may do so.
-    lock: threading.Lock = field(init=False)
-    current: Cell | None = None
-    listener: Callable[[Any], object] | None = None  # of an event, while it is called
-    clock: Callable[[], float] = field(init=False)
-    now: float = field(init=False)
-
-    def __post_init__(self) -> None:
-        self._thread, self.lock = threading.get_ident(), threading.Lock()
-        self.clock = _clock_of(self._loop)
+    def __init__(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        context: Context,
+        slow_s: float,
+        report_slow: Callable[[Cell, float, int], None],
+        watchdog: LoopWatchdog,
+    ) -> None:
+        self._loop = loop
+        self.clock = _clock_of(loop)
+        self._context = context
+        self._slow_s = slow_s
+        self._report_slow = report_slow
+        self._watchdog = watchdog
+        self._thread = threading.get_ident()
+        self._run_now_left = RUN_NOW
+        self._reported_at = 0.0  # when a slow step was last reported
+        self.ready: deque[Cell] = deque()
+        self.awake = False  # the event loop will call `_turn`
+        self.turns = 0
+        self.tracer: Tracer | None = None  # while traces are recorded, see `_observed`
+        self.times: HandlerTimes | None = None  # see `_observed.measure`
+        # Held while queues are made or removed, as any thread may do so.
+        self.lock = threading.Lock()
+        self.current: Cell | None = None
+        self.listener: Callable[[Any], object] | None = None  # of an event, while it is called
         self.now = self.clock()
 
     @property

@@ -13,7 +13,6 @@ import math
 from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future
-from dataclasses import dataclass, field
 from itertools import count, repeat
 from typing import Any, Protocol, cast
 
@@ -73,7 +72,6 @@ class Home(Protocol):
         """Undo `watch`, also when its `Terminated` has been received."""
 
 
-@dataclass(slots=True, eq=False, repr=False)
 class Inbox(deque[Any], QueueBase):
     """The queue of a guest, which notes what becomes of the numbered messages of home.
 
@@ -81,17 +79,31 @@ class Inbox(deque[Any], QueueBase):
     take messages while the event loop reads `handled` and `stashed`.
     """
 
-    _clock: Callable[[], float]
-    _on_news: Callable[[], None]
-    capacity: int | None = None
-    # By the id of an item that is unread or stashed.
-    numbers: dict[int, int] = field(default_factory=dict)
-    handled: deque[int] = field(default_factory=deque)
-    stashed: deque[int] = field(default_factory=deque)
-    longest_s: float = 0.0  # of the handlers since this was last reset
-    current: int = 0  # the number of the message that is being handled, if it has one
-    began: float = 0.0
-    is_announced: bool = False  # `_on_news` was called, and has not read the news yet
+    __slots__ = (
+        "_clock",
+        "_on_news",
+        "began",
+        "capacity",
+        "current",
+        "handled",
+        "is_announced",
+        "longest_s",
+        "numbers",
+        "stashed",
+    )
+
+    def __init__(self, clock: Callable[[], float], on_news: Callable[[], None]) -> None:
+        super().__init__()
+        self.capacity = None
+        self.numbers: dict[int, int] = {}  # by the id of an item that is unread or stashed
+        self.handled: deque[int] = deque()
+        self.stashed: deque[int] = deque()
+        self.longest_s = 0.0  # of the handlers since this was last reset
+        self.current = 0  # the number of the message that is being handled, if it has one
+        self.began = 0.0
+        self.is_announced = False  # `on_news` was called, and has not read the news yet
+        self._clock = clock
+        self._on_news = on_news
 
     def popleft(self) -> Any:
         item = _popleft(self)

@@ -14,7 +14,6 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable
-from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from holon_transports import Buffer, CodecError
@@ -25,7 +24,7 @@ from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel.reasons import CODEC, LINK_FULL
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.remote import envelopes, large_messages
-from holon_actors.actors.remote._windows import PendingPacket, SendWindow
+from holon_actors.actors.remote._windows import PendingPacket
 from holon_actors.actors.remote.address_compression import CompressionTable
 from holon_actors.actors.remote.proxies import WaitingSenders
 from holon_actors.actors.remote.traced_messages import outside_traces
@@ -34,8 +33,6 @@ if TYPE_CHECKING:
     from holon_actors.actors.remote.node import Node
     from holon_actors.actors.remote.remote_ref import RemoteRef
     from holon_actors.actors.remote.session import Session
-    from holon_actors.actors.remote.settings import LinkSettings
-    from holon_actors.actors.system import ActorSystem
 
 
 _TELL, _RUN = envelopes.TELL, envelopes.RUN
@@ -81,65 +78,93 @@ CLOSED = object.__new__(TellRun)
 CLOSED.cls = CLOSED.sender = None
 
 
-@dataclass(slots=True, eq=False, repr=False)
 class Outbound:
-    """The envelopes of one session, until they are packed into packets. `_wake` schedules a flush
-    at the end of the turn and sets `flush_scheduled`. `_packet_full` sends a full packet at once,
-    so that the peer can work on the packet during the rest of the turn.
+    """The envelopes of one session, until they are packed into packets. `wake` schedules a flush at
+    the end of the turn and sets `flush_scheduled`. `packet_full` sends a full packet at once, so
+    that the peer can work on the packet during the rest of the turn.
     """
 
-    _node: Node
-    _session: Session
-    _wake: Callable[[], None]
-    _packet_full: Callable[[], None]
-    flush_scheduled: bool = False  # a flush will follow in this turn
-    closed: bool = False
-    single: bool = True  # the last packet had one message
-    # The packet that is being filled. `_sent_messages` holds its messages with sender and
-    # recipient, for dead letters.
-    _buffers: list[Buffer] = field(init=False)
-    _parts: list[bytes] = field(default_factory=list)
-    _sent_messages: list[SentMessages] = field(default_factory=list)
-    _bytes: int = 0
-    _count: int = 0  # envelopes of users
-    _own_count: int = 0
-    _own_bytes: int = 0  # among `_bytes`
-    _largest: int = 0  # users' bytes in one packet, since the buffer was last below its limit
-    _splits: bool = False  # the peer is known to take large packets in parts
-    # The open run, or CLOSED. It comes next in the packet, and nothing may overtake it.
-    _run: TellRun = CLOSED
-    # Recipient, class and sender of the last message in the packet that is in no run.
-    _last_ref: RemoteRef | None = None
-    _last_cls: type | None = None
-    _last_sender: ActorRef[Any] | None = None
-    _counted: int = 0  # number of buffers whose bytes are in `_bytes`
-    overfull: bool = False  # replies, which are never rejected, take too much as well
-    # How many more messages may be sent before any is acknowledged.
-    free_slots: int = field(init=False)
-    _waiters: deque[asyncio.Future[None]] = field(default_factory=deque)
-    turns: WaitingSenders = field(init=False)  # of Holon's own senders
-    _system: ActorSystem = field(init=False)
-    _window: SendWindow = field(init=False)
-    _settings: LinkSettings = field(init=False)
-    _packet_bytes: int = field(init=False)
-    _encoder: Encoder = field(init=False)
-    _pack: Callable[[tuple[Any, ...], Any], bytes] = field(init=False)
-    _names: CompressionTable = field(init=False)
-    _numbers: dict[Any, int] = field(init=False)
+    __slots__ = (
+        "_buffers",
+        "_bytes",
+        "_count",
+        "_counted",
+        "_encoder",
+        "_largest",
+        "_last_cls",
+        "_last_ref",
+        "_last_sender",
+        "_names",
+        "_node",
+        "_numbers",
+        "_own_bytes",
+        "_own_count",
+        "_pack",
+        "_packet_bytes",
+        "_packet_full",
+        "_parts",
+        "_run",
+        "_sent_messages",
+        "_session",
+        "_settings",
+        "_splits",
+        "_system",
+        "_waiters",
+        "_wake",
+        "_window",
+        "closed",
+        "flush_scheduled",
+        "free_slots",
+        "overfull",
+        "single",
+        "turns",
+    )
 
-    def __post_init__(self) -> None:
-        node = self._node
+    def __init__(
+        self,
+        node: Node,
+        session: Session,
+        wake: Callable[[], None],
+        packet_full: Callable[[], None],
+    ) -> None:
+        self._node = node
         self._system = node.system
-        self._window = self._session.send_window
+        self._session = session
+        self._window = session.send_window
         self._settings = node.settings
         self._packet_bytes = node.settings.packet_bytes
+        self._wake = wake
+        self._packet_full = packet_full
+        self.flush_scheduled = False  # a flush will follow in this turn
+        self.closed = False
+        self.single = True  # the last packet had one message
         self._encoder = Encoder(node.limits, reference=(ActorRef, node.addresses.text_of))
         self._pack = self._encoder.pack
-        self._buffers = self._encoder.buffers
         self._names = CompressionTable(node.settings.names_max)
         self._numbers = self._names.numbers
+        # The packet that is being filled. `_sent_messages` holds its messages with sender and
+        # recipient, for dead letters.
+        self._buffers = self._encoder.buffers
+        self._parts: list[bytes] = []
+        self._sent_messages: list[SentMessages] = []
+        self._bytes = 0
+        self._count = 0  # envelopes of users
+        self._own_count = 0
+        self._own_bytes = 0  # among `_bytes`
+        self._largest = 0  # users' bytes in one packet, since the buffer was last below its limit
+        self._splits = False  # the peer is known to take large packets in parts
+        # The open run, or CLOSED. It comes next in the packet, and nothing may overtake it.
+        self._run = CLOSED
+        # Recipient, class and sender of the last message in the packet that is in no run.
+        self._last_ref: RemoteRef | None = None
+        self._last_cls: type | None = None
+        self._last_sender: ActorRef[Any] | None = None
+        self._counted = 0  # number of buffers whose bytes are in `_bytes`
+        self.overfull = False  # replies, which are never rejected, take too much as well
+        # How many more messages may be sent before any is acknowledged.
         self.free_slots = node.settings.buffer_messages
-        self.turns = WaitingSenders(lambda: self.has_capacity)
+        self._waiters: deque[asyncio.Future[None]] = deque()
+        self.turns = WaitingSenders(lambda: self.has_capacity)  # of Holon's own senders
 
     # --- envelopes ---
 

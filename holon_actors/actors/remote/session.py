@@ -19,7 +19,7 @@ Rules:
 - OVER is final. A new session has new nonces, and its packets are numbered from 1.
 
 Pure: packets and times are arguments, and the caller fetches the packets to send. Random numbers
-come from the `_random` argument.
+come from the `chance` argument.
 """
 
 from __future__ import annotations
@@ -27,7 +27,6 @@ from __future__ import annotations
 import enum
 import math
 from collections.abc import Callable
-from dataclasses import dataclass, field
 
 from holon_transports.transport import Buffer
 
@@ -69,49 +68,77 @@ def _no_connection() -> float:
     return math.inf
 
 
-@dataclass(slots=True, eq=False, repr=False)
 class Session:
-    """The state machine of one session."""
+    """The state machine of one session. `nonce` is the nonce of this end, `chance` returns random
+    numbers from 0 to 1.
+    """
 
-    own_nonce: int
-    _own_greeting: Greeting
-    _settings: LinkSettings
-    _random: Callable[[], float]  # returns numbers from 0 to 1
-    _opened_at: float
-    peer_nonce: int = 0
-    phase: Phase = Phase.OPENING
-    peer: Greeting | None = None
-    reason: str = ""  # why the session is over
-    orderly: bool = False  # the session was ended by BYE
-    busy: bool = False  # the peer is silent, but its process runs
-    overdue: bool = False  # the session was ended because the peer was busy for too long
-    wake_at: float = field(init=False)  # when `tick` must be called, at the latest
-    _hellos: dict[int, Greeting] = field(default_factory=dict)  # greetings by nonce, oldest first
-    send_window: SendWindow = field(init=False)
-    # Adds a packet to the send window, also before the session is up.
-    post: Callable[[PendingPacket], None] = field(init=False)
-    _receive_window: ReceiveWindow = field(init=False)
-    _control: list[bytes] = field(default_factory=list)
-    _received_at: float = field(init=False)
-    _sent_at: float = field(init=False)
-    _hello_at: float = math.inf  # when the next HELLO is due
-    _hello_s: float = field(init=False)
-    _ping_s: float = field(init=False)
-    _silence_s: float = field(init=False)
-    # While the peer is busy: the time of its last packet, and of the next look at its connection.
-    _silent_since: float = field(init=False)
-    _check_at: float = math.inf
+    __slots__ = (
+        "_check_at",
+        "_control",
+        "_hello_at",
+        "_hello_s",
+        "_hellos",
+        "_opened_at",
+        "_own_greeting",
+        "_ping_s",
+        "_random",
+        "_receive_window",
+        "_received_at",
+        "_sent_at",
+        "_settings",
+        "_silence_s",
+        "_silent_since",
+        "busy",
+        "orderly",
+        "overdue",
+        "own_nonce",
+        "peer",
+        "peer_nonce",
+        "phase",
+        "post",
+        "reason",
+        "send_window",
+        "wake_at",
+    )
 
-    def __post_init__(self) -> None:
-        settings = self._settings
-        self.wake_at = self._opened_at + settings.opening_s
+    def __init__(
+        self,
+        nonce: int,
+        greeting: Greeting,
+        settings: LinkSettings,
+        chance: Callable[[], float],
+        now: float,
+    ) -> None:
+        self.own_nonce = nonce
+        self.peer_nonce = 0
+        self.phase = Phase.OPENING
+        self.peer: Greeting | None = None
+        self.reason = ""  # why the session is over
+        self.orderly = False  # the session was ended by BYE
+        self.busy = False  # the peer is silent, but its process runs
+        self.overdue = False  # the session was ended because the peer was busy for too long
+        self.wake_at = now + settings.opening_s  # when `tick` must be called, at the latest
+        self._own_greeting = greeting
+        self._hellos: dict[int, Greeting] = {}  # greetings by nonce, oldest first
+        self._settings = settings
+        self._random = chance
         self.send_window = SendWindow(settings)
-        self.post = self.send_window.add
+        # Adds a packet to the send window, also before the session is up.
+        self.post: Callable[[PendingPacket], None] = self.send_window.add
         self._receive_window = ReceiveWindow(settings)
-        self._received_at = self._sent_at = self._silent_since = self._opened_at
+        self._control: list[bytes] = []
+        self._opened_at = now
+        self._received_at = now
+        self._sent_at = now
+        self._hello_at = math.inf  # when the next HELLO is due
         self._hello_s = settings.heartbeat_s * _HELLO_PART
         self._ping_s = settings.heartbeat_s / _PINGS_PER_BEAT
         self._silence_s = settings.silence_s
+        # While the peer is busy: the time of its last packet, and of the next look at its
+        # connection.
+        self._silent_since = now
+        self._check_at = math.inf
 
     # --- actions of this end ---
 

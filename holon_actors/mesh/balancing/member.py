@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import KW_ONLY, InitVar, dataclass, field
+from dataclasses import dataclass
 from math import exp, inf, log
 from typing import TYPE_CHECKING, Final, Literal
 
@@ -170,38 +170,50 @@ class Breaker:
         self.until = now + seconds * (_SHORTEST + 2 * (1 - _SHORTEST) * rng.random())
 
 
-@dataclass(slots=True, eq=False, repr=False)
 class PoolMember:
     """An endpoint with its load and its breaker."""
 
-    endpoint: Endpoint
-    pool: Pool
-    settings: InitVar[BalancerSettings]
-    since: float
-    _: KW_ONLY
-    new: InitVar[bool]
-    removed: bool = False  # calls that are in flight may still end
-    place: int = -1  # in the pool's list of usable members, or -1
-    in_flight: int = 0
-    slowness: float = UNKNOWN  # what `latency` has returned last
-    # The average logarithm of latencies. Unlike their peak, it does not grow with their number.
-    pace: float = UNKNOWN
-    misses: float = 0.0  # the share of recent calls that had no result
-    weight: float = field(init=False)
-    # Until then its share grows: caches are cold, and it would get a burst.
-    warm_at: float = field(init=False)
-    latency: PeakLatency = field(init=False)
-    breaker: Breaker = field(init=False)
-    # Since the last comparison of success rates.
-    calls: int = 0
-    failed: int = 0
-    ejections: int = 0
+    __slots__ = (
+        "breaker",
+        "calls",
+        "ejections",
+        "endpoint",
+        "failed",
+        "in_flight",
+        "latency",
+        "misses",
+        "pace",
+        "place",
+        "pool",
+        "removed",
+        "since",
+        "slowness",
+        "warm_at",
+        "weight",
+    )
 
-    def __post_init__(self, settings: BalancerSettings, new: bool) -> None:
-        self.weight = self.endpoint.weight
-        self.warm_at = self.since + settings.slow_start if new else self.since
+    def __init__(
+        self, endpoint: Endpoint, pool: Pool, settings: BalancerSettings, now: float, *, new: bool
+    ) -> None:
+        self.endpoint = endpoint
+        self.pool = pool
+        self.removed = False  # calls that are in flight may still end
+        self.place = -1  # in the pool's list of usable members, or -1
+        self.in_flight = 0
+        self.slowness = UNKNOWN  # what `latency` has returned last
+        # The average logarithm of latencies. Unlike their peak, it does not grow with their number.
+        self.pace = UNKNOWN
+        self.misses = 0.0  # the share of recent calls that had no result
+        self.weight = endpoint.weight
+        self.since = now
+        # Until then its share grows: caches are cold, and it would get a burst.
+        self.warm_at = now + settings.slow_start if new else now
         self.latency = PeakLatency(settings.latency_window)
         self.breaker = Breaker(settings)
+        # Since the last comparison of success rates.
+        self.calls = 0
+        self.failed = 0
+        self.ejections = 0
 
     def observe(self, latency_s: float, now: float, *, has_result: bool) -> None:
         """Learn from a call."""
