@@ -272,8 +272,7 @@ class EngineSupervisor(Actor):
         match message:
             case AddExecutors(count=count):
                 for _ in range(count):
-                    self._executors += 1
-                    self._start(Executor, f"executor-{self._executors}", self._engine_state)
+                    self._add_executor()
             case RemoveExecutor(executor=executor):
                 self._leaving[executor] = None
                 executor.stop()
@@ -301,6 +300,10 @@ class EngineSupervisor(Actor):
 
     def _start_scheduler(self) -> None:
         self._engine_state.scheduler = self._start(Scheduler, "scheduler", self._engine_state)
+
+    def _add_executor(self) -> None:
+        self._executors += 1
+        self._start(Executor, f"executor-{self._executors}", self._engine_state)
 
     def _replace(self, ref: ActorRef[Any]) -> None:
         engine_state = self._engine_state

@@ -377,9 +377,8 @@ class WorkerSlot:
         self, execution: Call, worker: WorkerProcess, request: WorkerRequest, reply: WorkerReply
     ) -> AttemptOutcome:
         flow = execution.flow.meta.name
-        limit_bytes = request.memory_bytes
-        if limit_bytes is not None and _rss(worker.pid) - self._rss_at_start > limit_bytes / 2:
-            await self.close()  # earlier flows have left much memory in use
+        if request.memory_bytes is not None:
+            await self._retire_bloated(worker, request.memory_bytes)
         match reply.kind:
             case "ok":
                 return _result(flow, reply)
@@ -389,9 +388,9 @@ class WorkerSlot:
                     add_note(error, ADVICE)
                 return False, error
             case "memory":
-                assert limit_bytes is not None
+                assert request.memory_bytes is not None
                 await self.close()  # its peak would count for the next flow
-                return False, MemoryLimitExceeded(flow, limit_bytes, reply.value)
+                return False, MemoryLimitExceeded(flow, request.memory_bytes, reply.value)
             case "cpu":
                 assert request.cpu_time_s is not None
                 await self.close()  # its threads and tasks would go on, and count for the next flow
@@ -404,6 +403,11 @@ class WorkerSlot:
                     return False, UnpicklableInput(flow, type(execution.value).__name__, reason)
                 worker.flows.unknown(request.flow_key)
                 return False, UnpicklableFlow(flow, type(execution.flow).__name__, reason)
+
+    async def _retire_bloated(self, worker: WorkerProcess, limit_bytes: int) -> None:
+        """End the worker if earlier flows have left much memory in use."""
+        if _rss(worker.pid) - self._rss_at_start > limit_bytes / 2:
+            await self.close()
 
 
 async def _wait_unless_withdrawn(call: Call, task: asyncio.Task[AttemptOutcome]) -> None:

@@ -23,7 +23,7 @@ from holon_actors.actors.remote import packets
 from holon_actors.actors.remote.errors import RemoteProtocolError
 from holon_actors.actors.remote.local import PathRef
 from holon_actors.actors.remote.remote_ref import RemoteRef
-from holon_actors.actors.remote.session import Phase, Session
+from holon_actors.actors.remote.session import Phase
 
 if TYPE_CHECKING:
     from holon_actors.actors.remote.conversation import Conversation

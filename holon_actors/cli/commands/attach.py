@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Any
 
 import click
 
@@ -71,7 +70,14 @@ JSON of `attach statistics`: `actors`, `spawned`, `dead_letters`, `late_answers`
 @node_options
 @click.pass_context
 def command(
-    ctx: click.Context, /, words: tuple[str, ...], timeout: float | None, as_json: bool, **keys: Any
+    ctx: click.Context,
+    /,
+    words: tuple[str, ...],
+    timeout: float | None,
+    key: str | None,
+    authorized: str | None,
+    insecure: bool,
+    as_json: bool,
 ) -> None:
     """Open an interactive prompt for a running system.
 
@@ -83,7 +89,7 @@ def command(
     prompt with its exit code.
     """
     endpoint, verb = _split(words)
-    access = access_of(timeout, **keys)
+    access = access_of(timeout, key, authorized, insecure)
     settings = ctx.ensure_object(Settings)
     given = Words(endpoint, None, ())
     target = find_target(endpoint)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import sys
 from datetime import UTC, datetime, timedelta
-from typing import Any
 
 import click
 
@@ -51,8 +50,10 @@ def command(
     count: int | None,
     period: float | None,
     timeout: float | None,
+    key: str | None,
+    authorized: str | None,
+    insecure: bool,
     as_json: bool,
-    **keys: Any,
 ) -> None:
     """Print messages as actors handle them.
 
@@ -75,7 +76,7 @@ def command(
         if follower.has_gaps:
             raise Declined("failed", "", "the trace is incomplete")
 
-    run_attached(given, access_of(None, **keys), follow)
+    run_attached(given, access_of(None, key, authorized, insecure), follow)
 
 
 class _Follower:

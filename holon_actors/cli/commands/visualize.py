@@ -53,8 +53,10 @@ def command(
     part: str | None,
     group: str | None,
     timeout: float | None,
+    key: str | None,
+    authorized: str | None,
+    insecure: bool,
     as_json: bool,
-    **keys: Any,
 ) -> None:
     """Draw a flow's graph as DOT, Mermaid, JSON or SVG.
 
@@ -79,7 +81,7 @@ def command(
         "mesh": system_pictures.mesh,
         "raft": system_pictures.raft,
     }
-    access = access_of(timeout, **keys)
+    access = access_of(timeout, key, authorized, insecure)
     words = (target,) if group is None else (target, group)
     emit(render(*parts[part](words, access), chosen), output)
 

@@ -7,7 +7,6 @@ for one term. `leader_state` is None unless the member is the leader.
 from __future__ import annotations
 
 from collections import deque
-from dataclasses import InitVar, dataclass, field
 
 from holon_actors.distributed.consensus.core._leader_state import LeadershipTransfer, LeaderState
 from holon_actors.distributed.consensus.core._log import Log
@@ -39,7 +38,6 @@ from holon_actors.util.random_source import RandomSource
 # Invariant: durable <= written.
 
 
-@dataclass(slots=True, eq=False, repr=False)
 class RecordBuilder:
     """Builds records from changes and tracks them.
 
@@ -48,20 +46,31 @@ class RecordBuilder:
     it.
     """
 
-    written: int
-    durable: int = field(init=False)
-    number: int = 0  # the last record's
-    stored: int = 0  # the number of the last durable record
-    waited: int = 0  # ticks in which records waited for the disk and none became durable
-    changed: bool = False
-    _truncate_from: int | None = None
-    _reset: bool = False
-    _compacted: bool = False
-    # For each record that is not durable: its number, and the log's durable index after it.
-    _pending: deque[tuple[int, int]] = field(default_factory=deque)
+    __slots__ = (
+        "_compacted",
+        "_pending",
+        "_reset",
+        "_truncate_from",
+        "changed",
+        "durable",
+        "number",
+        "stored",
+        "waited",
+        "written",
+    )
 
-    def __post_init__(self) -> None:
-        self.durable = self.written
+    def __init__(self, last_index: int) -> None:
+        self.number = 0  # the last record's
+        self.stored = 0  # the number of the last durable record
+        self.waited = 0  # ticks in which records waited for the disk and none became durable
+        self.written = last_index
+        self.durable = last_index
+        self.changed = False
+        self._truncate_from: int | None = None
+        self._reset = False
+        self._compacted = False
+        # For each record that is not durable: its number, and the log's durable index after it.
+        self._pending: deque[tuple[int, int]] = deque()
 
     def truncated(self, index: int) -> None:
         """Note that the log has lost its entries from `index` on."""
@@ -125,7 +134,6 @@ class RecordBuilder:
         self._pending = deque((number, min(end, last)) for number, end in self._pending)
 
 
-@dataclass(slots=True, eq=False, repr=False)
 class Forwarded:
     """Forwarded requests in order, each with the tick of forwarding.
 
@@ -133,10 +141,13 @@ class Forwarded:
     reads.
     """
 
-    _proposals: dict[int, tuple[int, int]] = field(default_factory=dict)  # request: tick, bytes
-    _reads: dict[int, int] = field(default_factory=dict)  # request: tick
-    size: int = 0
-    count: int = 0
+    __slots__ = ("_proposals", "_reads", "count", "size")
+
+    def __init__(self) -> None:
+        self._proposals: dict[int, tuple[int, int]] = {}  # request: tick, bytes
+        self._reads: dict[int, int] = {}  # request: tick
+        self.size = 0
+        self.count = 0
 
     @property
     def reads(self) -> int:
@@ -193,42 +204,59 @@ class Forwarded:
         outbox.reply(RequestRejected(request, LOST_LEADERSHIP))
 
 
-@dataclass(slots=True, eq=False, repr=False)
 class CoreState:
     """The state that all parts of the core share.
 
     Invariant: `role` is leader exactly if `leader` is `node`, and exactly if `leader_state` is set.
     """
 
-    node: str
-    recovered: InitVar[Recovered]
-    settings: CoreSettings
-    _rng: RandomSource
-    log: Log = field(init=False)
-    journal: RecordBuilder = field(init=False)
-    outbox: Outbox = field(default_factory=Outbox)
-    term: int = field(init=False)
-    vote: str | None = field(init=False)
-    role: Role = FOLLOWER
-    leader: str | None = None
-    leader_state: LeaderState | None = None
-    votes: dict[str, bool] = field(default_factory=dict)  # that this candidate has received
-    forwarded: Forwarded = field(default_factory=Forwarded)
-    # A transfer that was started as leader and whose outcome is not known yet.
-    transfer: LeadershipTransfer | None = None
-    leadership_changed: bool = False  # role, term or leader has changed since the last report
-    group_commit: int = 0  # the highest commit index that a leader has sent
-    ticks: int = 0  # since the start
-    leader_heard_at: int = 0  # tick; at the start, assume that a leader was just heard
-    elapsed: int = 0  # ticks since the leader's last message, or the last quorum check
-    timeout: int = field(init=False)  # of the election timer, in ticks
+    __slots__ = (
+        "_rng",
+        "elapsed",
+        "forwarded",
+        "group_commit",
+        "journal",
+        "leader",
+        "leader_heard_at",
+        "leader_state",
+        "leadership_changed",
+        "log",
+        "node",
+        "outbox",
+        "role",
+        "settings",
+        "term",
+        "ticks",
+        "timeout",
+        "transfer",
+        "vote",
+        "votes",
+    )
 
-    def __post_init__(self, recovered: Recovered) -> None:
+    def __init__(
+        self, node: str, recovered: Recovered, settings: CoreSettings, rng: RandomSource
+    ) -> None:
+        self.node = node
+        self.settings = settings
+        self._rng = rng
         self.log = Log(recovered)
         self.journal = RecordBuilder(self.log.last_index)
+        self.outbox = Outbox()
         self.term = recovered.term
         self.vote = recovered.vote
         assert self.term >= self.log.last_term
+        self.role = FOLLOWER
+        self.leader: str | None = None
+        self.leader_state: LeaderState | None = None
+        self.votes: dict[str, bool] = {}  # the votes that this candidate has received
+        self.forwarded = Forwarded()
+        # A transfer that was started as leader and whose outcome is not known yet.
+        self.transfer: LeadershipTransfer | None = None
+        self.leadership_changed = False  # role, term or leader has changed since the last report
+        self.group_commit = 0  # the highest commit index that a leader has sent
+        self.ticks = 0  # since the start
+        self.leader_heard_at = 0  # tick; at the start, assume that a leader was just heard
+        self.elapsed = 0  # ticks since the leader's last message, or the last quorum check
         self.restart_timer()
 
     @property
