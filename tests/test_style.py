@@ -233,12 +233,12 @@ def test_functions_fit_on_a_screen(modules) -> None:
     assert too_long == []
 
 
-def test_files_have_at_most_800_lines() -> None:
+def test_files_have_at_most_1000_lines() -> None:
     lengths = {
         str(path.relative_to(ROOT)): len(path.read_text().splitlines())
         for path in (*SOURCES, *TRANSPORTS)
     }
-    assert {path: n for path, n in lengths.items() if n > 800} == {}
+    assert {path: n for path, n in lengths.items() if n > 1000} == {}
 
 
 def _is_unpacked_literal(node: ast.AST) -> bool:

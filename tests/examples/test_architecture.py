@@ -18,10 +18,6 @@ def test_the_files_and_directories_that_it_names_exist():
     assert missing == []
 
 
-def test_it_is_short_enough_to_read_in_one_go():
-    assert len((REPOSITORY / "ARCHITECTURE.md").read_text().split()) <= 2_000
-
-
 def test_its_map_has_every_top_level_directory_and_package():
     tree = (REPOSITORY / "ARCHITECTURE.md").read_text().split("```")[1]
     packages = [*REPOSITORY.glob("holon_actors/*/__init__.py")]

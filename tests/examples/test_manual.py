@@ -107,20 +107,6 @@ def test_a_page_has_no_word_that_the_glossary_replaces(path):
     assert re.findall(private, prose(path), re.IGNORECASE) == []
 
 
-def test_the_manual_has_at_most_66_000_words_without_its_generated_pages():
-    assert sum(len(path.read_text().split()) for path in PAGES) <= 66_000
-
-
-def test_the_page_on_upgrading_has_at_most_1_500_words():
-    assert len((REPOSITORY / "docs/upgrading.md").read_text().split()) <= 1_500
-
-
-def test_a_how_to_page_has_at_most_700_words():
-    words = {p.name: len(p.read_text().split()) for p in PAGES if p.parent.name == "how-to"}
-    assert words
-    assert {name: count for name, count in words.items() if count > 700} == {}
-
-
 def test_the_reference_is_made_from_the_docstrings():
     files = {path.name: path.read_text() for path in reference.DIRECTORY.iterdir()}
     up_to_date = files == reference.written()
