@@ -9,7 +9,7 @@ PYTEST_DONT_REWRITE: a program may import this package before it starts pytest.
 
 from typing import TYPE_CHECKING
 
-__version__ = "0.4.0"
+__version__ = "0.5.0"
 
 if TYPE_CHECKING:  # the one list of public names: `lazy_names` reads it when the program runs
     from holon_transports import (
