@@ -41,6 +41,10 @@ _LOST = re.compile(  # the drivers have no codes for these
     "|None of the hosts match",
     re.IGNORECASE,
 )
+_TOO_LATE = re.compile(  # nor for these, of psycopg, psycopg2, asyncpg and SQLAlchemy
+    r"can't change '\w+' now|set_session cannot be used inside|different isolation level"
+    "|isolation_level may not be altered"
+)
 _PARAMETER_OR_NAME = re.compile(r'\$\d+|"[^"]*"')
 
 
@@ -304,6 +308,14 @@ def is_transient(error: BaseException) -> bool:
     if code := sqlstate(error):
         return bool(_TRANSIENT_STATES.match(code))
     return any(map(_is_lost_connection, _causes(error)))
+
+
+def is_setting_too_late(error: BaseException) -> bool:
+    """Return whether a driver has rejected a setting, such as the isolation level, because a
+    transaction is open.
+    """
+    is_of_driver = type(error).__module__.startswith(("psycopg", "asyncpg", "sqlalchemy"))
+    return is_of_driver and bool(_TOO_LATE.search(str(error)))
 
 
 def _is_lost_connection(error: BaseException) -> bool:

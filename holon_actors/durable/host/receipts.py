@@ -23,7 +23,12 @@ from holon_actors.flows.errors import ResourceError
 from holon_actors.flows.running import current_step
 from holon_actors.flows.transactions import NO_RECEIPT
 from holon_actors.runtime.errors import ExecutionCancelled
-from holon_actors.storage.app_connections import AppConnection, is_transient, sqlstate
+from holon_actors.storage.app_connections import (
+    AppConnection,
+    is_setting_too_late,
+    is_transient,
+    sqlstate,
+)
 from holon_actors.storage.shared_table import SharedTable, is_shared
 from holon_actors.storage.store import ABSENT, Row, Write
 from holon_actors.util.backoff import backoff_s
@@ -37,6 +42,7 @@ _ATTEMPTS_MAX = 50  # of a step that is rolled back each time
 _HAS_COMMITTED = "the step is not repeated, as it has committed by itself despite transaction="
 _READ_ONLY = "the connection is read-only: after a switchover, stop the old server"
 _AFTER_CHECK = "Holon's check of a new address was a query: set the isolation level in the resource"
+_IS_OPEN = "the transaction of a step is open before its function runs: set this in the resource"
 
 _log = logging.getLogger("holon_actors.durable")
 
@@ -88,6 +94,8 @@ class _OpenReceipt(NamedTuple):
     async def explain(self, connection: AppConnection, error: Exception) -> None:
         if sqlstate(error) == "25001" and connection.is_first_at_address:
             add_note(error, _AFTER_CHECK)
+        elif is_setting_too_late(error):
+            add_note(error, _IS_OPEN)
         elif is_transient(error) and await connection.has_committed_step(self.stamp):
             add_note(error, _HAS_COMMITTED)
 

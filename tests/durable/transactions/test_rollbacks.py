@@ -127,6 +127,24 @@ async def test_the_first_step_at_another_address_can_set_its_isolation(balance, 
     assert balance() == 1
 
 
+@pytest.mark.parametrize(
+    ("driver", "set_level"),
+    [
+        ("psycopg", lambda db: db.set_isolation_level(psycopg.IsolationLevel.SERIALIZABLE)),
+        ("psycopg", lambda db: db.set_read_only(True)),
+        ("async-psycopg", lambda db: db.set_isolation_level(psycopg.IsolationLevel.SERIALIZABLE)),
+        ("psycopg2", lambda db: db.set_session(isolation_level="SERIALIZABLE")),
+        ("asyncpg", lambda db: db.transaction(isolation="serializable").start()),
+        ("connection", lambda db: db.execution_options(isolation_level="SERIALIZABLE")),
+    ],
+)
+async def test_a_setting_that_comes_too_late_points_to_the_resource(
+    driver, set_level, postgres_url
+):
+    with pytest.raises(Exception, match="set this in the resource"):
+        await execute(postgres_url, step_of(postgres_url, driver, [[set_level]]))
+
+
 async def test_repeats_use_up_no_retries(balance, postgres_url):
     attempts = [[FAIL.format(code)] for code in ("40001", "40001", "22012", "40001")] + [[ADD]]
     await execute(postgres_url, step_of(postgres_url, "psycopg", attempts, retries=1))
