@@ -16,7 +16,6 @@ from holon_actors import ConfigError, Request, flow, message
 from holon_actors.durable import CodecError, DurableEngine, Entity, StateUnreadable
 from holon_actors.durable.codec import values
 from holon_actors.durable.entities.states import STATE_BYTES_MAX, EntityType
-from holon_actors.durable.entities.stored_leaves import _warn_of_kept_value
 from holon_actors.durable.rows import Name
 from tests.durable.bank import Account, Balance, action
 from tests.durable.kit import simulated
@@ -329,9 +328,7 @@ class WithFee(BaseModel):
         return max(total, info.data["fee"])
 
 
-def test_a_field_that_may_follow_a_new_required_one_stays_with_a_warning(caplog):
-    _warn_of_kept_value.cache_clear()
-
+def test_a_field_that_may_follow_a_new_required_one_stays_and_a_check_warns(caplog):
     def upgrade(_, stored, version):
         return {"x": stored["x"] | {"fee": 5}}
 
@@ -339,6 +336,8 @@ def test_a_field_that_may_follow_a_new_required_one_stays_with_a_warning(caplog)
     data = EntityType(entity(old)).dump(old({"total": -1}), {})
     new = EntityType(entity(state(x=(WithFee, None)), upgrade, version=2))
     assert new.load(Name("Cart", "c"), data, 1).state.x.total == -1
+    assert not caplog.messages
+    new.load(Name("Cart", "c"), data, 1, exact=True)
     assert "WithFee.total keeps its stored value" in caplog.text
 
 

@@ -3,9 +3,7 @@
 from copy import deepcopy
 from dataclasses import dataclass, field
 from enum import Enum
-from random import Random
 from typing import Any, ClassVar
-from uuid import uuid4
 
 import pytest
 from pydantic import BaseModel, PrivateAttr, model_validator
@@ -145,61 +143,3 @@ def test_a_copy_beside_its_original_or_in_a_field_without_its_hint_is_a_new_dict
     data = stored(holding(Item), value=Item("cup"))
     untyped = holding(Any, lambda state: {"value": [dict(state["value"])]})
     assert read(untyped, data).value == [{"sku": "cup", "status": "new"}]
-
-
-def compare_with_load(of, state):
-    assert of.attributes.are_watched
-    of.attributes.compare(state, of.attributes.watch(state), lambda: read(of, of.dump(state, {})))
-
-
-def test_a_load_that_changes_an_object_in_a_field_is_logged(caplog):
-    @dataclass
-    class Marked:
-        items: list[Item] = field(default_factory=list)
-
-        def __post_init__(self):
-            for item in self.items:
-                item.sku += "!"
-
-    compare_with_load(marked := kind(Marked), Marked())
-    assert not caplog.messages
-    compare_with_load(marked, Marked([Item("tea")]))
-    assert "a load changes the field 'items'" in caplog.text
-
-
-@pytest.mark.parametrize("seed", [7, None])
-def test_a_random_generator_that_a_load_would_start_again_is_logged(seed, caplog):
-    @dataclass
-    class Game:
-        def __post_init__(self):
-            self.dice = Random(seed)
-
-    compare_with_load(games := kind(Game), game := Game())
-    assert not caplog.messages
-    game.dice.random()
-    compare_with_load(games, game)
-    assert ("the attribute 'dice'" in caplog.text) == (seed is not None)
-
-
-def test_a_model_that_appends_to_its_stored_list_at_each_load_is_logged(caplog):
-    class Account(BaseModel):
-        log: list[str] = []
-
-        def model_post_init(self, context):
-            self.log.append("opened")
-
-    compare_with_load(kind(Account), Account())
-    assert "a load changes the field 'log'" in caplog.text
-
-
-@pytest.mark.parametrize("is_assigned", [True, False])
-def test_a_generated_private_attribute_is_logged_once_a_handler_sets_it(is_assigned, caplog):
-    class Session(BaseModel):
-        _token: str = PrivateAttr(default_factory=lambda: uuid4().hex)
-
-    sessions, state = kind(Session), Session()
-    before = sessions.attributes.watch(state)
-    if is_assigned:
-        state._token = "chosen"
-    sessions.attributes.check(state, before, lambda: read(sessions, stored(sessions)), str, False)
-    assert ("the attribute '_token'" in caplog.text) == is_assigned

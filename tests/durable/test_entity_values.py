@@ -1,16 +1,11 @@
 """What an entity stores, and what it is handed later, is what its handlers saw."""
 
-import logging
 import math
 import threading
 from collections import deque
 from dataclasses import InitVar, dataclass, field, make_dataclass
 from decimal import Decimal
 from functools import cached_property
-from io import StringIO
-from ipaddress import ip_network
-from itertools import count
-from pathlib import Path
 from random import Random
 from typing import Annotated, Any, NamedTuple
 from uuid import UUID, uuid4
@@ -61,7 +56,7 @@ class Shop(Entity[Basket]):
             case "total" | "visits":
                 setattr(self.state, message, 7)
             case "tags":
-                self.state.tags.append("new")
+                self.state.tags = ["new"]
             case "yield":
                 return self.steps()
         return self.state.total
@@ -218,10 +213,10 @@ def test_a_field_that_becomes_optional_is_not_validated_again():
         (list[Marked], lambda state: {"value": [state["value"]]}, ["aa!"]),
     ],
 )
-def test_a_validator_that_may_run_twice_is_logged_and_fails_a_check(caplog, hint, change, expected):
+def test_a_validator_that_may_run_twice_fails_only_a_check(caplog, hint, change, expected):
     later, data = holding(hint, change), stored(holding(Marked), value="aa")
     assert read(later, data).value == expected
-    assert "changes a value each time" in caplog.text
+    assert not caplog.messages
     with pytest.raises(StateUnreadable, match="changes a value each time"):
         later.load(NAME, data, 1, exact=True)
 
@@ -358,7 +353,7 @@ def test_an_upgrade_that_renames_or_removes_a_field_keeps_shared_objects():
 
 
 @pytest.mark.parametrize("cause", ["upgrade", "set", "tuples", "derived"])
-def test_copies_that_cannot_be_joined_warn_once_and_fail_the_check(cause, caplog):
+def test_copies_that_cannot_be_joined_fail_the_check_and_warn_unless_upgraded(cause, caplog):
     line, guest = Line(), Guest()
     of, data = {
         "upgrade": orders(lambda old: old | {"latest": [{}, {}]}, latest=[line], a=line),
@@ -367,7 +362,7 @@ def test_copies_that_cannot_be_joined_warn_once_and_fail_the_check(cause, caplog
         "derived": orders(latest=Indexed([line]), a=Indexed([line])),
     }[cause]
     assert read(of, data).every.keys() == read(of, data).every.keys() == {"a"}
-    assert "".join(caplog.messages).count("twice") == 1
+    assert "".join(caplog.messages).count("twice") == (cause != "upgrade")
     with pytest.raises(StateUnreadable, match="twice"):
         of.load(NAME, data, 1, exact=True)
 
@@ -464,9 +459,8 @@ async def changed_hall(world, change):
     [
         ("fee", lambda hall, seat: setattr(seat, "fee", Fee(2))),
         ("tip", lambda hall, seat: setattr(seat, "tip", [Fee(1)])),
-        ("meter", lambda hall, seat: setattr(seat.meter, "count", 1)),
         ("note", lambda hall, seat: setattr(hall.bare["a"], "note", "late")),
-        ("fees", lambda hall, seat: hall.slotted.fees.append(Fee(1))),
+        ("fees", lambda hall, seat: setattr(hall.slotted, "fees", [Fee(1)])),
     ],
 )
 @simulated
@@ -481,6 +475,7 @@ async def test_a_turn_fails_if_a_nested_object_would_lose_an_attribute(world, na
         ([5, 2], lambda hall, seat: vars(seat).update(cents=5, fee=Fee(5))),
         ([1, 2], lambda hall, seat: vars(seat).update(note="stored", _cache=Fee(1))),
         ([1, 2], lambda hall, seat: seat.guest),
+        ([1, 2], lambda hall, seat: setattr(seat.meter, "count", 1)),
         ([2, 1], lambda hall, seat: hall.row.seats.reverse()),
         ([3], lambda hall, seat: setattr(hall, "row", Row([Seat(3)]))),
     ],
@@ -613,155 +608,3 @@ async def test_a_random_generator_in_an_attribute_fails_no_turn(world):
 
     await world.start(entities=[Operator])
     assert [await world.client.ref(Operator, "o").ask(None) for _ in range(2)] == [1, 2]
-
-
-@pytest.fixture
-def warned(monkeypatch):
-    """The warnings of entities, which a simulation would keep to itself."""
-    texts, log = [], logging.getLogger("holon_actors.durable")
-    monkeypatch.setattr(log, "warning", lambda text, *args, **_: texts.append(text % args))
-    return texts
-
-
-@dataclass
-class Cart:
-    items: list[int] = field(default_factory=list)
-
-    def __post_init__(self):
-        self.total, self.token, self._visits = sum(self.items), uuid4(), 0
-        self.fees, self._seen = [Fee(len(self.items))], {*self.items}
-
-
-class Till(Entity[Cart]):
-    def receive(self, message, sender):
-        cart = self.state
-        match message:
-            case int():
-                cart.items.append(message)
-                cart._seen.add(message)
-            case "fail":
-                raise OSError
-        return cart.total
-
-
-@simulated
-async def test_an_outdated_attribute_is_logged_and_derived_again(world, warned):
-    await world.start(entities=[Till])
-    till = world.client.ref(Till, "t")
-    for _ in range(40):  # other messages do not use up the comparisons
-        await till.ask("read")
-    assert not warned
-    assert [await till.ask(2), await till.ask(3)] == [0, 0]
-    assert sorted(text.split("'")[1] for text in warned) == ["fees", "total"]
-    with pytest.raises(OSError):  # noqa: PT011
-        await till.ask("fail")
-    assert await till.ask("read") == 5
-
-
-@simulated
-async def test_a_constructor_does_not_run_again_for_each_turn(world, monkeypatch):
-    await world.start(entities=[Shop])
-    runs, derive = [], Basket.__post_init__
-    monkeypatch.setattr(Basket, "__post_init__", lambda basket: runs.append(1) or derive(basket))
-    for _ in range(100):
-        await world.client.ref(Shop, "s").ask("read")
-    assert len(runs) < 25
-
-
-class Session(BaseModel):
-    _visits: int = 0
-
-
-@pytest.mark.parametrize("state", [Cart, Session, Bare])
-@simulated
-async def test_the_change_of_a_private_attribute_is_logged_once(world, warned, state):
-    class Door(Entity[state]):
-        def receive(self, message, sender):
-            self.state._visits = getattr(self.state, "_visits", 0) + message
-            return self.state._visits
-
-    await world.start(entities=[Door])
-    assert [await world.client.ref(Door, "d").ask(1) for _ in range(3)] == [1, 2, 3]
-    assert ["'_visits'" in text for text in warned] == [True]
-
-
-@simulated
-async def test_a_rare_change_of_a_private_attribute_is_logged_before_it_is_lost(world, warned):
-    class Gate(Entity[Session]):
-        def receive(self, message, sender):
-            self.state._visits += message
-
-    node = await world.start(entities=[Gate])
-    for visits in [*[0] * 20, 1]:
-        await world.client.ref(Gate, "g").ask(visits)
-    await world.stop(node)
-    assert ["'_visits'" in text for text in warned] == [True]
-
-
-class Gauge:
-    def __init__(self, label=""):
-        self.label, self._reading, self._lock = label, 0, threading.Lock()
-
-    def advance(self):
-        self._reading += 1
-
-
-@pytest.mark.parametrize("is_nested", [True, False])
-@pytest.mark.parametrize(
-    ("make", "use", "is_lost"),
-    [
-        (Gauge, Gauge.advance, True),
-        (lambda: Gauge(uuid4().hex), Gauge.advance, True),
-        (count, next, True),
-        (StringIO, lambda text: text.write("a"), True),
-        (lambda: Path("a") / "b", str, False),
-        (lambda: [Gauge(), ip_network("10.0.0.0/8")], lambda both: both[1].hostmask, False),
-        (lambda: iter(range(9)), next, True),
-        (lambda: (each for each in "abc"), next, True),
-        (lambda: Random(7), Random.random, True),
-        (Random, Random.random, False),
-        (threading.Lock, lambda lock: lock.locked(), False),
-        (lambda: logging.getLogger("meters"), lambda log: log.debug("used"), False),
-    ],
-)
-@simulated
-async def test_a_private_object_is_logged_once_a_handler_changes_it(
-    world, warned, make, use, is_lost, is_nested
-):
-    @dataclass
-    class Line:
-        def __post_init__(self):
-            self._part = make()
-
-    @dataclass
-    class Lines:
-        line: Line = field(default_factory=Line)
-
-    class Factory(Entity[Lines if is_nested else Line]):
-        def receive(self, message, sender):
-            if message:
-                use((self.state.line if is_nested else self.state)._part)
-
-    await world.start(entities=[Factory])
-    await world.client.ref(Factory, "a").ask(False)
-    assert not warned
-    await world.client.ref(Factory, "b").ask(True)
-    assert ["'_part' of Line" in text for text in warned] == [True] * is_lost
-
-
-@simulated
-async def test_the_change_of_a_list_of_a_nested_class_is_logged(world, warned):
-    @dataclass
-    class Shelves:
-        baskets: list[Basket] = field(default_factory=list)
-
-    class Store(Entity[Shelves]):
-        def receive(self, message, sender):
-            self.state.baskets.append(Basket())
-            self.state.baskets[-1].tags.extend(message)
-            return len(self.state.baskets)
-
-    await world.start(entities=[Store])
-    assert (await world.client.ref(Store, "a").ask([]), warned) == (1, [])
-    assert await world.client.ref(Store, "a").ask(["new"]) == 2
-    assert ["'tags' of Basket" in text for text in warned] == [True]

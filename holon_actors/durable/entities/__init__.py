@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     from holon_actors.durable.entities.host import EntityHost, types_of
     from holon_actors.durable.entities.inbox import message_of
     from holon_actors.durable.entities.json_messages import JsonMessage
+    from holon_actors.durable.entities.load_comparison import compare_with_load
     from holon_actors.durable.entities.placement import HostInfo, Hosts
     from holon_actors.durable.entities.refs import (
         ASK_TIMEOUT_S,
@@ -43,6 +44,7 @@ __all__ = [
     "asking_entity",
     "bound_ref",
     "client_system",
+    "compare_with_load",
     "load_with_refs",
     "message_of",
     "plain_state",

@@ -41,6 +41,7 @@ from holon_actors.durable.entities.placement import Hosts, Wanted
 from holon_actors.durable.entities.polling import EntityPoller
 from holon_actors.durable.entities.refs import EntityEngine
 from holon_actors.durable.entities.states import EntityType, Loaded
+from holon_actors.durable.entities.turns import AfterTurn
 from holon_actors.durable.entities.write_buffer import WriteBuffer
 from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.host import TimeSlice
@@ -142,6 +143,7 @@ class EntityHost:
         self.asking: Counter[Name] = Counter()  # the asks in flight, by the entity that waits
         self.is_draining = False
         self.on_turn: Callable[[Name, type], None] | None = None
+        self.after_turn: AfterTurn | None = None
         self.poller = EntityPoller(self)
         self._drain_rounds = 0
         self._last_start_at = math.inf  # of a turn in a drain

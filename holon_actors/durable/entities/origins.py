@@ -1,4 +1,13 @@
-"""Gives the dicts that an upgrade returns the classes and the attributes of the stored objects."""
+"""Gives the dicts that an upgrade returns the classes and the attributes of the stored objects.
+
+An upgrade gets plain dicts and returns plain dicts, so which stored object a dict stands for has to
+be inferred from identities. That is a guess. It stays because the manual promises its results and
+stored states depend on them, and it runs only after a deploy.
+
+This module and `stored_leaves.py` are frozen: add no further rule. An upgrade for which the guess
+is wrong can return objects instead of dicts. What is merely suspect is reported by
+`holon entities check`, and never by a running engine.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +38,8 @@ class Origins:
     and stands for it if it replaces it with all its keys.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, kept_places: set[str]) -> None:
+        self._kept_places = kept_places  # see `with_untouched`
         # Each value itself, so that no other gets its id; an unchanged copy; and its typed form.
         self._by_id: dict[int, tuple[Any, Any, Any]] = {}
         self._by_key: dict[int, tuple[str, int]] = {}  # each key, and the id of its dict
@@ -100,7 +110,7 @@ class Origins:
             with suppress(Exception):  # of a validator, too
                 found = (check := _check_of_class(typed.__class__))(parts)
                 if lost_field(plain_of(value), plain_of(found)) is None:
-                    found = with_untouched(check, found, plain, value)
+                    found = with_untouched(check, found, plain, value, self._kept_places)
                     _keep_attributes(found, typed, plain, value)
                     return with_dict_classes(found, value)
         return with_dict_classes(parts, value)

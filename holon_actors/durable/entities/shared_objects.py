@@ -1,20 +1,22 @@
-"""Finds what the stored fields of a state lack: that a mutable object is referred to more than
-once, and attributes that are no fields. Joins the loaded copies of a shared object.
+"""Keeps a mutable object that a state refers to more than once one object.
 
-A path is the name of a field of the state, followed by keys, positions and names of attributes.
+The codec stores a copy for each reference. So the paths of such a *shared* object are stored beside
+the fields, and a load joins the copies again. A *path* is the name of a field of the state,
+followed by keys, positions and names of attributes.
+
+Every turn walks the state for this. The walk takes all objects of one class and depth at once, so
+that a state without shared objects costs no Python call for each object.
 """
 
 from __future__ import annotations
 
-import gc
 from collections import Counter, OrderedDict, defaultdict, deque
 from dataclasses import is_dataclass
 from enum import Enum
 from functools import cache
 from inspect import ismethoddescriptor
-from itertools import accumulate
-from operator import setitem
-from typing import Any
+from itertools import accumulate, chain, repeat
+from typing import Any, NamedTuple, cast
 
 from holon_transports.codec.adapters import adapter_for
 from holon_transports.codec.stored import is_data, record_of
@@ -26,109 +28,159 @@ _CONTAINERS = DICTS | {list, deque, set, frozenset, tuple}
 _SCALARS = frozenset({str, int, float, bool, type(None)})
 
 Path = tuple[Any, ...]
-Objects = dict[type, list[Any]]  # by class, once for each reference
 
 
-def shared_paths(fields: dict[str, Any], objects: Objects) -> list[list[Path]]:
-    """Return the paths of each shared one of the objects in these fields, outer objects first."""
-    mutable = [each for cls, alike in objects.items() if _kind_of(cls)[1] for each in alike]
-    if len(set(map(id, mutable))) == len(mutable):
+class Contents(NamedTuple):
+    """What some values contain at any depth, apart from scalars."""
+
+    objects: dict[type, list[Any]]  # by class, once for each reference
+    public_names: dict[type, list[str]]  # of the attributes that are no fields, if there are any
+
+
+class _Layout(NamedTuple):
+    """How the objects of a class are stored."""
+
+    fields: tuple[str, ...]
+    is_mutable: bool
+
+
+def contents_of(parts: list[Any]) -> Contents:
+    """Return the contents of values that have no cycle."""
+    contents = Contents({}, {})
+    while parts:
+        level = parts
+        parts = []
+        classes = set(map(type, level))
+        for cls in classes - _SCALARS:
+            instances = level
+            if len(classes) > 1:
+                instances = [value for value in level if type(value) is cls]
+            contents.objects.setdefault(cls, []).extend(instances)
+            if cls in DICTS:
+                parts += chain.from_iterable(map(dict.values, instances))
+            if cls in _CONTAINERS:
+                parts += chain.from_iterable(instances)
+            else:
+                parts += _stored_attributes(instances, contents.public_names)
+    return contents
+
+
+def _stored_attributes(instances: list[Any], public_names: dict[type, list[str]]) -> list[Any]:
+    """Return what is stored of some objects of one class, and add to its `public_names`."""
+    cls: Any = type(instances[0])
+    stored: list[Any] = []
+    for name in _layout_of(cls).fields:
+        stored += map(getattr, instances, repeat(name), repeat(None))
+    for name in other_names(instances):
+        if name.startswith("_"):
+            continue
+        if name not in public_names.setdefault(cls, []):
+            public_names[cls].append(name)
+        attributes = list(map(getattr, instances, repeat(name), repeat(None)))
+        if not _SCALARS.issuperset(map(type, attributes)):
+            stored += filter(is_data, attributes)
+    return stored
+
+
+def other_names(instances: list[Any]) -> list[str]:
+    """Return the attributes that some records of one class have besides their fields and their
+    cached properties. Objects that are not stored by their fields have none.
+    """
+    cls: Any = type(instances[0])
+    if not _layout_of(cls).fields and not is_dataclass(cls):
         return []
-    paths: dict[int, list[Path]] = {}
-    others = {(type(each), name): None for each, name in public_attributes(objects)}
-    pending: list[tuple[Path, Any]] = [((name,), value) for name, value in fields.items()]
-    for path, value in pending:
-        cls: type = type(value)
-        names, is_mutable = _kind_of(cls)
-        if is_mutable:
-            paths.setdefault(id(value), []).append(path)
-        parts: Any = [(name, getattr(value, name, None)) for name in names]
-        parts += [(n, x) for of, n in others if of is cls and is_data(x := getattr(value, n, None))]
-        if cls in _CONTAINERS:
-            parts = value.items() if cls in DICTS else enumerate(value)
-        pending += [((*path, step), part) for step, part in parts if type(part) not in _SCALARS]
-    return sorted((each for each in paths.values() if len(each) > 1), key=lambda p: len(p[-1]))
+    names = sorted(_names_beside_fields(instances))
+    return [name for name in names if not ismethoddescriptor(getattr(cls, name, None))]
 
 
-def objects_in(parts: list[Any]) -> Objects:
-    """Return the objects in these values, which have no cycle."""
-    found: Objects = {}
-    while classes := set(map(type, parts)) - _SCALARS:  # by level, for speed
-        level, parts = parts, []
-        for cls in classes:
-            alike = [each for each in level if type(each) is cls]
-            found.setdefault(cls, []).extend(alike)
-            others = (getattr(each, name, None) for each, name in public_attributes({cls: alike}))
-            parts += filter(is_data, others)  # only those are stored
-            if names := _kind_of(cls)[0]:
-                parts += [getattr(each, name, None) for name in names for each in alike]
-            elif cls in _CONTAINERS:
-                parts += gc.get_referents(*alike)
-    return found
-
-
-def public_attributes(objects: Objects) -> list[tuple[Any, str]]:
-    """Return the owner and the name of each public attribute that is no field."""
-    public = [(alike, name) for alike, name in other_attributes(objects) if name[0] != "_"]
-    return [(each, name) for alike, name in public for each in alike]
-
-
-def other_attributes(objects: Objects) -> list[tuple[list[Any], str]]:
-    """Return the attributes that are no fields, each with the objects of its class."""
-    return [
-        (alike, name)
-        for cls, alike in objects.items()
-        for name in (_other_names(alike) if is_record(cls) else ())
-        if not ismethoddescriptor(getattr(cls, name, None))  # a cached property
-    ]
-
-
-def is_mutable(cls: Any) -> bool:
-    """Return whether the stored objects of a class can change."""
-    return _kind_of(cls)[1]
-
-
-def is_record(cls: Any) -> bool:
-    """Return whether the objects of a class are stored by their fields."""
-    return bool(_kind_of(cls)[0]) or is_dataclass(cls)
-
-
-def _other_names(alike: list[Any]) -> set[str]:
-    """Return the names of the attributes that objects of one class have besides their fields."""
-    cls: Any = type(alike[0])
-    names = {name for base in cls.__mro__ for name in vars(base).get("__slots__", ())}
-    names.update(getattr(cls, "__private_attributes__", ()))
-    names.update(*map(vars, alike if hasattr(alike[0], "__dict__") else ()))
-    return {name for name in names.difference(_kind_of(cls)[0]) if not name.startswith("__")}
+def _names_beside_fields(instances: list[Any]) -> set[str]:
+    cls: Any = type(instances[0])
+    names = set(_declared_attributes(cls))
+    if hasattr(instances[0], "__dict__"):
+        names.update(*map(vars, instances))
+    names.difference_update(_layout_of(cls).fields)
+    return {name for name in names if not name.startswith("__")}
 
 
 @cache
-def _kind_of(cls: Any) -> tuple[tuple[str, ...], bool]:
-    """Return the stored attributes of a class, and whether its objects can change."""
+def _declared_attributes(cls: Any) -> tuple[str, ...]:
+    slots = [name for base in cls.__mro__ for name in vars(base).get("__slots__", ())]
+    return (*slots, *getattr(cls, "__private_attributes__", ()))
+
+
+@cache
+def _layout_of(cls: Any) -> _Layout:
     if adapter_for(cls) is None and not issubclass(cls, Enum | BaseException):
         if hasattr(cls, "model_fields"):
-            extra = ["__pydantic_extra__"] if cls.model_config.get("extra") == "allow" else []
-            return (*cls.model_fields, *extra), not cls.model_config.get("frozen")
+            fields = tuple(cls.model_fields)
+            if cls.model_config.get("extra") == "allow":
+                fields += ("__pydantic_extra__",)
+            return _Layout(fields, is_mutable=not cls.model_config.get("frozen"))
         if hasattr(cls, "__dataclass_params__"):
-            return record_of(cls).fields, not cls.__dataclass_params__.frozen
-    return getattr(cls, "_fields", ()), cls is set or hasattr(cls, "__setitem__")
+            return _Layout(record_of(cls).fields, is_mutable=not cls.__dataclass_params__.frozen)
+    is_mutable = cls is set or hasattr(cls, "__setitem__")
+    return _Layout(getattr(cls, "_fields", ()), is_mutable)
+
+
+def shared_paths(fields: dict[str, Any], contents: Contents) -> list[list[Path]]:
+    """Return the paths of each shared object in the fields of a state, outer objects first."""
+    mutable_ids: list[int] = []
+    for cls, instances in contents.objects.items():
+        if _layout_of(cls).is_mutable:
+            mutable_ids += map(id, instances)
+    if len(set(mutable_ids)) == len(mutable_ids):
+        return []
+
+    paths_by_id: dict[int, list[Path]] = {}
+    pending: list[tuple[Path, Any]] = [((name,), value) for name, value in fields.items()]
+    for path, value in pending:  # which grows, so the walk is breadth-first
+        if _layout_of(cast("Any", type(value))).is_mutable:
+            paths_by_id.setdefault(id(value), []).append(path)
+        for step, part in _steps_from(value, contents):
+            if type(part) not in _SCALARS:
+                pending.append(((*path, step), part))
+    shared = [paths for paths in paths_by_id.values() if len(paths) > 1]
+    return sorted(shared, key=lambda paths: len(paths[-1]))
+
+
+def _steps_from(value: Any, contents: Contents) -> list[tuple[Any, Any]]:
+    """Return the stored parts of a value, each with its key, position or name."""
+    cls: Any = type(value)
+    if cls in DICTS:
+        return list(value.items())
+    if cls in _CONTAINERS:
+        return list(enumerate(value))
+    steps = [(name, getattr(value, name, None)) for name in _layout_of(cls).fields]
+    for name in contents.public_names.get(cls, ()):
+        attribute = getattr(value, name, None)
+        if is_data(attribute):
+            steps.append((name, attribute))
+    return steps
 
 
 def join(fields: dict[str, Any], paths: list[Path]) -> bool:
-    """Put one of the copies at all of its paths. Returns False if that is not possible."""
+    """Put one of the loaded copies of an object at all of its paths. Returns False if that is not
+    possible.
+    """
     try:
-        chains = [[*accumulate(path, _part_of, initial=fields)] for path in paths]
+        # A trail has the objects along a path, from the fields to the copy.
+        trails = [list(accumulate(path, _part_of, initial=fields)) for path in paths]
     except (LookupError, AttributeError, TypeError):  # such as the member of a set
         return False
-    fixed = [chain[-1] for chain in chains if _is_fixed(chain)]
-    kept = fixed[0] if fixed else chains[0][-1]
-    contents = {values.dump(chain[-1], any_class=True) for chain in chains}
-    if len(contents) > 1 or any(each is not kept for each in fixed):
+    if len({values.dump(trail[-1], any_class=True) for trail in trails}) > 1:
         return False
-    for path, (*_, parent, copy) in zip(paths, chains, strict=True):
-        if copy is not kept:
-            put: Any = setitem if type(parent) in _CONTAINERS else object.__setattr__
-            put(parent, path[-1], kept)
+    fixed_copies = [trail[-1] for trail in trails if _is_fixed(trail)]
+    kept = fixed_copies[0] if fixed_copies else trails[0][-1]
+    if any(copy is not kept for copy in fixed_copies):
+        return False
+    for path, trail in zip(paths, trails, strict=True):
+        *_, parent, copy = trail
+        if copy is kept:
+            continue
+        if type(parent) in _CONTAINERS:
+            parent[path[-1]] = kept
+        else:
+            object.__setattr__(parent, path[-1], kept)
     return True
 
 
@@ -136,6 +188,10 @@ def _part_of(value: Any, step: Any) -> Any:
     return value[step] if type(value) in _CONTAINERS else getattr(value, step)
 
 
-def _is_fixed(chain: list[Any]) -> bool:
-    """Return whether a copy is in a tuple, or below derived attributes that may refer to it."""
-    return isinstance(chain[-2], tuple) or any(_other_names([outer]) for outer in chain[:-1])
+def _is_fixed(trail: list[Any]) -> bool:
+    """Return whether a copy cannot be replaced: it is in a tuple, or within an object whose derived
+    attributes may refer to it.
+    """
+    if isinstance(trail[-2], tuple):
+        return True
+    return any(_names_beside_fields([outer]) for outer in trail[:-1])

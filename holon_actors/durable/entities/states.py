@@ -14,11 +14,14 @@ names of the fields that a model has not set, with spaces between them.
 A field is validated only if its hint or an upgrade has changed it, so the code that wrote a
 state can read it. A stored field is never dropped: an unknown one at the top is written back as it
 is, and one further down makes the state unreadable.
+
+How the result of an upgrade is matched with the stored values is frozen: see `origins.py`.
 """
 
 from __future__ import annotations
 
 import dataclasses
+import logging
 import re
 from collections import Counter, deque
 from collections.abc import Callable, Iterator
@@ -47,7 +50,6 @@ from holon_actors.durable.entities.attributes import Attributes
 from holon_actors.durable.entities.entity import Entity
 from holon_actors.durable.entities.origins import Origins, lost_field, parts_of, with_dict_classes
 from holon_actors.durable.entities.refs import allow_reply
-from holon_actors.durable.entities.shared_objects import objects_in
 from holon_actors.durable.entities.stored_leaves import (
     INLINE,
     Forms,
@@ -90,8 +92,11 @@ _BASE_CLASS = (
     "the upgrade has returned new dicts in the field {!r}, so objects of {} may have become their"
     " base class: change or copy the stored dicts, or return objects"
 )
+_KEPT = "{} keeps its stored value, which a validator would change: set it in upgrade()"
 _UNSET = object()
 _NO_HINT = 0  # the checksum of a field that its next reader has to validate
+
+_log = logging.getLogger("holon_actors.durable")
 
 Fields = dict[str, tuple[float, Any]]  # by name: the checksum and the stored value
 
@@ -101,6 +106,20 @@ class Loaded(NamedTuple):
 
     state: Any
     unknown: Fields
+
+
+@dataclasses.dataclass
+class _Load:
+    """One load of a state, and what its upgrade has done."""
+
+    entity: Name
+    old: Fields  # as they are stored
+    is_exact: bool
+    is_upgraded: bool
+    returned: dict[str, Any] = dataclasses.field(default_factory=dict)  # by the upgrade
+    has_replaced_classes: bool = False  # the upgrade has changed a field that had objects
+    leaves: StoredLeaves = dataclasses.field(default_factory=StoredLeaves)
+    kept_places: set[str] = dataclasses.field(default_factory=set)  # see `with_untouched`
 
 
 def plain_state(data: bytes) -> Any:
@@ -147,9 +166,9 @@ class EntityType:
         }
         self._classes = {name: hinted_classes([hint]) for name, hint in self._hints.items()}
         self._checks: dict[str, Callable[[Any], Any]] = {}
-        nested = hinted_classes([*self._hints.values()])
-        self.attributes = Attributes(self.name, self._state_class, self._hints, nested)
-        self.attributes.note(self.new_state().state)
+        self._warnings: set[str] = set()
+        self.attributes = Attributes(self.name, self._hints)
+        self.attributes.note_constructed(self.new_state().state)
         for hook in ("started", "receive", "stopped"):
             if generator_kind(getattr(cls, hook)) is not None:
                 raise ConfigError(f"{where}: {hook} must not have a `yield`, or it would not run")
@@ -201,63 +220,84 @@ class EntityType:
         return self._with_shared_paths(data, items, fields) if fields else data
 
     def _with_shared_paths(self, data: bytes, items: list[Any], fields: dict[str, Any]) -> bytes:
-        objects = objects_in([*fields.values()])
-        self.attributes.note_nested(objects)
-        if objects and (shared := shared_objects.shared_paths(fields, objects)):
+        contents = shared_objects.contents_of(list(fields.values()))
+        self.attributes.note_contents(contents)
+        if shared := shared_objects.shared_paths(fields, contents):
             with suppress(values.ValueTooLarge):
                 with_paths = pack(items[0], _SHARED, values.dump(shared), *items)
                 if len(with_paths) <= STATE_BYTES_MAX:
                     return with_paths
-            self.attributes.warn_once(_COPIES)
+            self.warn_once(_COPIES)
         return data
 
+    def warn_once(self, text: str) -> None:
+        """Log a warning about the entity type, unless it was logged before."""
+        if text not in self._warnings:
+            self._warnings.add(text)
+            _log.warning("entity %s: %s", self.name, text)
+
     def load(self, entity: Name, data: bytes, version: int, *, exact: bool = False) -> Loaded:
-        """Return a stored state, upgraded to this version. Raises `StateUnreadable`, with `exact`
-        also if a shared object becomes copies, or a validator may have changed a value twice.
+        """Return a stored state, upgraded to this version. Raises `StateUnreadable`.
+
+        `exact` is for `holon entities check`. It also raises if a shared object becomes copies, or
+        if an upgrade may have lost a class or had a value validated twice.
         """
         if version > self.version:
             reason = f"it has version {version}, and this code has version {self.version}"
             raise StateUnreadable(*entity, None, reason)
         try:
             old, notes = _contents_of(data)
-            shared, unset = notes.get(_SHARED), set(notes.get(_NOT_SET, "").split())
-            fields, given, leaves = old, dict[str, Any](), StoredLeaves()
-            if version < self.version:
-                fields, given = self._upgraded(entity, fields, version, leaves)
+            load = _Load(entity, old, exact, is_upgraded=version < self.version)
+            fields = self._upgraded(load, version) if load.is_upgraded else old
         except CodecError as error:
             raise StateUnreadable(*entity, None, str(error)) from error
-        known: dict[str, Any] = {}
+        shared = notes.get(_SHARED)
+        unset = set(notes.get(_NOT_SET, "").split())
         has_extra = getattr(self._state_class, "model_config", {}).get("extra") == "allow"
         names = _new_names(old, fields, fields if has_extra else self._hints) if shared else {}
-        has_replaced_classes = fields is not old and any(
-            _has_classes(each[1]) for each in old.values() if each not in fields.values()
-        )
+        known: dict[str, Any] = {}
         for name in filter(fields.__contains__, self._hints):
             checksum, stored = fields.pop(name)
-            value = self._field(entity, name, checksum, stored, is_upgraded=fields is not old)
-            if has_replaced_classes and checksum == _NO_HINT:
-                self._check_classes_known(entity, name, value, stored)
-                self._report(entity, _lost_subclass(name, old, stored, value), exact=exact)
-            if abs(checksum) not in self._valid_for[name]:
-                is_changed = checksum == _NO_HINT and name in given
-                plain = given[name] if is_changed else loaded_form(stored, values.load_untyped)
-                if (forms := self._forms(name, plain, value)) is not None:
-                    restorer = self._restorer(name, plain, leaves if is_changed else None, old)
-                    value = restorer.restored(value, forms, (name,))
-                    if restorer.has_doubt:
-                        self._report(entity, _TWICE.format(name), exact=exact)
-            if name in old and type(stored) is bytes and checksum == _NO_HINT:
-                both = (loaded_form(each, values.load_untyped) for each in (old[name][1], stored))
-                value = with_untouched(partial(self._validated, name), value, *both)
-            known[name] = value
-            unset -= {name} if checksum == _NO_HINT else set()
-        for name, (_, stored) in tuple(fields.items()) if has_extra else ():
-            with suppress(CodecError):  # it stays unknown
-                known[name] = loaded_form(stored, values.load_exact)
-                del fields[name]
+            known[name] = self._loaded_field(load, name, checksum, stored)
+            if checksum == _NO_HINT:
+                unset.discard(name)
+        if has_extra:
+            known |= _take_extra_fields(fields)
         if shared and not _join_all(known, shared, names):
-            self._report(entity, _COPIES, exact=exact)
+            if exact:
+                raise StateUnreadable(*entity, None, _COPIES)
+            if not load.is_upgraded:  # an upgrade may have meant to separate them
+                self.warn_once(_COPIES)
+        if exact:
+            for place in sorted(load.kept_places):
+                self.warn_once(_KEPT.format(place))
         return Loaded(self._state_with(entity, known, unset), fields)
+
+    def _loaded_field(self, load: _Load, name: str, checksum: float, stored: Any) -> Any:
+        """Return the value of a field, in which validation has changed only what is new."""
+        entity = load.entity
+        old = load.old
+        value = self._field(entity, name, checksum, stored, is_upgraded=load.is_upgraded)
+        if load.has_replaced_classes and checksum == _NO_HINT:
+            self._check_classes_known(entity, name, value, stored)
+            if load.is_exact and (reason := _lost_subclass(name, old, stored, value)):
+                raise StateUnreadable(*entity, None, reason)
+        if abs(checksum) not in self._valid_for[name]:
+            if checksum == _NO_HINT and name in load.returned:
+                plain = load.returned[name]
+                restorer = self._restorer(name, plain, load.leaves, old)
+            else:
+                plain = loaded_form(stored, values.load_untyped)
+                restorer = self._restorer(name, plain, None, old)
+            value = self._with_stored_leaves(name, plain, value, restorer)
+            if load.is_exact and restorer.has_doubt:
+                raise StateUnreadable(*entity, None, _TWICE.format(name))
+        if name in old and type(stored) is bytes and checksum == _NO_HINT:
+            before = loaded_form(old[name][1], values.load_untyped)
+            after = values.load_untyped(stored)
+            validate = partial(self._validated, name)
+            value = with_untouched(validate, value, before, after, load.kept_places)
+        return value
 
     def _state_with(self, entity: Name, known: dict[str, Any], unset: set[str]) -> Any:
         extra = {name: known.pop(name) for name in [*known] if name not in self._hints}
@@ -265,17 +305,11 @@ class EntityType:
             state = record_of(self._state_class).with_fields(known)
         except Exception as error:
             raise StateUnreadable(*entity, None, _reason_of(error)) from error
-        self.attributes.note(state)
+        self.attributes.note_constructed(state)
         getattr(state, "__pydantic_fields_set__", set()).difference_update(unset)
         if extra:
             state.__pydantic_extra__.update(extra)
         return state
-
-    def _report(self, entity: Name, reason: str | None, *, exact: bool) -> None:
-        if reason and exact:
-            raise StateUnreadable(*entity, None, reason)
-        if reason:
-            self.attributes.warn_once(reason)
 
     def _restorer(
         self, name: str, plain: Any, leaves: StoredLeaves | None, old: Fields
@@ -288,29 +322,31 @@ class EntityType:
         may_reorder = any(map(_may_reorder, hints_within(self._hints[name])))
         return Restorer(leaves, alike, name, has_typed_dict(self._hints[name]), may_reorder)
 
-    def _forms(self, name: str, plain: Any, found: Any) -> Forms | None:
-        """Return the forms of a field, or None if validation has not changed it."""
-        once, twice = _UNSET, object()
+    def _with_stored_leaves(self, name: str, plain: Any, validated: Any, restorer: Restorer) -> Any:
+        """Return a validated field without the changes that validation has repeated."""
+        once = _UNSET
+        twice = object()
         with suppress(Exception):  # of a validator, too
-            if are_equal(plain, once := plain_of(found)):
-                return None
-            twice = plain_of(self._validated(name, plain_of(found)))
-        return Forms(plain, once, twice)
+            once = plain_of(validated)
+            if are_equal(plain, once):
+                return validated
+            twice = plain_of(self._validated(name, plain_of(validated)))
+        return restorer.restored(validated, Forms(plain, once, twice), (name,))
 
-    def _upgraded(
-        self, entity: Name, fields: Fields, first: int, leaves: StoredLeaves
-    ) -> tuple[Fields, dict[str, Any]]:
-        """Run the upgrades, and return the fields and their values. A value that they leave as it
-        is keeps its classes and its checksum, also under another name.
+    def _upgraded(self, load: _Load, first: int) -> Fields:
+        """Run the upgrades from the version `first`, and return the fields. A value that they leave
+        as it is keeps its classes and its checksum, also under another name.
         """
+        entity = load.entity
+        fields = load.old
         state: Any = {
             name: loaded_form(each[1], values.load_untyped) for name, each in fields.items()
         }
         before = {name: stored_form(value) for name, value in state.items()}
         given = dict(state)
-        origins = Origins()
+        origins = Origins(load.kept_places)
         for name, (_, stored) in fields.items():
-            leaves.add(given[name], (name,))
+            load.leaves.add(given[name], (name,))
             with suppress(CodecError):  # a class is unknown here, or has changed
                 typed = loaded_form(stored, values.load_exact)
                 origins.add(given[name], loaded_form(stored, values.load_untyped), typed)
@@ -336,7 +372,10 @@ class EntityType:
                 place = origins.origin_of(given.get(name))
                 typed = origins.with_classes(value, tuple(self._classes.get(name, ())), place)
                 upgraded[name] = _NO_HINT, stored_form(typed, any_class=True)
-        return upgraded, state
+        load.returned = state
+        replaced = [field for field in fields.values() if field not in upgraded.values()]
+        load.has_replaced_classes = any(_has_classes(stored) for _, stored in replaced)
+        return upgraded
 
     def _field(
         self, entity: Name, name: str, checksum: float, stored: Any, *, is_upgraded: bool
@@ -418,6 +457,16 @@ def _field_of(state: Any, name: str) -> Any:
     return getattr(state, name)
 
 
+def _take_extra_fields(fields: Fields) -> dict[str, Any]:
+    """Remove the stored fields that can be loaded, and return their values."""
+    extra = {}
+    for name, (_, stored) in tuple(fields.items()):
+        with suppress(CodecError):  # it stays unknown
+            extra[name] = loaded_form(stored, values.load_exact)
+            del fields[name]
+    return extra
+
+
 def _new_names(old: Fields, new: Fields, hints: dict[str, Any]) -> dict[str, str | None]:
     """Return the name that each stored field has after an upgrade, or None if that may have changed
     its value. Removed fields are left out.
@@ -481,7 +530,7 @@ def _stored_classes(stored: Any) -> Counter[type]:
 
 
 def _lost_subclass(name: str, old: Fields, upgraded: Any, found: Any) -> str | None:
-    """Return a warning if an upgrade has removed objects of a class from a field, and validation
+    """Return a problem if an upgrade has removed objects of a class from a field, and validation
     has made others from dicts, of a base class with the same fields.
     """
     classes = _classes_in(found)

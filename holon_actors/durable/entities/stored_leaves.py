@@ -2,11 +2,11 @@
 
 An upgrade that changes a field has all of it validated. Its *leaves*, such as strings and numbers,
 are the stored objects themselves unless the upgrade has replaced them, wherever it has moved them.
+Telling them by their identity is a guess, and frozen for the reasons in `origins.py`.
 """
 
 from __future__ import annotations
 
-import logging
 from collections import deque
 from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
@@ -195,29 +195,36 @@ def plain_of(value: Any) -> Any:
     return loaded_form(stored_form(value, any_class=True), values.load_untyped)
 
 
-def with_untouched(validate: Callable[[Any], Any], found: Any, before: Any, after: Any) -> Any:
+def with_untouched(
+    validate: Callable[[Any], Any], found: Any, before: Any, after: Any, kept_places: set[str]
+) -> Any:
     """Return a validated value in which the parts that an upgrade has left alone are as they were
     stored, unless validation derives them from what it has changed, as it does a sum. `before` and
-    `after` are its plain forms around the upgrade.
+    `after` are its plain forms around the upgrade. Fields that stay although they may be
+    derived are added to `kept_places`, as "Class.field".
     """
     once = twice = earlier = object()
     with suppress(Exception):  # of a validator; the upgrade may be what makes the value valid
         if not are_equal(after, once := plain_of(found)):
             twice = plain_of(validate(plain_of(found)))
             earlier = plain_of(validate(plain_of(before)))
-    return _untouched_in(found, Forms(before, earlier, object()), Forms(after, once, twice), "")
+    return _untouched_in(
+        found, Forms(before, earlier, object()), Forms(after, once, twice), "", kept_places
+    )
 
 
-def _untouched_in(found: Any, before: Forms, after: Forms, place: str) -> Any:
+def _untouched_in(
+    found: Any, before: Forms, after: Forms, place: str, kept_places: set[str]
+) -> Any:
     """`place` names the nearest field of a class around the value."""
     old, new = before.given, after.given
     if isinstance(old, dict) and isinstance(new, dict):
         for key in old.keys() & new.keys():
             forms = before.part(key), after.part(key)
             if isinstance(found, dict) and key in found:
-                found[key] = _untouched_in(found[key], *forms, place)
+                found[key] = _untouched_in(found[key], *forms, place, kept_places)
             elif _has_field(found, key):
-                object.__setattr__(found, key, _untouched_field(found, key, *forms))
+                object.__setattr__(found, key, _untouched_field(found, key, *forms, kept_places))
         return found
     if type(found) is type(old) is type(new) is list and len(found) == len(new):
         items = {stored_form(plain_of(each), any_class=True) for each in found}
@@ -225,14 +232,18 @@ def _untouched_in(found: Any, before: Forms, after: Forms, place: str) -> Any:
         if any(not are_equal(plain_of(found[at]), new[at]) for at in kept):  # a validator sorts
             return found
         for at, each in enumerate(found[: len(old)]):
-            found[at] = _untouched_in(each, before.part(at), after.part(at), place)
+            found[at] = _untouched_in(each, before.part(at), after.part(at), place, kept_places)
         return found
     is_scalar = type(found) is type(old) and isinstance(found, _NUMBERS_AND_TEXTS)
     is_untouched = is_scalar and are_equal(old, new)
-    return old if is_untouched and not _follows_change(found, before, after, place) else found
+    if is_untouched and not _follows_change(found, before, after, place, kept_places):
+        return old
+    return found
 
 
-def _untouched_field(owner: Any, name: str, before: Forms, after: Forms) -> Any:
+def _untouched_field(
+    owner: Any, name: str, before: Forms, after: Forms, kept_places: set[str]
+) -> Any:
     """Return a field of an object. Its hint may be new, so a conversion of its classes stays."""
     found, old, place = getattr(owner, name), before.given, f"{type(owner).__name__}.{name}"
     is_validated = type(after.once) is not object  # see `Forms.part`
@@ -242,8 +253,9 @@ def _untouched_field(owner: Any, name: str, before: Forms, after: Forms) -> Any:
         takes_none, is_typed_dict = _kind_of_field(owner.__class__, name)
         has_none = takes_none and (old is None or found is None)
         if has_none or (_has_same_classes(old, found) and not is_typed_dict):
-            return found if _follows_change(plain_of(found), before, after, place) else old
-    return _untouched_in(found, before, after, place)
+            is_derived = _follows_change(plain_of(found), before, after, place, kept_places)
+            return found if is_derived else old
+    return _untouched_in(found, before, after, place, kept_places)
 
 
 @cache
@@ -258,7 +270,9 @@ def has_typed_dict(hint: Any) -> bool:
     return any(hasattr(each, "__total__") for each in hints_within(hint))
 
 
-def _follows_change(found: Any, before: Forms, after: Forms, place: str) -> bool:
+def _follows_change(
+    found: Any, before: Forms, after: Forms, place: str, kept_places: set[str]
+) -> bool:
     """Return whether validation derives an untouched value from what an upgrade has changed."""
     if are_equal(found, before.given) or are_equal(before.once, after.once):
         return False
@@ -266,11 +280,5 @@ def _follows_change(found: Any, before: Forms, after: Forms, place: str) -> bool
     if is_stable and are_equal(before.once, before.given):
         return True
     if place and (is_stable or not isinstance(found, str | bytes)):  # and not a salted hash
-        _warn_of_kept_value(place)
+        kept_places.add(place)
     return False
-
-
-@cache
-def _warn_of_kept_value(place: str) -> None:
-    text = "%s keeps its stored value, which a validator would change: set it in upgrade()"
-    logging.getLogger("holon_actors.durable").warning(text, place)

@@ -28,7 +28,7 @@ from holon_actors.actors import HandlerCancelled, HandlerExited
 from holon_actors.actors.kernel._tasks import steps_in
 from holon_actors.durable.codec import values
 from holon_actors.durable.connection import StoreConnection, current_engine
-from holon_actors.durable.entities.attributes import Watched
+from holon_actors.durable.entities.attributes import AttributeValues
 from holon_actors.durable.entities.effects import Effects, current_turn
 from holon_actors.durable.entities.entity import Entity
 from holon_actors.durable.entities.refs import EntityEngine, allow_reply, bound_ref
@@ -61,6 +61,8 @@ class Handled:
 
 
 TurnOutcome = Handled | Exception
+# Gets the state after a turn that has succeeded, and a function that loads it from its bytes.
+AfterTurn = Callable[[EntityType, Any, Callable[[], Any]], None]
 
 
 class TurnHost(Protocol):
@@ -72,6 +74,7 @@ class TurnHost(Protocol):
     common_resources: CommonResources
     name_of_flow: Callable[[object], str | None]
     on_turn: Callable[[Name, type], None] | None  # gets the class of each message that is handled
+    after_turn: AfterTurn | None
 
     async def resources_of(self, kind: EntityType, hook: str) -> dict[str, Any]:
         """Open the resources of a hook, and return them by parameter."""
@@ -162,7 +165,7 @@ class Turns:
         # The instance's state between turns. After a reload its bytes may differ from `state`,
         # for example in the order of a set.
         self._expected = self.state
-        self._watched = Watched({})  # that state's attributes that are no fields
+        self._attributes: AttributeValues = {}  # of that state, which are no fields
         self._marker: Callable[[], _Marker | None] = _no_marker
         self._needs_check = False  # the state may have been changed since the last turn
 
@@ -189,7 +192,7 @@ class Turns:
                 instance, "started", await self._host.resources_of(self._kind, "started")
             )
             await self._host.resources_of(self._kind, "receive")  # opens them
-            self._watched = self._kind.attributes.watch(instance.state)
+            self._attributes = self._kind.attributes.values_in(instance.state)
         except BaseException as error:  # noqa: BLE001
             return self._error_of(error, "started")
         self._instance, self._retired = instance, None
@@ -200,10 +203,6 @@ class Turns:
         takes no message in the meantime. No turn and no `start` may be running.
         """
         instance = self._retired if self._instance is None else self._instance
-        if self._instance is not None and self._kind.attributes.are_watched:
-            load = partial(self._state_in, self.state)
-            self._kind.attributes.compare(self._instance.state, self._watched, load)
-            self._kind.attributes.check_cached(self._instance.state, self._watched)
         self._instance = self._retired = None
         if instance is None:
             return
@@ -257,7 +256,7 @@ class Turns:
         """Give an instance the state after the last turn that succeeded."""
         instance.state = self._state_in(self.state)
         self._expected = self._kind.dump(instance.state, self._unknown, max_bytes=inf)
-        self._watched = self._kind.attributes.watch(instance.state)
+        self._attributes = self._kind.attributes.values_in(instance.state)
 
     def _state_in(self, data: bytes) -> Any:
         return self._kind.load(self._name, data, self._kind.version).state
@@ -378,11 +377,18 @@ class Turns:
         # New code can load a state that exceeds the limit, which then must not grow.
         limit = max(len(self._expected), STATE_BYTES_MAX)
         before, after = self.state, self._kind.dump(instance.state, self._unknown, max_bytes=limit)
-        if (attributes := self._kind.attributes).are_watched:
-            load = partial(self._state_in, after)
-            attributes.check(instance.state, self._watched, load, handled, after == self._expected)
+        if self._kind.attributes.exist:
+            self._check_attributes(instance.state, after)
+        if self._host.after_turn is not None:
+            self._host.after_turn(self._kind, instance.state, partial(self._state_in, after))
         self.state = self._expected = after
         return Handled(data, None if self.state == before else self.state, effects)
+
+    def _check_attributes(self, state: Any, data: bytes) -> None:
+        attributes = self._kind.attributes
+        current = attributes.values_in(state)
+        attributes.check_assigned(self._attributes, current, partial(self._state_in, data))
+        self._attributes = current
 
     def _roll_back(
         self, instance: Entity[Any], effects: Effects, error: BaseException
@@ -390,7 +396,6 @@ class Turns:
         instance._effects = None
         effects.is_open = False
         self._mark(effects)
-        self._kind.attributes.check_cached(instance.state, self._watched)
         self._retire(instance)
         return self._error_of(error, "receive")
 

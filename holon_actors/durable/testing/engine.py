@@ -12,7 +12,7 @@ from typing import Any
 from holon_actors.actors import ActorSystem
 from holon_actors.durable.client import Driver, JobStore, set_open_driver, timestamp_of
 from holon_actors.durable.engine import DurableEngine
-from holon_actors.durable.entities import Entity
+from holon_actors.durable.entities import Entity, compare_with_load
 from holon_actors.durable.host import JobRunner
 from holon_actors.durable.replay import step_name, step_names_in
 from holon_actors.durable.rows import Head
@@ -179,6 +179,7 @@ class DrivenEngine(DurableEngine):
         self._observed.on_wait = faults.at_wait
         if (host := self._entities.host) is not None:
             host.on_turn = faults.at_turn
+            host.after_turn = compare_with_load
         driver = self._running_driver = RunningDriver(
             runner, jobs, self._entities, self._observed, self._clock, self._steps
         )

@@ -1,0 +1,70 @@
+"""Warns under a `TestEngine` of what the handlers of an entity would not see after a restart.
+
+After each turn, the state is compared with a loaded one. A difference is only a suspicion: an index
+may differ in ways that mean nothing. So a running engine makes no such comparison.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable
+from typing import Any, NamedTuple
+
+from holon_actors.durable.entities.attributes import digest_or_none
+from holon_actors.durable.entities.shared_objects import contents_of, other_names
+from holon_actors.durable.entities.states import EntityType
+from holon_actors.durable.errors import StateUnreadable
+
+_OUTDATED = (
+    "the attribute {name!r} of {owner} is not stored, and a load would give it another value than"
+    " the handlers see; unless it is a cache, make it a field or a property"
+)
+_CHANGED_BY_LOAD = (
+    "a load changes the field {name!r}, so the handlers see another value than the stored one: make"
+    " `__post_init__` or `model_post_init` leave what its fields contain as it is"
+)
+
+
+class _Value(NamedTuple):
+    warning: str  # for the case that a load gives another digest
+    digest: bytes | None
+
+
+def compare_with_load(kind: EntityType, state: Any, load: Callable[[], Any]) -> None:
+    """Log the fields and attributes of a state to which `load` gives other values."""
+    current = _values_in(kind, state)
+    if not current:
+        return
+    try:
+        loaded = _values_in(kind, load())
+    except StateUnreadable as error:  # the turn succeeds, as it does on a `DurableEngine`
+        kind.warn_once(f"the state could not be loaded after a restart: {error.reason}")
+        return
+    if current == loaded:
+        return
+    # Some values differ between any two loads, such as a random token.
+    varying = {value.warning for value in loaded - _values_in(kind, load())}
+    for value in current - loaded:
+        if value.warning not in varying:
+            kind.warn_once(value.warning)
+
+
+def _values_in(kind: EntityType, state: Any) -> Counter[_Value]:
+    """Return the attributes at any depth, and the fields if a constructor may change them."""
+    fields = {name: getattr(state, name, None) for name in kind.attributes.fields}
+    objects = contents_of(list(fields.values())).objects
+    objects.setdefault(type(state), []).append(state)
+    values: Counter[_Value] = Counter()
+    for cls, instances in objects.items():
+        for name in other_names(instances):
+            warning = _OUTDATED.format(name=name, owner=cls.__name__)
+            for instance in instances:
+                values[_Value(warning, digest_or_none(getattr(instance, name, None)))] += 1
+    if any(map(_has_post_init, objects)):
+        for name, value in fields.items():
+            values[_Value(_CHANGED_BY_LOAD.format(name=name), digest_or_none(value))] += 1
+    return values
+
+
+def _has_post_init(cls: type) -> bool:
+    return hasattr(cls, "__post_init__") or bool(getattr(cls, "__pydantic_post_init__", None))
