@@ -33,6 +33,7 @@ from holon_actors.errors import ConfigError
 from holon_actors.typed_values.arrays import with_arrays
 from holon_actors.typed_values.hints import resolved_hints
 from holon_actors.typed_values.json_records import keeps_undeclared_keys, record_of
+from holon_actors.typed_values.pydantic_private import build_validator
 from holon_actors.typed_values.units import parse_duration
 from holon_actors.util.core_schemas import choices_of, schemas_in, with_parts
 from holon_actors.util.secret_errors import hiding_secrets
@@ -81,7 +82,7 @@ def with_compact_dates(schema: Any, choices: Iterable[Any] = ()) -> Any:
             choices = choices_of(schema) if kind == "union" else ()
         return with_parts(schema, partial(with_compact_dates, choices=choices))
     rival = {"date": "datetime", "datetime": "date"}.get(kind)
-    if rivals := [_validator(each) for each in choices if _checked_type(each) == rival]:
+    if rivals := [build_validator(each) for each in choices if _checked_type(each) == rival]:
         reader = partial(_read_choice, rivals, whole_days=kind == "date")
         vars(reader)["__name__"] = f"read_{kind}"  # errors would have the `repr`
     function = {"type": "no-info", "function": reader}
@@ -440,11 +441,11 @@ def _check_by(adapter: TypeAdapter[Any], hint: Any, keep_undeclared: bool, by_na
     schema = with_collections(schema, hint)
     # That of the adapter itself only adds a call to this one.
     own = adapter.validator.validate_python
-    check = own if schema is adapter.core_schema else _validator(schema).validate_python
+    check = own if schema is adapter.core_schema else build_validator(schema).validate_python
     if not _is_strict(adapter.core_schema):
         return check
     of_json = with_collections(adapter.core_schema, hint, for_json=True)
-    validator = adapter.validator if of_json is adapter.core_schema else _validator(of_json)
+    validator = adapter.validator if of_json is adapter.core_schema else build_validator(of_json)
     return _or_as_json(check, validator.validate_json)
 
 
@@ -523,13 +524,3 @@ def _complete(adapter: TypeAdapter[Any]) -> TypeAdapter[Any] | None:
         except TypeError:  # such as a name that is used as a generic type
             return None
     return adapter
-
-
-def _validator(schema: Any) -> Any:
-    from pydantic_core import SchemaValidator  # noqa: PLC0415
-
-    try:
-        # Without this, a model is checked by the validator that it was defined with.
-        return SchemaValidator(schema, _use_prebuilt=False)
-    except TypeError:  # older versions
-        return SchemaValidator(schema)

@@ -13,6 +13,7 @@ from functools import partial
 from typing import Any
 
 from holon_actors.typed_values.json_records import ANY
+from holon_actors.typed_values.pydantic_private import build_serializer
 from holon_actors.typed_values.served_values import marked
 from holon_actors.util.core_schemas import schemas_in, with_parts
 
@@ -65,18 +66,12 @@ class ResultRules:
 
     def serializer(self, part: Any = None, config: Any = None) -> Any:
         """Return pydantic's `SchemaSerializer` for the whole schema, or for a part of it."""
-        from pydantic_core import SchemaSerializer  # noqa: PLC0415  # imported for the first hint
-
         schema: Any = self.schema
         if part is not None:
             schema = schema | {"schema": part} if self._made else part
         if self._keeps_bytes:
             config = {**(config or {}), "ser_json_inf_nan": "constants"}
-        try:
-            # Without this, a class is serialized by the schema that it was defined with.
-            return SchemaSerializer(schema, config, _use_prebuilt=False)
-        except TypeError:  # older versions
-            return SchemaSerializer(schema, config)
+        return build_serializer(schema, config)
 
     def _rewritten(self, schema: Schema, in_model: bool) -> Schema:
         if _is_sequence(schema):  # its serializer leaves sequences of some classes as they are

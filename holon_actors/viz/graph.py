@@ -126,23 +126,23 @@ def _literal(*lines: str) -> str:
 
 def to_svg(dot_text: str) -> str:
     """Return the SVG that Graphviz draws. Raises `GraphvizMissing` and `GraphvizFailed`."""
-    from graphviz.backend import execute  # noqa: PLC0415  # `graphviz.pipe` has no timeout
-
-    if shutil.which("dot") is None:
+    program = shutil.which("dot")
+    if program is None:
         raise GraphvizMissing
     try:
-        svg: str = execute.run_check(
-            ["dot", "-Tsvg"],
+        # The package's own `graphviz.pipe` has no timeout.
+        svg = subprocess.run(  # noqa: S603  # the arguments are fixed
+            [program, "-Tsvg"],
             input=dot_text,
             encoding="utf-8",
             capture_output=True,
-            quiet=True,
+            check=True,
             timeout=DRAWING_TIMEOUT_S,
         ).stdout
     except subprocess.TimeoutExpired as error:
         raise GraphvizFailed(f"timed out after {DRAWING_TIMEOUT_S:g} s") from error
     except subprocess.CalledProcessError as error:
         raise GraphvizFailed(error.stderr.strip() or f"exit status {error.returncode}") from None
-    except (OSError, execute.ExecutableNotFound) as error:
+    except OSError as error:
         raise GraphvizFailed(str(error)) from error
     return svg.rstrip("\n")

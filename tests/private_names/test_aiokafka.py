@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+from importlib.metadata import version
 
 import pytest
 from aiokafka import errors
@@ -32,3 +33,4 @@ def test_a_version_without_the_method_causes_a_warning(
     correct_aiokafka.__wrapped__()
     assert [record.levelname for record in caplog.records] == ["WARNING"]
     assert "compacted" in caplog.text
+    assert f"aiokafka {version('aiokafka')}" in caplog.text

@@ -3,24 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+import platform
 import sys
 from contextvars import copy_context
 
 import pytest
 
+from holon_actors.testing._loop.loop import SimLoop
 from holon_actors.util import asyncio_private as private
 
-# What the simulation's loop inherits or overrides, as a subclass of `BaseEventLoop`.
-LOOP_MEMBERS = (
-    "_check_closed",
-    "_closed",
-    "_debug",
-    "_ready",
-    "_run_once",
-    "_stopping",
-    "_task_factory",
-    "_timer_handle_cancelled",
-)
+THIS_ASYNCIO = f"asyncio of Python {platform.python_version()}"
 TIMER_MEMBERS = ("_cancelled", "_scheduled")
 
 
@@ -31,9 +23,34 @@ def loop():
     loop.close()
 
 
-def test_loops_and_timers_have_the_members_that_the_simulation_inherits(loop) -> None:
+def test_a_simulation_names_a_missing_member_of_the_loop(monkeypatch) -> None:
+    loop = SimLoop()
+    loop.close()
+    monkeypatch.delattr(asyncio.BaseEventLoop, "_run_once")
+    with pytest.raises(ImportError, match=rf"a simulation needs .*_run_once, which {THIS_ASYNCIO}"):
+        loop._check_inherited_members()
+
+
+@pytest.mark.parametrize(
+    "read",
+    [
+        private.callback_of,
+        private.arguments_of,
+        private.async_generators_of,
+        private.awaited_by,
+        private.has_unretrieved_error,
+        private.error_of,
+        private.owner_of,
+        private.is_exiting,
+    ],
+)
+def test_a_missing_attribute_is_reported_with_the_version_of_python(read) -> None:
+    with pytest.raises(ImportError, match=THIS_ASYNCIO):
+        read(object())
+
+
+def test_timers_have_the_members_that_the_simulation_inherits(loop) -> None:
     timer = loop.call_later(1, print)
-    assert [name for name in LOOP_MEMBERS if not hasattr(loop, name)] == []
     assert [name for name in TIMER_MEMBERS if not hasattr(timer, name)] == []
 
 
@@ -75,7 +92,6 @@ async def test_a_task_shows_what_it_awaits_and_whether_its_error_was_retrieved()
     task = loop.create_task(wait())
     await started.wait()
     assert private.awaited_by(task) is future
-    assert private.loop_of(future) is loop
 
     future.set_exception(ValueError())
     await asyncio.wait([task])

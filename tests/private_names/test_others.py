@@ -1,16 +1,14 @@
-"""Private names of the standard library, graphviz and numpy, each used by one module of Holon."""
+"""Private names of the standard library and of numpy, each used by one module of Holon."""
 
 from __future__ import annotations
 
 import atexit
 import logging
-import subprocess
 from dataclasses import dataclass
 from multiprocessing import current_process
 from typing import Protocol
 
 import numpy as np
-from graphviz.backend import execute
 
 
 def test_logging_empties_its_cache_when_a_level_changes() -> None:
@@ -47,17 +45,6 @@ def test_the_generated_constructor_of_a_frozen_dataclass_is_marked() -> None:
         x: int
 
     assert "__dataclass_builtins_object__" in Point.__init__.__code__.co_freevars
-
-
-def test_graphviz_runs_a_program_with_a_timeout(monkeypatch) -> None:
-    """For `viz/graph.py`."""
-
-    def run(command, **options):
-        return subprocess.CompletedProcess(command, 0, stdout=options["timeout"])
-
-    monkeypatch.setattr(subprocess, "run", run)
-    assert execute.run_check(["dot"], quiet=True, timeout=7).stdout == 7
-    assert issubclass(execute.ExecutableNotFound, Exception)
 
 
 def test_a_masked_array_shows_whether_it_has_its_own_fill_value() -> None:

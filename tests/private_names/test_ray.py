@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 import os
+from importlib.metadata import version
 from importlib.util import find_spec
 
 import pytest
@@ -33,3 +34,10 @@ def test_ray_client_keeps_its_address() -> None:
     assert ray_private.client_address() is None
     # The constructor connects to a cluster, which this test does not start.
     assert "self._conn_str = conn_str" in inspect.getsource(Worker.__init__)
+
+
+def test_a_missing_function_is_reported_with_the_version_of_ray() -> None:
+    from holon_actors.distributed.backends import ray_private
+
+    with pytest.raises(ImportError, match=f"_internal_kv_gone, which ray {version('ray')} does"):
+        ray_private._key_value_function("_internal_kv_gone")

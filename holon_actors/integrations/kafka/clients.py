@@ -13,6 +13,7 @@ from typing import Any
 
 from holon_actors.errors import ConfigError
 from holon_actors.integrations.consuming.ending import end_tasks
+from holon_actors.util.private_names import missing_private_name
 
 INVALID_RECORD = 87  # Kafka's error code for a record that a topic does not accept
 
@@ -61,11 +62,10 @@ def _skip_empty_control_batches() -> None:
 
     original = getattr(PartitionRecords, "_contains_abort_marker", None)
     if original is None:
-        _logger.warning(
-            "this version of aiokafka has no PartitionRecords._contains_abort_marker, so Holon"
-            " cannot correct it: a consumer may stop at a compacted transaction; upgrade Holon, or"
-            " install an earlier aiokafka"
-        )
+        # Consumers of all other topics work without the correction, so this is no error.
+        name = "PartitionRecords._contains_abort_marker"
+        feature = "reading past a transaction that Kafka has compacted"
+        _logger.warning("%s", missing_private_name("aiokafka", name, feature))
         return
 
     def contains_abort_marker(records: Any, batch: Any) -> bool:

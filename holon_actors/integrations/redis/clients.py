@@ -9,7 +9,8 @@ import time
 import weakref
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
-from functools import cached_property
+from functools import cache, cached_property
+from inspect import signature
 from typing import Any
 
 from redis import exceptions
@@ -36,6 +37,7 @@ from holon_actors.integrations.redis.failures import (
 from holon_actors.integrations.redis.sentinel import PrimaryWatcher
 from holon_actors.integrations.redis.urls import RedisUrl
 from holon_actors.util.loop_states import LoopStates
+from holon_actors.util.private_names import missing_private_name
 
 RESPONSES_PER_TIMEOUT = 32
 
@@ -79,6 +81,16 @@ class AppendingPipeline(Pipeline):
                 raise exceptions.TimeoutError("Timeout reading the responses to XADD") from None
             raise
         return responses
+
+
+@cache
+def _can_replace_execution() -> bool:
+    """Return whether redis-py still has the private method that `AppendingPipeline` replaces."""
+    original = getattr(Pipeline, "_execute_pipeline", None)
+    if original is None:
+        return False
+    replacement = AppendingPipeline._execute_pipeline
+    return list(signature(original).parameters) == list(signature(replacement).parameters)
 
 
 def _packed(commands: Any, encode: Callable[[Any], bytes]) -> bytes:
@@ -186,6 +198,14 @@ class _BySentinel(_Tcp):
             self._writer.transport.abort()
 
 
+def _check_private_names_for_sentinel() -> None:
+    """Raise `ImportError` unless redis-py has the private names that `_BySentinel` uses."""
+    connection = Connection()  # it does not connect yet
+    for name in ("_connect", "_writer"):
+        if not hasattr(connection, name):
+            raise missing_private_name("redis", f"Connection.{name}", "a URL with Sentinel")
+
+
 class _TlsBySentinel(_BySentinel, SSLConnection):
     pass
 
@@ -228,7 +248,9 @@ class _ClosedWithLoop:
 
 
 class _Client(_ClosedWithLoop, Redis):  # type: ignore[misc]  # redis-py's own bases
-    def appending_pipeline(self) -> AppendingPipeline:
+    def appending_pipeline(self) -> Pipeline:
+        if not _can_replace_execution():
+            return self.pipeline(transaction=False)  # slower, with the same effect
         return AppendingPipeline(self.connection_pool, self.response_callbacks, False, None)
 
     async def execute_command(self, *args: Any, **options: Any) -> Any:
@@ -242,6 +264,7 @@ class _Client(_ClosedWithLoop, Redis):  # type: ignore[misc]  # redis-py's own b
 
 class _SentinelClient(_Client):
     def __init__(self, url: RedisUrl, options: dict[str, Any]) -> None:
+        _check_private_names_for_sentinel()
         login = {key: options.pop(f"sentinel_{key}", None) for key in ("username", "password")}
         others_min = options.pop("min_other_sentinels", 0)
         own: dict[str, Any] = {

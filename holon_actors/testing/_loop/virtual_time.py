@@ -17,11 +17,23 @@ from typing import Any, TypeVarTuple
 
 from holon_actors.testing._loop.fences import FencedLoop
 from holon_actors.testing._loop.life import NODE, Life
+from holon_actors.util.private_names import missing_private_name
 
 Ts = TypeVarTuple("Ts")
 
 _NS = 1_000_000_000
 _CANCELLED_KEPT = 64  # with fewer cancelled timers the heap is not cleaned up
+# The private members of `BaseEventLoop` that the simulation's loops inherit or override.
+_INHERITED_MEMBERS = (
+    "_check_closed",
+    "_closed",
+    "_debug",
+    "_ready",
+    "_run_once",
+    "_stopping",
+    "_task_factory",
+    "_timer_handle_cancelled",
+)
 
 
 class _Timer(asyncio.TimerHandle):
@@ -41,11 +53,17 @@ class VirtualTimeLoop(FencedLoop):
 
     def __init__(self) -> None:
         super().__init__()
+        self._check_inherited_members()
         self._now_ns = 0
         self._timers: list[tuple[int, int, _Timer]] = []
         self._timer_number = 0
         self._timers_cancelled = 0
         self._skewed = False  # True once the clock of a node has been changed
+
+    def _check_inherited_members(self) -> None:
+        for name in _INHERITED_MEMBERS:
+            if name not in vars(self) and not hasattr(asyncio.BaseEventLoop, name):
+                raise missing_private_name("asyncio", f"BaseEventLoop.{name}", "a simulation")
 
     def time(self) -> float:
         """Return the virtual seconds since the start, by the clock of the node whose code is
