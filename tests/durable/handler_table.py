@@ -8,7 +8,7 @@
 import sys
 from contextlib import AsyncExitStack, asynccontextmanager, nullcontext, suppress
 
-from holon_actors.durable.replay.tasks import (
+from holon_actors.durable.replay.handler_depths import (
     handler_depth,
     is_supported,
     running_depth,

@@ -7,7 +7,7 @@ from holon_actors.durable.host.operations import Children, Operations
 from holon_actors.durable.host.step_run import StepRun
 from holon_actors.durable.replay import tasks
 from holon_actors.durable.replay.calls import JobCall
-from holon_actors.durable.replay.job_code import Failures
+from holon_actors.durable.replay.failures import Failures
 from holon_actors.durable.replay.program import Program
 from holon_actors.durable.rows import job_rows
 from tests.durable.simulation.stopping import random_stops

@@ -14,6 +14,7 @@ if TYPE_CHECKING:
         step_name,
         step_names_in,
     )
+    from holon_actors.durable.replay.handler_depths import is_supported as can_find_cleanup
     from holon_actors.durable.replay.job_loop import is_running_job_code
     from holon_actors.durable.replay.matching import Pause, Replay, Start
     from holon_actors.durable.replay.program import (
@@ -25,7 +26,6 @@ if TYPE_CHECKING:
     )
     from holon_actors.durable.replay.registry import Registry, flows_named_in
     from holon_actors.durable.replay.submissions import Submission, is_submission
-    from holon_actors.durable.replay.tasks import is_supported as can_find_cleanup
 else:
     __getattr__, __dir__ = on_first_use(__name__)
 

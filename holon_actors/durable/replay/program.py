@@ -14,11 +14,13 @@ from holon_transports.errors import CodecError
 from holon_actors.durable.codec import Histories, input_digest, load_error, values
 from holon_actors.durable.replay.calls import JobCall, Key, Permit, Position, Step, current_position
 from holon_actors.durable.replay.compiling import compiled, only_step_of, reject_key_limits
-from holon_actors.durable.replay.job_code import Causes, Failures, JobCode, LostEvents, Unawaited
+from holon_actors.durable.replay.failures import Causes, Failures
+from holon_actors.durable.replay.job_code import JobCode, LostEvents
 from holon_actors.durable.replay.job_loop import Unwind
 from holon_actors.durable.replay.matching import Pause, Replay, Start
 from holon_actors.durable.replay.submissions import Submission, submit_as_step
 from holon_actors.durable.replay.tasks import current_job_task
+from holon_actors.durable.replay.unawaited import Unawaited
 from holon_actors.durable.rows import Head, JobInput, JobRecord, JobSpan, Kind
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Context as FlowContext

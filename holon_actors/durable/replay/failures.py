@@ -1,0 +1,233 @@
+"""Traces the errors of a job's code to its records, so that one `resume` can repeat them all."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from holon_actors.durable.replay.tasks import JobTask
+from holon_actors.durable.rows import Exhaustion, JobRecord
+
+_RECORD_KEY = "_holon_record"
+_HIDDEN_MAX = 100_000
+
+
+class Causes(NamedTuple):
+    """The failed calls that have led to an error."""
+
+    failed: list[JobRecord]  # the first one is that of the error itself
+    replaced: list[JobRecord]  # whose errors were being handled when cleanup failed
+
+
+@dataclass(slots=True, eq=False)
+class _Branches:
+    """Tasks that one task has started together, as for a `gather`."""
+
+    running: int = 0
+    failed: list[int] = field(default_factory=list)  # the numbers of records
+    replaced: list[int] = field(default_factory=list)  # see `Causes`
+    interrupted: list[_Branches] = field(default_factory=list)  # those of its cancelled tasks
+
+
+class Failures:
+    """The failures in one run of a job. `records` are its current ones, by number."""
+
+    def __init__(self, records: Mapping[int, JobRecord], nonce: bytes) -> None:
+        # Errors of cleanup that no code has received, by id, and whether its task was cancelled.
+        self.hidden: dict[int, tuple[BaseException, bool]] = {}
+        self._records = records
+        self._nonce = nonce.hex()  # the error of a child job has that job's marks
+        self._started_by: dict[JobTask, _Branches] = {}  # since its last call
+        self._interrupted: dict[JobTask, _Branches] = {}  # by the cancellation of their creator
+        self._part_of: dict[JobTask, _Branches] = {}
+        self._with_record: dict[int, list[_Branches]] = {}
+        self._exhausted: dict[int, list[tuple[JobRecord, Exhaustion]]] = {}  # by their causes
+        self.last_received: JobRecord | None = None
+
+    def mark(self, record: JobRecord, error: Exception) -> Exception:
+        """Return an error, marked as the failure of a record."""
+        vars(error)[_RECORD_KEY] = self._nonce, record.seq
+        return error
+
+    def close(self) -> None:
+        """Drop the references to tasks and errors, which refer to the job."""
+        self.hidden = {}
+        self._started_by = {}
+        self._interrupted = {}
+        self._part_of = {}
+
+    # --- what the code does ---
+
+    def call_made(self, task: JobTask) -> None:
+        """Note that a task continues, and so has recovered from the failures of its branches."""
+        if self._started_by:
+            self._started_by.pop(task, None)
+
+    def task_created(self, task: JobTask) -> None:
+        """Note a new task."""
+        if task.parent is not None:
+            branches = self._started_by.get(task.parent)
+            if branches is None or not branches.running:
+                branches = self._started_by[task.parent] = _Branches()
+            branches.running += 1
+            self._part_of[task] = branches
+
+    def task_cancelled(self, task: JobTask) -> None:
+        """Note that a task receives a cancellation, instead of the outcomes of its branches."""
+        if (branches := self._started_by.pop(task, None)) is not None:
+            self._interrupted.setdefault(task, branches)
+
+    def task_finished(self, task: JobTask, error: BaseException | None) -> list[JobRecord]:
+        """Note a finished task. Returns the records that its error comes from."""
+        own = self._started_by.pop(task, None)
+        failed, replaced = self._named_by([] if error is None else [error])
+        if error is not None and not failed:  # it may report those of its branches in its own words
+            failed, replaced = self._causes_in(own)
+            for record in failed[:1]:
+                vars(error)[_RECORD_KEY] = self._nonce, record.seq
+        if (branches := self._part_of.pop(task, None)) is not None:
+            branches.running -= 1
+            branches.replaced += (record.seq for record in replaced)
+            self._add(branches, failed)
+            interrupted = self._interrupted.pop(task, None)
+            if interrupted is not None and (error is not None or task.cancelled()):
+                branches.interrupted.append(interrupted)
+        return _without_backoffs(failed)
+
+    def retry_exhausted(
+        self, task: JobTask, error: Exception, backoff: JobRecord, failed: int
+    ) -> None:
+        """Note that a `retry` raises an error after its last attempt. If no call has failed, as a
+        durable function has raised the error itself, the backoff stands for its cause.
+        """
+        causes = (
+            self._named_by([error]).failed or self._causes_in(self._started_by.get(task)).failed
+        )
+        if not causes:
+            self.mark(backoff, error)
+        cause = causes[0] if causes else backoff
+        last = self.last_received or backoff
+        # A `resume` repeats a cause, and so the last attempt. Without one, that fails again.
+        exhaustion = Exhaustion(cause.seq, failed - bool(causes), last.order, last.finished_at)
+        self._exhausted.setdefault(cause.seq, []).append((backoff, exhaustion))
+        if len(self._exhausted) > 2 * len(self._records):
+            known = self._exhausted
+            self._exhausted = {seq: each for seq, each in known.items() if seq in self._records}
+
+    def timed_out(self, task: JobTask, timer: JobRecord) -> None:
+        """Note that a timeout has cancelled the branch that a task has started last."""
+        if (branches := self._started_by.get(task)) is not None:
+            self._add(branches, [timer])
+
+    def _add(self, branches: _Branches, records: Iterable[JobRecord]) -> None:
+        for record in records:
+            branches.failed.append(record.seq)
+            self._with_record.setdefault(record.seq, []).append(branches)
+        if len(self._with_record) > 2 * len(self._records):
+            known = self._with_record
+            self._with_record = {seq: each for seq, each in known.items() if seq in self._records}
+
+    def hide(self, error: BaseException, *, is_cancelled: bool) -> None:
+        """Note the error of a task's cleanup, which may never reach any code."""
+        if len(self.hidden) < _HIDDEN_MAX:
+            self.hidden[id(error)] = error, is_cancelled
+
+    def received(self, outcome: object) -> None:
+        """Note what a task receives: an error, or perhaps the list of a `gather`."""
+        for each in outcome if type(outcome) is list else (outcome,):
+            self.hidden.pop(id(each), None)
+
+    def still_hidden(self, *, is_stopped: bool) -> list[BaseException]:
+        """Return the errors that a cancellation has hidden, except for those of iterations that a
+        replay would skip.
+        """
+        return [
+            error
+            for error, is_cancelled in self.hidden.values()
+            if is_cancelled or is_stopped
+            if _RECORD_KEY not in vars(error) or self._named_by([error]).failed
+        ]
+
+    # --- causes ---
+
+    def take_backoffs(self, causes: Causes) -> tuple[Causes, list[JobRecord]]:
+        """Return the causes that are calls, and the backoffs of the retries that they have
+        exhausted. Those get their `exhaustion`, for the caller to store.
+        """
+        backoffs = []
+        for cause in (*causes.failed, *causes.replaced):
+            for backoff, exhaustion in self._exhausted.get(cause.seq, ()):
+                if cause.kind != "backoff" or cause in causes.failed:
+                    backoff.exhaustion = [*exhaustion]
+                    backoffs.append(backoff)
+        return Causes(*map(_without_backoffs, causes)), backoffs
+
+    def unseen_by(self, main: JobTask) -> Causes:
+        """Return the failures of branches that the cancelled function has not got to see."""
+        return self._causes_in(self._interrupted.get(main))
+
+    def causes_of(self, errors: Iterable[BaseException]) -> Causes:
+        """Return the failures that have led to errors. If a branch has failed, those of the other
+        branches count too, as code often raises only the first.
+        """
+        failed, replaced = self._named_by(errors)
+        seen: set[_Branches] = set()
+        for found in (failed, replaced):
+            for record in found:  # the list grows meanwhile
+                for branches in self._with_record.get(record.seq, ()):
+                    if branches not in seen:
+                        seen.add(branches)
+                        more = self._causes_in(branches)
+                        found.extend(more.failed)
+                        replaced.extend(more.replaced)
+        unique = dict.fromkeys(failed)
+        return Causes(
+            list(unique), [each for each in dict.fromkeys(replaced) if each not in unique]
+        )
+
+    def _causes_in(self, branches: _Branches | None) -> Causes:
+        causes = Causes([], [])
+        records = self._records
+        pending = [] if branches is None else [branches]
+        while pending:
+            each = pending.pop()
+            causes.failed.extend(records[seq] for seq in each.failed if seq in records)
+            causes.replaced.extend(records[seq] for seq in each.replaced if seq in records)
+            pending += each.interrupted
+        return causes
+
+    def _named_by(self, errors: Iterable[BaseException]) -> Causes:
+        """Return the failures among errors and those that they came from."""
+        causes = Causes([], [])
+        seen: set[int] = set()
+        pending = deque((error, causes.failed) for error in errors)
+        while pending:
+            error, found = pending.popleft()
+            for record, failure in self._failures_in(error, seen):
+                found.append(record)
+                if record.is_cleanup and failure.__context__ is not None:
+                    pending.append((failure.__context__, causes.replaced))
+        return causes
+
+    def _failures_in(
+        self, error: BaseException | None, seen: set[int]
+    ) -> Iterator[tuple[JobRecord, BaseException]]:
+        pending = [error]
+        while pending:
+            each = pending.pop()
+            if each is None or id(each) in seen:
+                continue
+            seen.add(id(each))
+            match vars(each).get(_RECORD_KEY):
+                case (self._nonce, int(seq)) if seq in self._records:
+                    yield self._records[seq], each
+                case _:
+                    pending += [each.__context__, each.__cause__]
+                    if isinstance(each, BaseExceptionGroup):
+                        pending += each.exceptions[::-1]
+
+
+def _without_backoffs(records: list[JobRecord]) -> list[JobRecord]:
+    return [record for record in records if record.kind != "backoff"]
