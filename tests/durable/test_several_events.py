@@ -1,6 +1,7 @@
 """`wait_for_any`, the events of cancelled code, and a missing `await`."""
 
 import asyncio
+import gc
 import inspect
 from contextlib import suppress
 from datetime import date
@@ -9,7 +10,7 @@ from random import Random
 import pytest
 
 from holon_actors import flow, flows
-from holon_actors.durable import ConfigError
+from holon_actors.durable import ConfigError, DurableEngine
 from holon_actors.testing import TestEngine, crash_test
 
 
@@ -148,6 +149,31 @@ def test_a_missing_await_is_logged_once_with_its_line(caplog):
         line = engine.submit(job).result()
     for at, message in zip(range(1, 6), caplog.messages, strict=True):
         assert f"{__file__}:{line + at} was never awaited" in message
+
+
+async def test_a_running_engine_names_what_lacks_its_await_once(caplog):
+    @flow(durable=True)
+    async def job():
+        for number in range(100):
+            effect(number)
+        await effect(0)
+
+    async with DurableEngine(":memory:", [job]) as engine:
+        await engine.execute(job, id="job-1")
+    assert caplog.messages == ["job 'job-1': 'effect' was never awaited: add `await`"]
+
+
+def test_steps_that_are_awaited_after_a_restart_cause_no_warning(caplog, recwarn):
+    @flow(durable=True)
+    async def job():
+        steps = [effect(number) for number in range(3)]
+        await flows.sleep("1d")
+        await asyncio.gather(*steps)
+
+    crash_test(scenario=lambda engine: engine.submit(job), invariant=lambda _: True, flows=[job])
+    gc.collect()
+    assert "never awaited" not in caplog.text
+    assert not recwarn.list
 
 
 def test_a_durable_function_composes_waits_without_a_warning(caplog):

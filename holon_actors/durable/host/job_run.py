@@ -254,6 +254,7 @@ class JobRun:
             return
         context = self.journal.output.added_to(self._services.context)
         self._program = Program(self._flow, self.head, given, records, context, first)
+        self._program.unawaited.finds_lines = self._services.registry.is_in_test
         self.journal.replay = self._program.replay
         self.journal.output.start(self._program.replay, output)
         self.operations.children.load(records)

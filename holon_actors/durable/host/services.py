@@ -292,7 +292,7 @@ class JobServices:
     def note_start(self, head: Head, given: JobInput, flow: Flow[Any, Any]) -> Pause | None:
         """Note that a job's code is about to run, or return a pause if it is another flow's."""
         if (pause := self.report.check_module(head, given.module, flow)) is not None:
-            if head.is_forced or self.registry.allows_stand_ins:
+            if head.is_forced or self.registry.is_in_test:
                 head.accepted_module = module_of(flow)
             elif head.accepted_module != module_of(flow):
                 return pause

@@ -110,7 +110,7 @@ class Program(Recorder):
         self.failures = Failures(self.replay.records, head.nonce)
         self.code = JobCode(self._run(flow, head, given), context.copy(), self.failures)
         self.lost_events = LostEvents(self.code)
-        self._unawaited = Unawaited()
+        self.unawaited = Unawaited()
         self._loop = self.code.loop
         self._loop.flow_name = flow.meta.name
         self._loop.now = head.started_at or head.created_at
@@ -223,7 +223,7 @@ class Program(Recorder):
         self._unread = None
         if not self._loop.is_closing:
             self.code.close()
-        self._unawaited.close()
+        self.unawaited.close()
 
     def _not_a_step(self, what: str) -> Pause:
         advice = "make it a step with @flow or flows.step"
@@ -233,7 +233,7 @@ class Program(Recorder):
         code = self.code
         assert code.main is not None
         if not code.is_stopped:
-            self._unawaited.report(self.head.id)
+            self.unawaited.report(self.head.id)
         result = error = None
         try:
             result = code.main.result()
@@ -271,7 +271,7 @@ class Program(Recorder):
         """Run a flow that a durable function calls."""
         if flow.is_async:
             run = self._call(flow, value)
-            self._unawaited.add(run, flow.label)
+            self.unawaited.add(run, flow.label)
             return run
         if not flow.meta.pure:
             name = flow.meta.name
@@ -295,7 +295,7 @@ class Program(Recorder):
 
     def expect_await(self, made: Any, name: str) -> None:
         """Warn at the end of the job if a step or a wait is still unused."""
-        self._unawaited.add(made, name)
+        self.unawaited.add(made, name)
 
     async def submit(self, target: Any, data: Any, options: dict[str, Any]) -> str:
         """Run a `flows.submit`."""

@@ -37,7 +37,8 @@ class Registry:
         self.labels = frozenset(labels)
         self._is_exclusive = is_exclusive  # it runs only flows that require one of its labels
         loop = running_loop()
-        self.allows_stand_ins = loop is not None and is_simulated(loop)  # or in a `TestEngine`
+        # True in a simulation, and set by a `TestEngine`. A fake may then stand in for a flow.
+        self.is_in_test = loop is not None and is_simulated(loop)
         self.catalog = Catalog(flows)
         # The flows that the engine may not run, each with the labels that it lacks, if any.
         self.missing_labels: dict[str, list[str]] = {}
@@ -158,7 +159,7 @@ class Registry:
         """In a test, a registered flow may stand in for one that is defined elsewhere."""
         known = self._known.get((flow.meta.name, flow.meta.version), flow)
         is_stand_in = known in self._names and (
-            implements(known, flow) or (self.allows_stand_ins and not have_one_source(known, flow))
+            implements(known, flow) or (self.is_in_test and not have_one_source(known, flow))
         )
         if not is_stand_in and not is_same_flow(known, flow):
             raise _name_conflict(flow)

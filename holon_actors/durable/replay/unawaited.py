@@ -1,49 +1,73 @@
-"""Finds the steps and waits that a durable function has created and never awaited."""
+"""Finds the steps and waits that a durable function has created and never awaited.
+
+Python warns of a coroutine that is never awaited, but that does not serve here. A wait is a flow
+and no coroutine, so Python would miss it. And a job's code is also unwound when the job only leaves
+memory, so Python would blame a step that the function was going to await later.
+"""
 
 from __future__ import annotations
 
 import logging
 import sys
 from inspect import CORO_CREATED, getcoroutinestate
-from types import CodeType, CoroutineType
+from types import CoroutineType, FrameType
 from typing import Any
+
+_KEPT_MIN = 32  # A shorter list of calls is not cleared of those that have been awaited.
 
 _log = logging.getLogger("holon_actors.durable")
 
 
 class Unawaited:
-    """For each location in the code, the first step or wait from there that is still unused."""
+    """The steps and waits of one run of a job that may still lack their `await`.
+
+    With `finds_lines`, a warning also has the file and line. Only tests set it, because it takes a
+    look at the callers' frames for each step.
+    """
 
     def __init__(self) -> None:
-        self._made: dict[tuple[int, int], tuple[Any, str, CodeType]] = {}
+        self.finds_lines = False
+        # Each call with its description. A call is the coroutine of a step, or the body of a wait.
+        self._calls: list[tuple[Any, str]] = []
+        self._kept_max = _KEPT_MIN
 
-    def add(self, made: Any, name: str) -> None:
-        """Note the coroutine of a step, or the body of a wait."""
-        frame = sys._getframe(3)
-        while frame.f_back and frame.f_globals.get("__name__", "").startswith("holon_actors.flows"):
-            frame = frame.f_back
-        location = id(frame.f_code), frame.f_lasti  # faster than its line
-        earlier = self._made.get(location)
-        if earlier is None or not _is_unused(earlier[0]):
-            self._made[location] = made, name, frame.f_code
+    def add(self, call: Any, name: str) -> None:
+        """Note the coroutine of a new step, or the body of a new wait."""
+        description = f"{name!r}"
+        if self.finds_lines:
+            frame = _frame_of_application()
+            description += f" at {frame.f_code.co_filename}:{frame.f_lineno}"
+        self._calls.append((call, description))
+        if len(self._calls) > self._kept_max:
+            self._calls = self._unused_calls()
+            self._kept_max = max(_KEPT_MIN, 2 * len(self._calls))
 
     def report(self, job_id: str) -> None:
-        """Log those that a finished function has left."""
-        for (_, offset), (made, name, code) in self._made.items():
-            if _is_unused(made):
-                line = next(line for _, end, line in code.co_lines() if offset < end)
-                where = f"{code.co_filename}:{line}"
-                _log.warning("job %r: %r at %s was never awaited: add `await`", job_id, name, where)
+        """Log the calls that a finished function has left. A loop's calls are logged once."""
+        descriptions = [description for _, description in self._unused_calls()]
+        for description in dict.fromkeys(descriptions):
+            _log.warning("job %r: %s was never awaited: add `await`", job_id, description)
 
     def close(self) -> None:
-        """Forget all, without Python's own warning."""
-        for made, _, _ in self._made.values():
-            if type(made) is CoroutineType and _is_unused(made):
-                made.close()
-        self._made.clear()
+        """Forget all calls, without Python's own warning."""
+        for call, _ in self._unused_calls():
+            if type(call) is CoroutineType:
+                call.close()
+        self._calls.clear()
+
+    def _unused_calls(self) -> list[tuple[Any, str]]:
+        return [(call, description) for call, description in self._calls if _is_unused(call)]
 
 
-def _is_unused(made: Any) -> bool:
-    if type(made) is CoroutineType:
-        return getcoroutinestate(made) == CORO_CREATED
-    return "_is_used" not in vars(made)
+def _frame_of_application() -> FrameType:
+    """Return the nearest calling frame outside of Holon."""
+    frame = sys._getframe(1)
+    while frame.f_back and frame.f_globals.get("__name__", "").startswith("holon_actors."):
+        frame = frame.f_back
+    return frame
+
+
+def _is_unused(call: Any) -> bool:
+    if type(call) is CoroutineType:
+        return getcoroutinestate(call) == CORO_CREATED
+    return "_is_used" not in vars(call)

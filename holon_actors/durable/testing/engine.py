@@ -72,7 +72,7 @@ class DrivenEngine(DurableEngine):
         settings = {"retention": _FOREVER_S, **settings}
         super().__init__(self._observed, entities=entities, **settings)
         self._lease_s = _FOREVER_S
-        self._registry.allows_stand_ins = True
+        self._registry.is_in_test = True
         if "labels" not in settings:
             self._registry.labels = _AllLabels()
         for each in Catalog(flows):
