@@ -33,7 +33,6 @@ _EVENT_LOOP = "sniffio:current_async_library_cvar"
 # Global random generators, by the module of their class. Functions such as `random.random` are
 # their methods, and a copy would give each process the same numbers.
 _GENERATORS = {"random": "random:_inst", "numpy.random.mtrand": "numpy.random.mtrand:_rand"}
-_NUMPY_GENERATORS = ("numpy.random._generator", "numpy.random.mtrand")
 
 # The key of each variable seen: the places where it is a global variable, such as "app.log:user",
 # or "#" and a number; "" if the other process cannot know it.
@@ -90,7 +89,7 @@ def code_pickler() -> Any:
     random generators and Arrow tables.
     """
     import dataclasses  # noqa: PLC0415  # slow to import
-    from random import Random, SystemRandom  # noqa: PLC0415  # as above
+    from random import SystemRandom  # noqa: PLC0415  # as above
 
     from cloudpickle import Pickler  # noqa: PLC0415  # as above
 
@@ -109,10 +108,6 @@ def code_pickler() -> Any:
                 return _imported, (place,)
             if type(value) is SystemRandom:  # it has no state
                 return SystemRandom, ()
-            if issubclass(type(value), Random) or type(value).__module__ in _NUMPY_GENERATORS:
-                _warn_of_copy()
-            elif type(value).__name__ == "SeedSequence" and not getattr(value, "spawn_key", True):
-                _warn_of_copy()  # of the root; each task may get a child of its own
             if _is_arrow_without_columns(value):  # pyarrow would lose the number of rows
                 column = import_module("pyarrow").nulls(len(value))
                 return methodcaller("select", []), (value.append_column("", column),)
@@ -121,14 +116,6 @@ def code_pickler() -> Any:
             return super().reducer_override(value)
 
     return CodePickler
-
-
-@cache
-def _warn_of_copy() -> None:
-    import logging  # noqa: PLC0415
-
-    text = "a random generator is copied to another process, and each copy gives the same numbers"
-    logging.getLogger("holon_actors").warning("%s; create it in the flow", text)
 
 
 def _is_arrow_without_columns(value: Any) -> bool:

@@ -36,23 +36,18 @@ def test_a_forked_child_shares_only_what_the_user_has_seeded() -> None:
     assert [a == b for a, b in zip(child, parent, strict=True)] == [False] * 4 + [True]
 
 
-def test_a_copied_generator_is_logged_unless_it_has_no_state_or_is_global(caplog) -> None:
-    def copied(value):
-        return pickle.loads(context_parts.code_dumps(value))
+def copied(value):
+    return pickle.loads(context_parts.code_dumps(value))
 
-    context_parts._warn_of_copy.cache_clear()
+
+def test_a_copy_of_a_global_or_stateless_generator_gives_other_numbers() -> None:
     assert copied(secrets.randbits)(128) != copied(secrets.randbits)(128)
     assert copied(random.random)() != copied(random.random)()
-    assert not caplog.messages
+
+
+def test_a_generator_of_the_user_is_copied_with_its_state_and_in_silence(caplog) -> None:
     seeded = random.Random(1)
+    (for_one_task,) = np.random.default_rng(1).spawn(1)
     assert copied(seeded).random() == seeded.random()
-    assert "each copy gives the same numbers" in caplog.text
-
-
-def test_a_copied_seed_sequence_is_logged_unless_it_is_a_child(caplog) -> None:
-    context_parts._warn_of_copy.cache_clear()
-    root = np.random.SeedSequence()
-    context_parts.code_dumps(root.spawn(2))
+    assert copied(for_one_task).random() == for_one_task.random()
     assert not caplog.messages
-    context_parts.code_dumps(root)
-    assert "each copy gives the same numbers" in caplog.text
