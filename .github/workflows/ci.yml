@@ -23,6 +23,7 @@ jobs:
         part:
           - lint
           - test
+          - installed
           - system
           - python
           - python 3.14
