@@ -324,7 +324,11 @@ def test_one_module_classifies_the_outcome_of_a_call(modules) -> None:
 
 # What reads a signature or a hint, and the modules that may. All others ask a flow's `Contract`.
 READERS = {
-    "signature": {"util/annotations.py", "integrations/kafka/clients.py"},
+    "signature": {
+        "util/annotations.py",
+        "integrations/kafka/clients.py",
+        "integrations/redis/clients.py",
+    },
     "get_type_hints": {"typed_values/hints.py"},
     "hints_of": {
         "flows/contract.py",
