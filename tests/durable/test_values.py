@@ -12,7 +12,7 @@ from dataclasses import InitVar, dataclass, field, make_dataclass
 from decimal import Decimal
 from functools import partial
 from pathlib import Path
-from typing import Annotated, Any, Generic, Literal, TypeVar
+from typing import Annotated, Any, ClassVar, Generic, Literal, TypeVar
 from uuid import UUID, uuid4
 
 import numpy as np
@@ -404,6 +404,55 @@ def test_an_object_that_the_constructor_would_get_wrong_is_an_error():
     assert copied(Price(1.5)).rounding.digits == 2
     with pytest.raises(CodecError, match=r"rounding.*make it a field"):
         dump(Price(1.5, digits=0))
+
+
+@dataclass
+class Labelled:
+    sizes: list[list[int]]
+    constructed: ClassVar[list[int]] = []
+
+    def __post_init__(self):
+        self.total = sum(map(sum, self.sizes))
+        self.constructed.append(self.total)
+
+
+def test_storing_an_unchanged_object_again_runs_no_constructor():
+    allow_type(Labelled)
+    labelled = Labelled([[1, 2]])
+    first = dump(labelled)
+    Labelled.constructed.clear()
+    assert [dump(labelled) for _ in range(3)] == [first] * 3
+    assert Labelled.constructed == []
+
+
+def test_an_object_that_has_changed_since_it_was_stored_keeps_its_attributes():
+    allow_type(Labelled)
+    labelled = Labelled([[1, 2]])
+    assert copied(labelled).total == 3
+    labelled.sizes[0].append(4)
+    assert copied(labelled).total == 3
+    labelled.total = 8
+    assert copied(labelled).total == 8
+
+
+def test_storing_a_dataclass_without_code_copies_none_of_its_fields():
+    @dataclass(eq=False)
+    class Leaf:
+        copies: ClassVar[list[Any]] = []
+
+        def __deepcopy__(self, memo):
+            self.copies.append(self)
+
+    @dataclass
+    class Tree:
+        leaves: list[Leaf]
+
+    allow_type(Tree)
+    tree = Tree([Leaf()])
+    assert len(copied(tree).leaves) == 1
+    assert Leaf.copies == []
+    tree.note = "assigned later"
+    assert copied(tree).note == "assigned later"
 
 
 def test_storing_a_dataclass_changes_nothing_in_its_fields():

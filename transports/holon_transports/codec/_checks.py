@@ -9,37 +9,76 @@ from __future__ import annotations
 import collections.abc
 import types
 import typing
-from collections.abc import Callable
+from collections.abc import Callable, Collection
+from itertools import chain
 from typing import Any
 
 from holon_transports.codec._hints import is_typed_dict, required_keys, resolved_hints, value_of
 
-# Types that msgpack and Python share: their values are received as they were sent.
+# The *leaves* are the types that msgpack and Python share. Their values need no conversion.
 LEAVES = frozenset({type(None), bool, int, float, str, bytes})
+
+_ONLY_DICT = frozenset({dict})
 
 
 class Check:
     """A compiled type hint.
 
-    `leaves` are the simple types that are accepted without a further check. `fits` returns whether
-    a value of any other type is accepted.
+    Attributes:
+        leaves: The leaf types whose values all match the hint.
+        exact_types: `leaves`, and the other classes whose direct instances all match it.
+        fits: Returns whether a value of any other type matches.
+        text: The hint, for error messages.
     """
 
-    __slots__ = ("fits", "leaves", "text")
+    __slots__ = ("exact_types", "fits", "leaves", "text")
 
     def __init__(
-        self, leaves: frozenset[type], fits: Callable[[Any], bool], text: str = "anything"
+        self, exact_types: frozenset[type], fits: Callable[[Any], bool], text: str = "anything"
     ) -> None:
-        self.leaves = leaves
+        self.leaves = exact_types & LEAVES
+        self.exact_types = exact_types
         self.fits = fits
         self.text = text
 
+    def accepts(self, value: Any) -> bool:
+        """Return whether a value matches the hint."""
+        return type(value) in self.exact_types or self.fits(value)
 
-def _always(value: Any) -> bool:
-    return True
+    def accepts_all(self, values: Collection[Any]) -> bool:
+        """Return whether all values match the hint. Mostly, their types are enough to tell."""
+        if self is ANYTHING or self.exact_types.issuperset(map(type, values)):
+            return True
+        return all(map(self.accepts, values))
 
 
-ANYTHING = Check(LEAVES, _always)
+class _MappingCheck(Check):
+    """The check of a hint such as `dict[str, int]`. It checks a list of dicts as a whole."""
+
+    __slots__ = ("_keys", "_origin", "_values")
+
+    def __init__(self, origin: Any, keys: Check, values: Check) -> None:
+        super().__init__(frozenset(), self._fits)
+        self._origin = origin
+        self._keys = keys
+        self._values = values
+
+    def _fits(self, value: Any) -> bool:
+        if not isinstance(value, self._origin):
+            return False
+        return self._keys.accepts_all(value) and self._values.accepts_all(value.values())
+
+    def accepts_all(self, values: Collection[Any]) -> bool:
+        if not _ONLY_DICT.issuperset(map(type, values)):
+            return super().accepts_all(values)
+        if not self._keys.accepts_all([*chain.from_iterable(values)]):
+            return False
+        if self._values is ANYTHING:
+            return True
+        return self._values.accepts_all([*chain.from_iterable(map(dict.values, values))])
+
+
+ANYTHING = Check(LEAVES, lambda value: True)
 
 # PEP 484: type checkers accept an int as a float, and a bool is an int.
 _PROMOTED: dict[Any, tuple[type, ...]] = {
@@ -58,9 +97,10 @@ def check_of(hint: Any) -> Check:
 
 
 def _compile(hint: Any, within: tuple[Any, ...]) -> Check:
-    if any(hint is outer for outer in within):  # an alias that contains itself
+    """Compile a hint that is a part of the hints `within`."""
+    if any(hint is outer for outer in within):  # An alias may contain itself.
         return ANYTHING
-    hint = _plain(hint)
+    hint = _unwrapped(hint)
     if hint is None:
         hint = type(None)
     if hint in (Any, object) or isinstance(hint, str | typing.ForwardRef | typing.TypeVar):
@@ -89,7 +129,8 @@ def _is_starred(part: Any) -> bool:
     return isinstance(part, typing.TypeVarTuple) or getattr(part, "__unpacked__", False)
 
 
-def _plain(hint: Any) -> Any:
+def _unwrapped(hint: Any) -> Any:
+    """Return the hint that a `NewType`, an alias, `Annotated` and the like stand for."""
     while True:
         if isinstance(hint, typing.NewType):
             hint = hint.__supertype__
@@ -105,10 +146,12 @@ def _plain(hint: Any) -> Any:
 
 def _applied(alias: Any, parts: tuple[Any, ...]) -> Any:
     """Return the value of a generic `type X[T] = ...` with its type parameters filled in."""
-    given = dict(zip(alias.__type_params__, parts, strict=False))
+    arguments = dict(zip(alias.__type_params__, parts, strict=False))
     value = value_of(alias)
-    free = getattr(value, "__parameters__", ())
-    return value[tuple(given.get(name, Any) for name in free)] if free else value
+    parameters = getattr(value, "__parameters__", ())
+    if not parameters:
+        return value
+    return value[tuple(arguments.get(parameter, Any) for parameter in parameters)]
 
 
 _WRAPPERS = (typing.Annotated, typing.Final, typing.Required, typing.NotRequired)
@@ -117,78 +160,54 @@ _WRAPPERS = (typing.Annotated, typing.Final, typing.Required, typing.NotRequired
 def _of_class(cls: type) -> Check:
     if cls in _PROMOTED:
         accepted = _PROMOTED[cls]
-        return Check(
-            frozenset(accepted) & LEAVES, lambda value: isinstance(value, accepted), cls.__name__
-        )
+        return Check(frozenset(accepted), lambda value: isinstance(value, accepted), cls.__name__)
     if getattr(cls, "_is_protocol", False):
         return ANYTHING
     leaves = frozenset(leaf for leaf in LEAVES if issubclass(leaf, cls))
-    return Check(leaves, lambda value: isinstance(value, cls), cls.__qualname__)
+    return Check(leaves | {cls}, lambda value: isinstance(value, cls), cls.__qualname__)
 
 
 def _union(hint: Any, within: tuple[Any, ...]) -> Check:
-    checks = [_compile(part, within) for part in typing.get_args(hint)]
-    others = [check.fits for check in checks]
-    return Check(
-        frozenset[type]().union(*(check.leaves for check in checks)),
-        lambda value: any(fits(value) for fits in others),
-    )
+    choices = [_compile(part, within) for part in typing.get_args(hint)]
+    exact_types = frozenset(chain.from_iterable(choice.exact_types for choice in choices))
+    return Check(exact_types, lambda value: any(choice.fits(value) for choice in choices))
 
 
 def _literal(hint: Any, within: tuple[Any, ...]) -> Check:
+    # The type counts too, since `True == 1`.
     allowed = [(type(value), value) for value in typing.get_args(hint)]
     return Check(frozenset(), lambda value: (type(value), value) in allowed)
 
 
-def _all(check: Check, values: Any) -> bool:
-    leaves, fits = check.leaves, check.fits
-    if leaves.issuperset(map(type, values)):
-        return True
-    return all(type(value) in leaves or fits(value) for value in values)
-
-
 def _elements(hint: Any, within: tuple[Any, ...]) -> Check:
     origin: Any = typing.get_origin(hint)
-    check = _compile(typing.get_args(hint)[0], within)
-    if origin is collections.abc.Iterable:
-        return Check(frozenset(), lambda value: _is_iterable_of(check, value))
-    return Check(frozenset(), lambda value: isinstance(value, origin) and _all(check, value))
+    element = _compile(typing.get_args(hint)[0], within)
 
+    def fits(value: Any) -> bool:
+        if origin is collections.abc.Iterable and isinstance(value, collections.abc.Iterator):
+            return True  # A check would consume it.
+        return isinstance(value, origin) and element.accepts_all(value)
 
-def _is_iterable_of(check: Check, value: Any) -> bool:
-    if isinstance(value, collections.abc.Iterator):  # a check would use it up
-        return True
-    return isinstance(value, collections.abc.Iterable) and _all(check, value)
+    return Check(frozenset(), fits)
 
 
 def _tuple(hint: Any, within: tuple[Any, ...]) -> Check:
     parts = typing.get_args(hint)
-    if len(parts) == 2 and parts[1] is ...:
+    if len(parts) == 2 and parts[-1] is ...:
         return _elements(hint, within)
     checks = [_compile(part, within) for part in parts]
 
     def fits(value: Any) -> bool:
-        return (
-            isinstance(value, tuple)
-            and len(value) == len(checks)
-            and all(
-                type(item) in check.leaves or check.fits(item)
-                for item, check in zip(value, checks, strict=True)
-            )
-        )
+        if not isinstance(value, tuple) or len(value) != len(checks):
+            return False
+        return all(map(Check.accepts, checks, value))
 
     return Check(frozenset(), fits)
 
 
 def _mapping(hint: Any, within: tuple[Any, ...]) -> Check:
-    origin: Any = typing.get_origin(hint)
     keys, values = (_compile(part, within) for part in typing.get_args(hint))
-    return Check(
-        frozenset(),
-        lambda value: (
-            isinstance(value, origin) and _all(keys, value) and _all(values, value.values())
-        ),
-    )
+    return _MappingCheck(typing.get_origin(hint), keys, values)
 
 
 def _typed_dict(cls: Any, within: tuple[Any, ...]) -> Check:
@@ -197,14 +216,9 @@ def _typed_dict(cls: Any, within: tuple[Any, ...]) -> Check:
     required = required_keys(cls)
 
     def fits(value: Any) -> bool:
-        return (
-            isinstance(value, dict)
-            and required <= value.keys() <= checks.keys()
-            and all(
-                type(item) in checks[key].leaves or checks[key].fits(item)
-                for key, item in value.items()
-            )
-        )
+        if not isinstance(value, dict) or not required <= value.keys() <= checks.keys():
+            return False
+        return all(map(Check.accepts, map(checks.__getitem__, value), value.values()))
 
     return Check(frozenset(), fits, cls.__qualname__)
 

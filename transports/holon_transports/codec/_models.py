@@ -9,14 +9,15 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Iterator
+from operator import attrgetter
 from typing import Any
 
 from holon_actors.util.secret_errors import without_secrets
 from holon_transports.errors import CodecError
 
-# Sent in addition to the fields; no field can have such a name.
-EXTRA = "+extra"
-UNSET = "+unset"
+# These are sent after the fields of a model. No field can have such a name.
+EXTRA = "+extra"  # the undeclared fields, if the model allows them
+UNSET = "+unset"  # the names of the fields that were left at their defaults
 
 
 def is_model(cls: type) -> bool:
@@ -40,17 +41,28 @@ def fields_of(cls: Any) -> Iterator[tuple[str, bool]]:
     yield UNSET, True
 
 
+def attribute_reader(names: tuple[str, ...]) -> Callable[[Any], list[Any]]:
+    """Return a function that returns these attributes of an object, in a new list."""
+    if not names:
+        return lambda value: []
+    getter = attrgetter(*names)
+    if len(names) == 1:
+        return lambda value: [getter(value)]
+    return lambda value: [*getter(value)]
+
+
 def reader(cls: Any) -> Callable[[Any], list[Any]]:
-    """Return a function that returns the values of a model's fields."""
+    """Return a function that returns the values of all `fields_of` a model."""
     names = tuple(cls.model_fields)
-    extra = cls.model_config.get("extra") == "allow"
+    read_fields = attribute_reader(names)
+    allows_extra = cls.model_config.get("extra") == "allow"
 
     def read(model: Any) -> list[Any]:
-        values = [getattr(model, name) for name in names]
-        if extra:
+        values = read_fields(model)
+        if allows_extra:
             values.append(dict(model.model_extra))
-        given = model.model_fields_set
-        values.append([name for name in names if name not in given])
+        fields_set = model.__pydantic_fields_set__
+        values.append([name for name in names if name not in fields_set])
         return values
 
     return read
@@ -62,28 +74,40 @@ def builder(cls: Any, wire_name: str) -> Callable[[dict[str, Any]], Any]:
     """
     pydantic = sys.modules["pydantic"]
     aliases = {name: _alias(name, info, cls, wire_name) for name, info in cls.model_fields.items()}
-    names = {alias: name for name, alias in aliases.items()}
+    names_by_alias = {alias: name for name, alias in aliases.items()}
     # Such a model stores the values of enums, which strict validation would reject.
     strict = not cls.model_config.get("use_enum_values")
-    root = issubclass(cls, pydantic.RootModel)
+    is_root_model = issubclass(cls, pydantic.RootModel)
 
     def validated(values: dict[str, Any], extra: dict[str, Any]) -> Any:
-        given = {aliases[name]: value for name, value in values.items()} | extra
+        by_alias = {aliases[name]: value for name, value in values.items()} | extra
         try:
-            return cls.model_validate(given["root"] if root else given, strict=strict)
+            data = by_alias["root"] if is_root_model else by_alias
+            return cls.model_validate(data, strict=strict)
         except pydantic.ValidationError as error:
-            clean = without_secrets(error)
-        first = clean.errors(include_url=False)[0]
-        where = str(first["loc"][0]) if first["loc"] else None
-        field = None if where is None else names.get(where, where)
-        raise CodecError(first["msg"], message=wire_name, field=field) from clean
+            # Raising outside this block keeps the original error, with its secrets, off the chain.
+            safe_error = without_secrets(error)
+        problem = safe_error.errors(include_url=False)[0]
+        field = None
+        if problem["loc"]:
+            alias = str(problem["loc"][0])
+            field = names_by_alias.get(alias, alias)
+        raise CodecError(problem["msg"], message=wire_name, field=field) from safe_error
 
     def build(values: dict[str, Any]) -> Any:
         extra = values.pop(EXTRA, {})
-        unset = {name: values.pop(name) for name in values.pop(UNSET, ()) if name in values}
+        unset_names = values.pop(UNSET, ())
+        if not unset_names:
+            return validated(values, extra)
+        # Pydantic does not validate defaults, so unset fields are first left out. Those for which
+        # the sender had another default are then passed after all.
+        unset = {name: values.pop(name) for name in unset_names if name in values}
         model = validated(values, extra)
-        if other := {n: v for n, v in unset.items() if not _same(getattr(model, n), v)}:
-            model = validated(values | other, extra)
+        differing = {
+            name: value for name, value in unset.items() if not _same(getattr(model, name), value)
+        }
+        if differing:
+            model = validated(values | differing, extra)
         model.model_fields_set.difference_update(unset)
         return model
 
@@ -95,11 +119,13 @@ def _same(one: Any, other: Any) -> bool:
 
 
 def _alias(name: str, info: Any, cls: Any, wire_name: str) -> str:
+    """Return the key under which a model validates a field."""
     config = cls.model_config
     alias = info.validation_alias or info.alias
     if alias is None or config.get("populate_by_name") or config.get("validate_by_name"):
         return name
-    if choices := getattr(alias, "choices", None):
+    choices = getattr(alias, "choices", None)
+    if choices:
         alias = next((choice for choice in choices if isinstance(choice, str)), None)
     if not isinstance(alias, str):
         raise CodecError(

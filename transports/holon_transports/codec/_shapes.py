@@ -1,8 +1,8 @@
 """The structure of message classes: how to read the fields of a value, and how to rebuild it.
 
-A shape is independent of bytes and sessions. Messages are rebuilt through the class's own
-constructor, so that `__post_init__` and validators check the values of a peer like those of a
-caller. The inputs and results of flows are not: see `_states`.
+A *shape* is that knowledge for one class. It is independent of bytes and sessions. Messages are
+rebuilt through the class's own constructor, so that `__post_init__` and validators check the values
+of a peer like those of a caller. The inputs and results of flows are not: see `_states`.
 """
 
 from __future__ import annotations
@@ -13,24 +13,22 @@ import inspect
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cached_property
-from operator import attrgetter
-from types import CodeType
 from typing import Any, Literal
 
 from holon_actors.util.annotations import signature_of
 from holon_actors.util.lazy_items import has_lazy_fields, with_lists
 from holon_transports.codec import _models
-from holon_transports.codec._checks import ANYTHING, Check, check_of
+from holon_transports.codec._checks import Check, check_of
 from holon_transports.codec._hints import resolved_hints
 from holon_transports.errors import CodecError
 
-# What a value is to a flow, if it is no message: see `_states`. A message class names the fields
-# that hold such values in `__flow_values__`. The classes of an "input" need not be allowed at its
-# sender, which may know the flow by its name only; a "result" may then have them too.
-Role = Literal["value", "input", "result"]
-
-# A name that only generated constructors of frozen dataclasses with fields contain.
-_GENERATED_MARK = "__dataclass_builtins_object__"
+# The role of a value says that it belongs to a flow, so that it is sent as state: see `_states`. A
+# message class names the fields that hold such values, with their roles, in `__flow_values__`.
+Role = Literal[
+    "value",  # Its classes have to be allowed at both ends.
+    "input",  # Its classes need not be allowed at the sender, which may know only the flow's name.
+    "result",  # It may also have the classes that the receiver has sent in such an input.
+]
 
 
 @dataclass(frozen=True)
@@ -43,7 +41,18 @@ class Field:
 
 @dataclass(frozen=True, eq=False)
 class Shape:
-    """The structure of a message class. `build` takes fields by name and may raise anything."""
+    """The structure of a message class.
+
+    Attributes:
+        name: The wire name of the class.
+        kind: What sort of class it is, such as "record" or "enum". Both ends have to agree on it.
+        read: Returns the values of an object's fields, in a new list.
+        build: Makes an object from its fields by name. It may raise anything.
+        positional: Whether the constructor takes the fields by position, in their order.
+        checked: Whether the decoder checks the fields against their hints. If not, `build` does.
+        hints: The hints of the fields, if they are not those of the class.
+        subclasses: Whether an adapter also serves the subclasses that the same library defines.
+    """
 
     cls: type
     name: str
@@ -51,20 +60,30 @@ class Shape:
     fields: tuple[Field, ...]
     read: Callable[[Any], list[Any]]
     build: Callable[[dict[str, Any]], Any]
-    positional: bool = False  # the constructor takes the fields by position, in their order
-    checked: bool = True  # by the field's type hints; False: `build` checks
-    hints: dict[str, Any] | None = None  # of the fields, if they are not those of the class
-    subclasses: bool = False  # of an adapter: it also serves those that the same library defines
+    positional: bool = False
+    checked: bool = True
+    hints: dict[str, Any] | None = None
+    subclasses: bool = False
 
     @cached_property
     def roles(self) -> dict[str, Role]:
         """The fields that hold the input or the result of a flow."""
         return getattr(self.cls, "__flow_values__", {})
 
-    @property
+    @cached_property
+    def field_names(self) -> tuple[str, ...]:
+        """The names of the fields, in order."""
+        return tuple(field.name for field in self.fields)
+
+    @cached_property
+    def optional_indexes(self) -> tuple[int, ...]:
+        """The positions of the fields that have a default."""
+        return tuple(index for index, field in enumerate(self.fields) if field.optional)
+
+    @cached_property
     def names(self) -> tuple[str, ...]:
         """All names in the definition of the class."""
-        return (self.name, *(field.name for field in self.fields))
+        return (self.name, *self.field_names)
 
     @cached_property
     def names_size(self) -> int:
@@ -86,16 +105,16 @@ class Shape:
 
     @cached_property
     def _is_resolved(self) -> bool:
-        return not self.checked or self.hints is not None or resolved_hints(self.cls)[1]
+        if not self.checked or self.hints is not None:
+            return True
+        _, are_all_resolved = resolved_hints(self.cls)
+        return are_all_resolved
 
     def _compiled(self) -> dict[str, Check]:
         hints = self.hints
         if hints is None:
             hints = resolved_hints(self.cls)[0] if self.checked else {}
-        return {
-            field.name: check_of(hints[field.name]) if field.name in hints else ANYTHING
-            for field in self.fields
-        }
+        return {name: check_of(hints.get(name, Any)) for name in self.field_names}
 
 
 def is_serializable(cls: object) -> bool:
@@ -108,34 +127,39 @@ def is_serializable(cls: object) -> bool:
 
 
 def is_plain(cls: Any) -> bool:
-    """Return whether the constructor of a dataclass is known to do nothing but set its fields."""
-    written = getattr(vars(cls).get("__init__"), "__code__", None)
-    return (
-        written is not None
-        and (_GENERATED_MARK in written.co_freevars or _is_empty(written))
-        and not hasattr(cls, "__post_init__")
-        and all(field.init for field in dataclasses.fields(cls))
-        and cls.__new__ is object.__new__
-        and type(cls).__call__ is type.__call__
-    )
+    """Return whether a dataclass is immutable, and its constructor only sets its fields."""
+    if not has_generated_init(cls) or hasattr(cls, "__post_init__"):
+        return False
+    fields = dataclasses.fields(cls)
+    is_immutable = cls.__dataclass_params__.frozen or not fields
+    return is_immutable and all(field.init for field in fields) and is_created_normally(cls)
 
 
-def _is_empty(code: CodeType) -> bool:
-    """Return whether a function does nothing, like the generated constructor of a class without
-    fields.
-    """
-    empty = _nothing.__code__
-    return (code.co_code, code.co_consts) == (empty.co_code, empty.co_consts)
+def has_generated_init(cls: Any) -> bool:
+    """Return whether the `__init__` of a class is the one that `dataclass` has generated for it."""
+    code = getattr(vars(cls).get("__init__"), "__code__", None)
+    if code is None or code.co_filename != "<string>":
+        return False
+    # The code of `python -c` has no file either, but there the method is within its class.
+    return not code.co_qualname.endswith(f"{cls.__name__}.__init__")
 
 
-def _nothing(self: Any) -> None:
-    pass
+def is_created_normally(cls: Any) -> bool:
+    """Return whether calling a class runs no `__new__` and no metaclass of the user's."""
+    return cls.__new__ is object.__new__ and type(cls).__call__ is type.__call__
 
 
 def shape_of(cls: type, name: str, *, whole: bool = False, constructed: bool = True) -> Shape:
-    """Return the shape of a class. Raises `CodecError` if its constructor does not take its
-    fields, unless values are not `constructed`. With `whole`, a dataclass also has the fields that
-    its constructor does not take, if they count for its equality.
+    """Return the shape of a class.
+
+    Args:
+        cls: A class for which `is_serializable` holds.
+        name: Its wire name.
+        whole: Also send the fields of a dataclass with `init=False`, if they count for equality.
+        constructed: Whether received values are built by the constructor.
+
+    Raises:
+        CodecError: Values are `constructed`, and the constructor does not take the fields.
     """
     if issubclass(cls, enum.Enum):
         return _enum(cls, name)
@@ -144,7 +168,9 @@ def shape_of(cls: type, name: str, *, whole: bool = False, constructed: bool = T
     if _is_named_tuple(cls):
         return _named_tuple(cls, name, constructed)
     shape = _dataclass(cls, name, constructed)
-    return _building_lists(_with_later_fields(shape) if whole else shape)
+    if whole:
+        shape = _with_non_init_fields(shape)
+    return _building_lists(shape)
 
 
 def _building_lists(shape: Shape) -> Shape:
@@ -153,9 +179,11 @@ def _building_lists(shape: Shape) -> Shape:
         return shape
 
     def build(values: dict[str, Any]) -> Any:
-        made = shape.build(values)
-        # Only now is the class sure to be complete.
-        return with_lists(made)[0] if has_lazy_fields(shape.cls) else made
+        instance = shape.build(values)
+        # Pydantic may complete a class only at its first use, so this cannot be asked earlier.
+        if has_lazy_fields(shape.cls):
+            instance, _ = with_lists(instance)
+        return instance
 
     return dataclasses.replace(shape, build=build, positional=False)
 
@@ -166,7 +194,7 @@ def _is_named_tuple(cls: type) -> bool:
 
 
 def _enum(cls: type[enum.Enum], name: str) -> Shape:
-    # By name, so that values may change; but a combination of flags has no name.
+    # A member is sent by name, so that its value may change. A combination of flags has no name.
     by_value = issubclass(cls, enum.Flag)
 
     def build(fields: dict[str, Any]) -> Any:
@@ -200,74 +228,60 @@ def _model(cls: type, name: str, constructed: bool) -> Shape:
 
 def _named_tuple(cls: Any, name: str, constructed: bool) -> Shape:
     fields = tuple(Field(field, field in cls._field_defaults) for field in cls._fields)
-    return Shape(
-        cls,
-        name,
-        "tuple",
-        fields,
-        list,
-        lambda values: cls(**values),
-        constructed and _positional(cls, fields, name),
-    )
+    positional = constructed and _takes_by_position(cls, fields, name)
+    return Shape(cls, name, "tuple", fields, list, lambda values: cls(**values), positional)
 
 
 def _dataclass(cls: Any, name: str, constructed: bool) -> Shape:
-    fields = tuple(
-        Field(
-            field.name,
-            field.default is not dataclasses.MISSING
-            or field.default_factory is not dataclasses.MISSING,
-        )
-        for field in dataclasses.fields(cls)
-        if field.init
-    )
-    positional = constructed and _positional(cls, fields, name)
-    reader = _attributes(tuple(field.name for field in fields))
-    return Shape(cls, name, "record", fields, reader, lambda values: cls(**values), positional)
+    init_fields = [field for field in dataclasses.fields(cls) if field.init]
+    fields = tuple(Field(field.name, _has_default(field)) for field in init_fields)
+    positional = constructed and _takes_by_position(cls, fields, name)
+    read = _models.attribute_reader(tuple(field.name for field in fields))
+    return Shape(cls, name, "record", fields, read, lambda values: cls(**values), positional)
 
 
-def _with_later_fields(shape: Shape) -> Shape:
-    later = [each.name for each in dataclasses.fields(shape.cls) if each.compare and not each.init]
-    if not later:
+def _has_default(field: dataclasses.Field[Any]) -> bool:
+    missing = dataclasses.MISSING
+    return field.default is not missing or field.default_factory is not missing
+
+
+def _with_non_init_fields(shape: Shape) -> Shape:
+    """Add the fields with `init=False` that count for equality. They are set after construction."""
+    declared = dataclasses.fields(shape.cls)
+    added = [field.name for field in declared if field.compare and not field.init]
+    if not added:
         return shape
 
     def build(values: dict[str, Any]) -> Any:
-        made = shape.build({name: value for name, value in values.items() if name not in later})
-        for name in values.keys() & later:
-            object.__setattr__(made, name, values[name])
-        return made
+        instance = shape.build({name: value for name, value in values.items() if name not in added})
+        for name in values.keys() & added:
+            object.__setattr__(instance, name, values[name])
+        return instance
 
-    fields = (*shape.fields, *(Field(name, optional=True) for name in later))
-    read = _attributes(tuple(field.name for field in fields))
+    fields = (*shape.fields, *(Field(name, optional=True) for name in added))
+    read = _models.attribute_reader((*shape.field_names, *added))
     return dataclasses.replace(shape, fields=fields, read=read, build=build, positional=False)
 
 
-def _attributes(names: tuple[str, ...]) -> Callable[[Any], list[Any]]:
-    if not names:
-        return lambda value: []
-    getter = attrgetter(*names)
-    if len(names) == 1:
-        return lambda value: [getter(value)]
-    return lambda value: [*getter(value)]
+def _takes_by_position(cls: type, fields: tuple[Field, ...], wire_name: str) -> bool:
+    """Return whether the constructor takes the fields by position, in their order.
 
-
-def _positional(cls: type, fields: tuple[Field, ...], name: str) -> bool:
-    """Return whether the constructor takes the fields by position. Raises `CodecError` if it does
-    not even take them by name.
+    Raises `CodecError` if it does not even take them by name.
     """
-    parameters = signature_of(cls).parameters.values()
+    parameters = list(signature_of(cls).parameters.values())
     names = [field.name for field in fields]
-    takes = {p.name for p in parameters if p.kind not in _VARIADIC}
-    needs = {p.name for p in parameters if p.default is p.empty and p.kind not in _VARIADIC}
-    if any(p.kind is p.VAR_KEYWORD for p in parameters):
-        takes.update(names)
-    if odd := sorted((needs - set(names)) | (set(names) - takes)):
-        raise CodecError(
-            f"its constructor and its fields differ in {', '.join(odd)}, so it cannot be rebuilt",
-            message=name,
-        )
-    first = list(parameters)[: len(names)]
-    return [p.name for p in first if p.kind in _BY_POSITION] == names
+    named = [parameter for parameter in parameters if parameter.kind not in _VARIADIC]
+    accepted = {parameter.name for parameter in named}
+    required = {parameter.name for parameter in named if parameter.default is parameter.empty}
+    if any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters):
+        accepted.update(names)
+    differing = required.difference(names) | set(names).difference(accepted)
+    if differing:
+        listed = ", ".join(sorted(differing))
+        reason = f"its constructor and its fields differ in {listed}, so it cannot be rebuilt"
+        raise CodecError(reason, message=wire_name)
+    leading = parameters[: len(names)]
+    return [parameter.name for parameter in leading if parameter.kind in _BY_POSITION] == names
 
 
 _VARIADIC = (inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD)

@@ -1,9 +1,12 @@
-"""Sends the inputs and results of flows as state: they arrive as they were, and the receiver runs
-no validator, constructor or `__post_init__` for them. It still checks the types of their fields.
+"""Sends the inputs and results of flows as *state*, so that they arrive as they were.
 
-The form is that of a message. A class whose code may derive attributes has one more field for them,
-with a default, which earlier releases ignore. If not all of them were sent, the constructor runs to
-derive the others, and the fields are then set to what was sent, as in a store.
+The receiver of a message rebuilds it with its constructor. For a flow's value that would run
+validators and `__post_init__` a second time, and could change it. So the receiver sets its fields
+directly, after it has checked their types.
+
+The bytes have the form of a message. A class whose code may derive attributes has one more field
+for them, with a default, which earlier releases ignore. If not all attributes could be sent, the
+constructor runs to derive the others, and the fields are then set to what was sent, as in a store.
 """
 
 from __future__ import annotations
@@ -14,17 +17,19 @@ from collections.abc import Callable
 from functools import cached_property, lru_cache
 from typing import Any
 
+from holon_transports.codec._attributes import attributes_of, is_settable, only_data, slots_of
 from holon_transports.codec._checks import check_of
 from holon_transports.codec._hints import resolved_hints
 from holon_transports.codec._models import EXTRA, UNSET, generic_origin, is_model
-from holon_transports.codec._records import attributes_of, is_data, is_settable, record_of, slots_of
+from holon_transports.codec._records import may_derive, record_of
 from holon_transports.codec._shapes import Field, Shape, shape_of
 from holon_transports.codec.django_values import is_choices
 from holon_transports.codec.registry import REGISTRY, Registry
 from holon_transports.errors import CodecError
 
-# The attributes that are not fields, whether these are all, and the names of the declared ones that
-# are not set. Another form needs another name.
+# The name of the additional field. It holds three things: the attributes that are not fields,
+# whether these are all of them, and the names of the declared attributes that are not set. Another
+# form needs another name.
 _ATTRIBUTES = "+attributes/1"
 
 # The classes of inputs that this process has sent without knowing the flow. Only a result may have
@@ -38,54 +43,42 @@ def sent_shape(cls: type, *, any_class: bool) -> Shape | None:
     if name is not None:
         return _state_shape(cls, name, REGISTRY.is_whole(name))
     origin = generic_origin(cls)
-    if not any_class and (origin is None or REGISTRY.name_of(origin) is None):
+    is_origin_allowed = origin is not None and REGISTRY.name_of(origin) is not None
+    if not (any_class or is_origin_allowed):
         return None
-    if not is_choices(cls):  # which are sent as their values
+    if not is_choices(cls):  # Django's choices are sent as their values.
         _SENT.add_hints([cls])
     name = _SENT.name_of(cls)
     return None if name is None else _state_shape(cls, name, True)
 
 
 def received_shape(name: str, *, is_result: bool) -> Shape | None:
-    """Return the shape of the allowed class that a peer means by a name, or None. A `Page[int]` is
-    received as a `Page` where only that is allowed.
+    """Return the shape of the allowed class that a peer means by a name, or None.
+
+    A `Page[int]` is received as a `Page` where only that is allowed.
     """
-    for wanted in (name, name.partition("[")[0]):
-        for registry in (REGISTRY, _SENT) if is_result else (REGISTRY,):
-            if (cls := registry.find(wanted)) is not None:
-                own = registry.name_of(cls) or cls.__qualname__
-                return _state_shape(cls, own, registry.is_whole(own))
+    registries = (REGISTRY, _SENT) if is_result else (REGISTRY,)
+    without_arguments = name.partition("[")[0]
+    for wanted in (name, without_arguments):
+        for registry in registries:
+            cls = registry.find(wanted)
+            if cls is not None:
+                own_name = registry.name_of(cls) or cls.__qualname__
+                return _state_shape(cls, own_name, registry.is_whole(own_name))
     return None
 
 
 @lru_cache(1024)
 def _state_shape(cls: type, name: str, whole: bool) -> Shape:
-    if issubclass(cls, enum.Enum) or not (is_model(cls) or _derives(cls)):
+    if issubclass(cls, enum.Enum) or not (is_model(cls) or may_derive(cls)):
+        # The constructor only sets the fields, so the shape of a message restores the state.
         return shape_of(cls, name, whole=whole)
     shape = shape_of(cls, name, whole=whole, constructed=False)
-    state = (_ModelState if is_model(cls) else _State)(shape)
-    if not state.derives:
+    state = _ModelState(shape) if is_model(cls) else _State(shape)
+    if not state.may_derive:
         return dataclasses.replace(shape, build=state.build)
     fields = (*shape.fields, Field(_ATTRIBUTES, optional=True))
     return dataclasses.replace(shape, fields=fields, read=state.read, build=state.build)
-
-
-def _derives(cls: Any) -> bool:
-    """Return whether the constructor of a class may do more than set its fields."""
-    if is_model(cls):
-        hooks = cls.__pydantic_post_init__, cls.__pydantic_custom_init__
-        return any(hooks) or bool(cls.__pydantic_decorators__.model_validators)
-    if issubclass(cls, tuple):
-        return "_fields" not in vars(next(base for base in cls.__mro__ if "__new__" in vars(base)))
-    fields = dataclasses.fields(cls)
-    code = getattr(vars(cls).get("__init__"), "__code__", None)
-    return (
-        code is None
-        or code.co_filename != "<string>"  # not the one that `dataclass` generates
-        or hasattr(cls, "__post_init__")
-        or not all(each.init and is_settable(cls, each.name) for each in fields)
-        or not (cls.__dataclass_params__.frozen or cls.__setattr__ is object.__setattr__)
-    )
 
 
 class _State:
@@ -94,66 +87,75 @@ class _State:
     def __init__(self, shape: Shape) -> None:
         self._shape = shape
         self._cls: Any = shape.cls
-        self._fields = [each.name for each in shape.fields if each.name not in (EXTRA, UNSET)]
-        self.derives = _derives(shape.cls)
+        self._fields = [field.name for field in shape.fields if field.name not in (EXTRA, UNSET)]
+        self.may_derive = may_derive(shape.cls)
 
     def read(self, value: Any) -> list[Any]:
-        """Return the values of the fields, and the other attributes that are data or that the
-        constructor would get wrong.
+        """Return the values of the fields, followed by that of `_ATTRIBUTES`.
+
+        An attribute is sent if it is data, or if the constructor would get it wrong.
         """
-        found = self._attributes_of(value)
-        data = {name: item for name, item in found.items() if is_data(item)}
-        if len(data) < len(found):
-            data |= record_of(self._cls).underivable(value, found)
-        absent = [name for name in self._declared if name not in found]
-        return [*self._shape.read(value), [data, len(data) == len(found), absent]]
+        attributes = self._attributes_of(value)
+        sent = only_data(attributes)
+        if len(sent) < len(attributes):
+            sent |= record_of(self._cls).underivable(value, attributes)
+        are_all_sent = len(sent) == len(attributes)
+        absent = [name for name in self._declared_attributes if name not in attributes]
+        return [*self._shape.read(value), [sent, are_all_sent, absent]]
 
     def _attributes_of(self, value: Any) -> dict[str, Any]:
         return attributes_of(value, self._fields)
 
     @cached_property
-    def _declared(self) -> list[str]:
+    def _declared_attributes(self) -> list[str]:
+        """The names that the class declares, and that are not sent as fields."""
         if is_model(self._cls):
             return list(self._cls.__private_attributes__)
-        names = [] if issubclass(self._cls, tuple) else dataclasses.fields(self._cls)
-        return [each.name for each in names if each.name not in self._fields]
-
-    def _is_attribute(self, name: Any) -> bool:
-        return type(name) is str and name not in self._fields and is_settable(self._cls, name)
+        if issubclass(self._cls, tuple):
+            return []
+        declared = dataclasses.fields(self._cls)
+        return [field.name for field in declared if field.name not in self._fields]
 
     @cached_property
-    def _checks(self) -> dict[str, Callable[[Any], bool]]:
-        hints = resolved_hints(self._cls)[0]
-        return {name: check_of(hints[name]).fits for name in self._declared if name in hints}
+    def _attribute_checks(self) -> dict[str, Callable[[Any], bool]]:
+        hints, _ = resolved_hints(self._cls)
+        hinted = [name for name in self._declared_attributes if name in hints]
+        return {name: check_of(hints[name]).fits for name in hinted}
 
-    def _received(self, values: dict[str, Any]) -> tuple[dict[str, Any], bool]:
-        """Remove the attributes from received values. Returns those that the class can have, and
-        whether the value is complete with them.
+    def _accepts_attribute(self, name: Any, attribute: Any) -> bool:
+        if type(name) is not str or name in self._fields or not is_settable(self._cls, name):
+            return False
+        if attribute is None or name not in self._attribute_checks:
+            return True
+        return self._attribute_checks[name](attribute)
+
+    def _pop_attributes(self, values: dict[str, Any]) -> tuple[dict[str, Any], bool]:
+        """Remove `_ATTRIBUTES` from received values.
+
+        Returns the attributes that the class can have, and whether the value is complete with them.
         """
-        sent, is_complete, absent = values.pop(_ATTRIBUTES, ({}, not self.derives, ()))
-        attributes = {
-            name: item
-            for name, item in sent.items()
-            if self._is_attribute(name)
-            if item is None or name not in self._checks or self._checks[name](item)
-        }
+        sent, are_all_sent, absent = values.pop(_ATTRIBUTES, ({}, not self.may_derive, ()))
+        accepted = {name: sent[name] for name in sent if self._accepts_attribute(name, sent[name])}
+        if are_all_sent is not True or len(accepted) < len(sent):
+            return accepted, False
         # The sender's class may be another version, which lacks a field or an attribute.
-        has_all = {*values, *attributes, *absent}.issuperset((*self._fields, *self._declared))
-        return attributes, is_complete is True and has_all and len(attributes) == len(sent)
+        known_to_sender = {*values, *accepted, *absent}
+        return accepted, known_to_sender.issuperset((*self._fields, *self._declared_attributes))
 
     def build(self, values: dict[str, Any]) -> Any:
         """Return the value with these fields, whose types are checked already."""
-        attributes, is_complete = self._received(values)
+        attributes, is_complete = self._pop_attributes(values)
         record = record_of(self._cls)
         if is_complete:
-            made = record.bare(values)
+            instance = record.bare(values)
         else:
-            shape_of(self._cls, self._shape.name)  # raises if the constructor takes other arguments
-            made = record.restore(values, {}, checked=True)
-        for name, item in attributes.items():
-            if name in slots_of(self._cls) or hasattr(made, "__dict__"):
-                object.__setattr__(made, name, item)
-        return made
+            # This raises `CodecError` if the constructor takes other arguments than the fields.
+            shape_of(self._cls, self._shape.name)
+            instance = record.restore(values, {}, checked=True)
+        for name, attribute in attributes.items():
+            if name in slots_of(self._cls) or hasattr(instance, "__dict__"):
+                object.__setattr__(instance, name, attribute)
+        return instance
 
 
 class _ModelState(_State):
@@ -165,44 +167,55 @@ class _ModelState(_State):
     def build(self, values: dict[str, Any]) -> Any:
         """Return the model with these fields. Raises `CodecError` if one has another type."""
         cls = self._cls
-        attributes, is_complete = self._received(values)
-        extra, unset = dict(values.pop(EXTRA, {})), list(values.pop(UNSET, ()))
-        if not all(type(name) is str for name in extra):
+        attributes, is_complete = self._pop_attributes(values)
+        extra = dict(values.pop(EXTRA, {}))
+        unset = list(values.pop(UNSET, ()))
+        if extra and not all(type(name) is str for name in extra):
             raise CodecError("an extra field without a name", message=self._shape.name)
-        # The hints of a model that names a later class are not known before this.
+
+        # The hints of a model that names a later class are not known until it is rebuilt.
         can_check = cls.__pydantic_complete__ or cls.model_rebuild(raise_errors=False)
         misfits = self._misfits(values) if can_check else list(values)
-        if misfits or (self.derives and not is_complete):
-            made = self._validated(values, extra, unset, misfits)
+        if misfits or (self.may_derive and not is_complete):
+            model = self._validated(values, extra, unset, misfits)
+        elif is_complete:
+            model = record_of(cls).bare(values)
         else:
-            made = (record_of(cls).bare if is_complete else record_of(cls).with_fields)(values)
-        made.model_fields_set.clear()
-        made.model_fields_set.update(values.keys() - unset, extra)
-        if made.model_extra is not None:
-            made.model_extra.update(extra)
-        for name, item in attributes.items():
-            is_private = name in cls.__private_attributes__
-            (made.__pydantic_private__ if is_private else vars(made))[name] = item
-        return made
+            model = record_of(cls).with_fields(values)
+
+        fields_set = (values.keys() - unset).union(extra)
+        object.__setattr__(model, "__pydantic_fields_set__", fields_set)
+        if model.__pydantic_extra__ is not None:
+            model.__pydantic_extra__.update(extra)
+        for name, attribute in attributes.items():
+            if name in cls.__private_attributes__:
+                model.__pydantic_private__[name] = attribute
+            else:
+                vars(model)[name] = attribute
+        return model
 
     def _misfits(self, values: dict[str, Any]) -> list[str]:
-        found = record_of(self._cls).misfits(values)
-        return [name for name in found if values[name] is not self._cls.model_fields[name].default]
+        """Return the fields that do not match their hints. Pydantic does not check a default."""
+        misfits = record_of(self._cls).misfits(values)
+        if not misfits:
+            return misfits
+        fields = self._cls.model_fields
+        return [name for name in misfits if values[name] is not fields[name].default]
 
     def _validated(
         self, values: dict[str, Any], extra: dict[str, Any], unset: list[str], misfits: list[str]
     ) -> Any:
-        """Return a model that its class has validated, for what that derives, or because only it
-        can check the `misfits`, such as an `EmailStr`. The other fields keep the sent values.
+        """Return a model that its class has validated.
+
+        That derives its attributes, and checks the `misfits`, which only the class can do for a
+        type such as `EmailStr`. The other fields keep the values that were sent.
         """
-        made = self._shape.build({**values, EXTRA: extra, UNSET: unset})
-        checked = {name: vars(made)[name] for name in misfits}
-        for name in self._misfits(checked):
-            if (
-                isinstance(values[name], str | bytes | int | float)
-                and checked[name] != values[name]
-            ):
+        model = self._shape.build({**values, EXTRA: extra, UNSET: unset})
+        validated = {name: vars(model)[name] for name in misfits}
+        for name in self._misfits(validated):
+            is_scalar = isinstance(values[name], str | bytes | int | float)
+            if is_scalar and validated[name] != values[name]:
                 reason = "the value does not have the declared type, and validation changes it"
                 raise CodecError(reason, message=self._shape.name, field=name)
-        vars(made).update(values | checked)
-        return made
+        vars(model).update(values | validated)
+        return model

@@ -18,6 +18,7 @@ A process has one list, `REGISTRY`, as classes belong to the whole process too.
 from __future__ import annotations
 
 import sys
+import threading
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Any, TypeVar
@@ -30,6 +31,9 @@ from holon_transports.codec._scripts import closest, is_script_name, script_name
 from holon_transports.codec._shapes import Shape, is_serializable, shape_of
 
 C = TypeVar("C", bound=type)
+
+# Held while several threads may change or search a registry.
+REGISTRY_LOCK = threading.RLock()
 
 
 def wire_name(cls: type) -> str | None:
@@ -60,6 +64,7 @@ class Registry:
         self._shapes: dict[type, Shape] = {}
         self._unexplored: list[type] = []  # classes whose hints have not been followed yet
         self._unresolved: list[type] = []  # classes with a hint that cannot be resolved yet
+        self._is_exploring = False
         # Changes with the list, so that users of the list can refresh what they derived.
         self.generation = 0
 
@@ -193,14 +198,24 @@ class Registry:
         """Allow the classes that the hints of allowed classes name, directly or through other
         classes.
         """
-        while self._unexplored:
-            owner = self._unexplored.pop()
-            hints, complete = resolved_hints(owner)
-            for hint in hints.values():
-                for cls in reached_classes(hint):
-                    self._allow(cls)
-            if not complete:
-                self._unresolved.append(owner)
+        if not self._unexplored and not self._is_exploring:
+            return
+        # A second thread has to wait, or it would miss a class that the first is about to allow.
+        with REGISTRY_LOCK:
+            self._is_exploring = True
+            try:
+                while self._unexplored:
+                    self._follow_hints(self._unexplored.pop())
+            finally:
+                self._is_exploring = False
+
+    def _follow_hints(self, owner: type) -> None:
+        hints, are_all_resolved = resolved_hints(owner)
+        for hint in hints.values():
+            for cls in reached_classes(hint):
+                self._allow(cls)
+        if not are_all_resolved:
+            self._unresolved.append(owner)
 
     def _allow(self, cls: type) -> None:
         name = _name_for(cls)

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import datetime as dt
 import sys
-import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import is_dataclass
@@ -21,18 +20,19 @@ import msgpack
 from holon_actors.util.hidden_fields import Audience
 from holon_actors.util.lazy_names import load_own_classes
 from holon_actors.util.wire_names import stable_name
+from holon_transports.codec._attributes import is_data
 from holon_transports.codec._definitions import Definition, Maker
 from holon_transports.codec._frames import Unframer
 from holon_transports.codec._lowering import SIMPLE
 from holon_transports.codec._marks import Code, Mark
-from holon_transports.codec._records import KINDS, NOTES, Record, is_data, record_of, without_class
+from holon_transports.codec._records import KINDS, NOTES, Record, record_of, without_class
 from holon_transports.codec._scripts import closest, same_named, script_name
 from holon_transports.codec._shapes import Field, Shape, is_serializable
 from holon_transports.codec.adapters import adapter_for
 from holon_transports.codec.decoder import Decoder
 from holon_transports.codec.encoder import Encoder
 from holon_transports.codec.limits import Limits
-from holon_transports.codec.registry import REGISTRY, wire_name
+from holon_transports.codec.registry import REGISTRY, REGISTRY_LOCK, wire_name
 from holon_transports.errors import CodecError
 from holon_transports.transport import Buffer
 
@@ -67,9 +67,6 @@ Classes = Literal[
     "none",
     "text",  # none, and a description replaces any value that cannot be decoded
 ]
-
-# Held while the registry is changed or searched for stored values.
-REGISTRY_LOCK = threading.RLock()
 
 _LIMITS = Limits(
     depth_max=100,
