@@ -22,7 +22,7 @@ PART_BYTES = 16 * 2**20
 
 # Nodes of older releases take few buffers with a message. A value that is small enough for them
 # has the others in its content.
-_FEW_BUFFERS = replace(VALUE_LIMITS, buffers_max=UNSPLIT_LIMITS.buffers_max - 100)
+FEW_BUFFERS = replace(VALUE_LIMITS, buffers_max=UNSPLIT_LIMITS.buffers_max - 100)
 _FEW_BUFFERS_BYTES = 128 * 2**20
 
 # Making an encoder or a decoder takes longer than a small value does. One that has seen no message
@@ -61,8 +61,8 @@ def pack(value: Any, *, any_class: bool = False) -> Packed:
     if not encoder.classes:
         _encoders.append(encoder)
     packed = Packed(content, buffers)
-    if buffers and len(buffers) > _FEW_BUFFERS.buffers_max and size_of(packed) < _FEW_BUFFERS_BYTES:
-        encoder = Encoder(_FEW_BUFFERS)
+    if buffers and len(buffers) > FEW_BUFFERS.buffers_max and size_of(packed) < _FEW_BUFFERS_BYTES:
+        encoder = Encoder(FEW_BUFFERS)
         encoder.role = "input" if any_class else "value"
         return Packed(encoder.pack((), value), encoder.buffers)
     return packed

@@ -3,7 +3,10 @@
 For short flows the engine's work for an execution takes longer than the flow. A batch of inputs
 shares it. Each input is still bound and checked as if it had come alone, it runs in its own copy of
 the context variables, and an error belongs to its input. Inputs run concurrently only to fill the
-batches of a flow that has `flows.batch` in it. Results are copied, as the flow may refill them.
+batches of a flow that has `flows.batch` in it.
+
+A flow may refill the object that it has returned, so each result passes through a *keeper* at once.
+A cluster's worker has one that encodes the result. The default one copies it.
 """
 
 from __future__ import annotations
@@ -33,11 +36,12 @@ from holon_actors.runtime.outcomes import (
     is_stop_request,
     outcome_of_error,
 )
-from holon_actors.util.snapshots import snapshot
+from holon_actors.util.snapshots import IMMUTABLE, snapshot
 from holon_actors.util.user_errors import add_note, error_text
 from holon_actors.util.wire_names import wire_named
 
 Apply = Callable[[Any], Any]
+Keeper = Callable[[Any], Any]
 
 
 class SentError:
@@ -63,23 +67,41 @@ def _described(error: BaseException) -> BaseException:
     return described
 
 
+def _copying_keeper() -> Keeper:
+    return _copy_result
+
+
+def _copy_result(result: Any) -> Any:
+    return result if type(result) in IMMUTABLE else snapshot(result, is_result=True)
+
+
 @wire_named("holon_actors.serving.each.Batch")
 @dataclass(slots=True)
 class Batch:
-    """Several inputs for one flow. A batch can be stopped between two inputs, from any thread."""
+    """Several inputs for one flow. A batch can be stopped between two inputs, from any thread.
+
+    Attributes:
+        seconds: After this time, the results so far are returned.
+        raises: Whether an error fails the whole execution, so that the engine can retry it.
+        origins: One for each input, if the inputs are consumed records.
+        progress: Once the batch runs in this process: when it started, its results so far, and how
+            many inputs run at once.
+        begun: How many inputs a sync flow has started in this process.
+        new_keeper: Returns the keeper for one attempt. A worker process uses the default.
+    """
 
     inputs: Sequence[Any]
     clock: Callable[[], float] = field(default=time.monotonic)
-    seconds: float = 0.25  # after that the results so far are returned
+    seconds: float = 0.25
     stopped: bool = False
-    raises: bool = False  # an error fails the execution, so that the engine can retry it
-    origins: Sequence[Origin] | None = None  # one for each input, if they are consumed records
-    # Once it runs in this process: when it started, its results so far, and how many run at once.
+    raises: bool = False
+    origins: Sequence[Origin] | None = None
     progress: tuple[float, list[Any], int] | None = field(default=None, compare=False)
-    begun: int = field(default=0, compare=False)  # inputs of a sync flow, in this process
+    begun: int = field(default=0, compare=False)
+    new_keeper: Callable[[], Keeper] = field(default=_copying_keeper, compare=False)
 
     def __reduce__(self) -> tuple[Any, ...]:
-        # Another process has a clock of its own, and cannot be told to stop: it is ended.
+        # Another process has a clock of its own, and cannot be told to stop. It is killed instead.
         return Batch, (self.inputs, time.monotonic, self.seconds, False, self.raises, self.origins)
 
 
@@ -88,8 +110,8 @@ class Batch:
 class Part(BatchResult):
     """The results of the first inputs of a batch, up to the first error."""
 
-    results: list[Any]
-    error: Exception | None = None  # of the input after those
+    results: list[Any]  # as the keeper has returned them
+    error: Exception | None = None  # raised for the next input
     # How long the flow ran, if all went well.
     seconds: float | None = field(default=None, compare=False)
 
@@ -128,31 +150,37 @@ def _caught(error: BaseException, served: Flow[Any, Any], batch: Batch) -> Excep
 
 
 def _each_sync(served: Flow[Any, Any], apply: Apply | None, external: bool) -> Apply:
-    def one(value: Any, results: list[Any], batch: Batch) -> Exception | None:
+    def run_one(value: Any, results: list[Any], keep: Keeper, batch: Batch) -> Exception | None:
         try:
             valid = coerce_input(served, value)
-        except Exception as error:  # noqa: BLE001  # also whatever a validator of the user's raises
+        except Exception as error:  # noqa: BLE001 - a user's validator may raise anything
             return error
         try:
-            results.append(snapshot((apply or served.apply)(valid), is_result=True))
-        except BaseException as error:  # noqa: BLE001  # the flow's own
+            results.append(keep((apply or served.apply)(valid)))
+        except BaseException as error:  # noqa: BLE001 - the flow may raise anything
             return _caught(error, served, batch)
         return None
 
-    def run(batch: Any) -> Part:  # a hint of its type would be checked each time
+    # With `Batch` as its hint, the engine would validate the argument in each call.
+    def run(batch: Any) -> Part:
         results: list[Any] = []
+        keep = batch.new_keeper()
         started = batch.clock()
-        ends = started + batch.seconds
+        deadline = started + batch.seconds
         origins = batch.origins
-        batch.progress, batch.begun = (started, results, 1), 1
-        for value in map(ExternalInput, batch.inputs) if external else batch.inputs:
+        batch.progress = (started, results, 1)
+        batch.begun = 1
+        inputs = map(ExternalInput, batch.inputs) if external else batch.inputs
+        for value in inputs:
             if origins is not None:
                 current_origin.set(origins[len(results)])
-            if (error := copy_context().run(one, value, results, batch)) is not None:
+            error = copy_context().run(run_one, value, results, keep, batch)
+            if error is not None:
                 return Part(results, error)
-            if batch.clock() > ends:
+            if batch.clock() > deadline:
                 break
-            batch.begun += 1  # before `stopped` is read: the thread that sets it misses no input
+            # The count rises before `stopped` is read, so the thread that sets it misses no input.
+            batch.begun += 1
             if batch.stopped:
                 break
         return Part(results, seconds=batch.clock() - started)
@@ -161,33 +189,35 @@ def _each_sync(served: Flow[Any, Any], apply: Apply | None, external: bool) -> A
 
 
 def _each_async(served: Flow[Any, Any], apply: Apply | None, external: bool, width: int) -> Apply:
-    async def one(value: Any, batch: Batch) -> Part:
+    """Return the function that runs an async flow on a batch, on `width` inputs at a time."""
+
+    async def run_one(value: Any, keep: Keeper, batch: Batch) -> Part:
         try:
             valid = coerce_input(served, ExternalInput(value) if external else value)
-        except Exception as error:  # noqa: BLE001  # also whatever a validator of the user's raises
+        except Exception as error:  # noqa: BLE001 - a user's validator may raise anything
             return Part([], error)
         try:
-            return Part([snapshot(await (apply or served.apply)(valid), is_result=True)])
-        except BaseException as error:  # noqa: BLE001  # the flow's own
+            return Part([keep(await (apply or served.apply)(valid))])
+        except BaseException as error:  # noqa: BLE001 - the flow may raise anything
             return Part([], _caught(error, served, batch))
 
     async def run(batch: Any) -> Part:
         results: list[Any] = []
+        keep = batch.new_keeper()
         started = batch.clock()
-        ends = started + batch.seconds
-        batch.progress = started, results, width
+        deadline = started + batch.seconds
+        batch.progress = (started, results, width)
         for start in range(0, len(batch.inputs), width):
             if width == 1:
-                parts = [await steps_in(copy_context(), one(batch.inputs[start], batch))]
+                parts = [await steps_in(copy_context(), run_one(batch.inputs[start], keep, batch))]
             else:
-                parts = await gather_all(
-                    [one(each, batch) for each in batch.inputs[start : start + width]]
-                )
+                values = batch.inputs[start : start + width]
+                parts = await gather_all([run_one(value, keep, batch) for value in values])
             for part in parts:
                 if part.error is not None:
                     return Part(results, part.error)
                 results += part.results
-            if batch.stopped or batch.clock() > ends:
+            if batch.stopped or batch.clock() > deadline:
                 break
         return Part(results, seconds=batch.clock() - started)
 

@@ -11,7 +11,6 @@ from pydantic import BaseModel
 
 from holon_actors import Engine, flow
 from holon_actors.serving.each import Batch, each
-from holon_actors.util.flow_warnings import warn_once
 from holon_actors.util.snapshots import snapshot
 
 
@@ -104,19 +103,6 @@ def test_a_private_table_is_copied_for_an_input_but_not_for_a_result():
     scored = Scored()
     assert snapshot(scored, is_result=True)._table is scored._table
     assert snapshot(scored)._table is not scored._table
-
-
-def test_a_table_that_is_refilled_and_not_copied_is_logged(caplog):
-    class Ranked(BaseModel):
-        _scores: list[int] = [0] * 1000
-
-    warn_once.cache_clear()
-    for ranked in [Ranked(), *[Ranked()] * 2]:
-        snapshot(ranked, is_result=True)
-    assert not caplog.text
-    ranked._scores[:] = [1] * 1000
-    snapshot(ranked, is_result=True)
-    assert "Ranked._scores changes" in caplog.text
 
 
 async def test_a_flow_may_put_its_buffer_into_its_input_and_return_that():

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextvars import copy_context
-from dataclasses import replace
-from traceback import format_exception_only
 from typing import Any
 
 from holon_transports import CodecError
@@ -13,10 +11,11 @@ from holon_transports import CodecError
 from holon_actors.actors.remote.error_codec import describe
 from holon_actors.distributed import messages
 from holon_actors.distributed.nested_jobs import Nesting, current_nesting
-from holon_actors.distributed.packed import Packed, pack, pack_parts, unpack
+from holon_actors.distributed.packed import Packed, pack, unpack
 from holon_actors.distributed.slices import input_of_slice, join_neighbours, sliced
+from holon_actors.distributed.worker.batch_results import BatchResults
 from holon_actors.distributed.worker.task_log import TaskLog
-from holon_actors.flows import Err, Flow
+from holon_actors.flows import Flow
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.flows.running import Origin
 from holon_actors.mesh.plain_results import without_classes
@@ -24,7 +23,6 @@ from holon_actors.runtime import CpuTimeExceeded, Execution, MemoryLimitExceeded
 from holon_actors.serving import Answer, Batch, Call, Code, FlowNotServed, FlowServer, Part
 from holon_actors.serving.catalog import ServedFlow
 from holon_actors.trace_context import TraceContext
-from holon_actors.util.secret_errors import without_secrets
 
 # Limits of an execution. Several tasks may have reached them together, and one of them alone not.
 _OF_EXECUTIONS = (MemoryLimitExceeded, CpuTimeExceeded)
@@ -68,6 +66,8 @@ class BatchRunner:
         self._waited_s = 0.0  # for a slot, a thread or the event loop
         self._one_by_one = server.retries
         self._batch: Batch | None = None
+        flow_kind = None if served is None else served.flow.body.kind
+        self._results = BatchResults(flow_kind, is_plain=message.plain)
         self._execution: Execution[Any] | None = None
 
     def start(self) -> None:
@@ -109,6 +109,7 @@ class BatchRunner:
         first = self._next - self._message.start
         items = self._items[first : first + (1 if self._one_by_one else self._stop - self._next)]
         self._batch = Batch(items, self._clock, _SLOW_S, raises=self._server.retries)
+        self._batch.new_keeper = self._results.new_keeper
         self._called_at = self._clock()
         self._call(self._batch)
 
@@ -170,13 +171,12 @@ class BatchRunner:
             self._execution.cancel()
 
     def _end(self, answer: Answer) -> None:
-        value = copy_context().run(_plain, answer.value) if self._message.plain else answer.value
         match answer.code:
-            case Code.OK if isinstance(value, Part):
+            case Code.OK if isinstance(answer.value, Part):
                 self._log_failed_items(answer.value.results)
-                self._end_part(value)
+                self._end_part(answer.value)
             case Code.OK:
-                self._done_slice(value)
+                self._done_slice(answer.value)
             case Code.OVERLOADED | Code.DRAINING | Code.NOT_FOUND:
                 retry_s = answer.retry_after or 0.0
                 self._send(messages.BatchRefused(self._message.lease, str(answer.error), retry_s))
@@ -195,17 +195,8 @@ class BatchRunner:
 
     def _log_failed_items(self, results: list[Any]) -> None:
         """Log the errors that a job gets as results, as the coordinator does not read those."""
-        kind = None if self._served is None else self._served.flow.body.kind
-        if kind not in ("keep_going", "result"):
-            return
-        for index, result in enumerate(results, self._next):
-            if isinstance(result, Err):
-                error = "".join(format_exception_only(without_secrets(result.error))).rstrip()
-            elif kind == "keep_going" and "value" not in result:
-                error = f"{result['type']}: {result['message']}"
-            else:
-                continue
-            self._log.add_error(f"item {index} failed: {error}")
+        for index, error in self._results.failures(results):
+            self._log.add_error(f"item {self._next + index} failed: {error}")
 
     def _may_split(self) -> bool:
         """Return whether the tasks that ran together may run again, one at a time."""
@@ -214,6 +205,8 @@ class BatchRunner:
         return not self._flow().meta.at_most_once
 
     def _done_slice(self, result: Any) -> None:
+        if self._message.plain:
+            result = copy_context().run(without_classes, result)
         try:
             self._done(self._slice_stop, pack(result), None)
         except CodecError as error:
@@ -234,7 +227,7 @@ class BatchRunner:
         if returned:
             self._stop = self._next + left
         try:
-            for packed, count in pack_parts(part.results):
+            for packed, count in self._results.packed(part.results):
                 left -= count
                 self._done(self._next + count, packed, None if left else error, returned=returned)
                 self._next += count
@@ -265,10 +258,3 @@ class BatchRunner:
 def _decoded(packed: Packed) -> Any:
     """Decode an input. What its validators set in the context does not stay in the worker."""
     return copy_context().run(unpack, packed, at_worker=True)
-
-
-def _plain(value: Any) -> Any:
-    """Return results without the classes of their flow."""
-    if isinstance(value, Part):
-        return replace(value, results=without_classes(value.results))
-    return without_classes(value)

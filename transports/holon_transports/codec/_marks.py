@@ -15,6 +15,10 @@ from msgpack import ExtType
 
 from holon_transports.errors import CodecError
 
+# The first bytes of a single packed value that defines no class: an array of two items, of which
+# the first is the class id 0.
+CLASSLESS = b"\x92\x00"
+
 
 class Code(IntEnum):
     """The kind of value that an array with a mark stands for. Part of the wire protocol."""

@@ -38,6 +38,7 @@ class _Known(NamedTuple):
     class_id: int
     read: Callable[[Any], list[Any]]
     shape: Shape
+    definition: bytes
     take: Callable[[Any], list[Any] | None] | None  # faster than `read`, for most values
 
 
@@ -86,6 +87,11 @@ class Encoder:
         """The number of classes defined so far."""
         return len(self._known)
 
+    @property
+    def definitions(self) -> bytes:
+        """The packed definitions of these classes, in the order in which they were sent."""
+        return b"".join(known.definition for known in self._known.values())
+
     def pack(self, header: tuple[Any, ...], value: object) -> bytes:
         """Pack a message as `[*header, class id, payload]`, preceded by the definitions that it
         needs.
@@ -99,7 +105,7 @@ class Encoder:
             if known is None:
                 packed: bytes = self._packer.pack([*header, *self._class_and_payload(value)])
             else:
-                class_id, read, shape, take = known
+                class_id, read, shape, _, take = known
                 fields = None if take is None else take(value)
                 if fields is None:
                     fields = read(value)
@@ -294,11 +300,10 @@ class Encoder:
             return None
         self._check_definition(shape)
         take = None if kind is None else kind.take
-        known = _Known(len(self._known) + 1, shape.read, shape, take)
-        names = [field.name for field in shape.fields]
-        optional = [index for index, field in enumerate(shape.fields) if field.optional]
-        definition = {known.class_id: [sent_name(shape), shape.kind, names, optional]}
-        self._new[key] = self._packer.pack(definition)
+        class_id = len(self._known) + 1
+        parts = [sent_name(shape), shape.kind, [*shape.field_names], [*shape.optional_indexes]]
+        definition = self._new[key] = self._packer.pack({class_id: parts})
+        known = _Known(class_id, shape.read, shape, definition, take)
         self._known[key] = known
         self._names_size += shape.names_size
         return known

@@ -1,0 +1,134 @@
+"""Keeps the results of a batch as bytes until they are sent.
+
+A flow may refill one array or dict for each of its inputs, but the results of a batch are sent
+together at its end. So each result is encoded as soon as the flow returns it, and those bytes are
+its copy. Results that cannot change wait as they are, since encoding them together is faster. So
+do the results that come from a worker process, which are copies already.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextvars import copy_context
+from itertools import groupby
+from traceback import format_exception_only
+from typing import Any, NamedTuple
+
+from holon_transports import CodecError
+from holon_transports.codec.lists import ListEncoder
+
+from holon_actors.distributed.packed import FEW_BUFFERS, PART_BYTES, Packed, pack_parts
+from holon_actors.flows import Err
+from holon_actors.mesh.plain_results import without_classes
+from holon_actors.util.secret_errors import without_secrets
+from holon_actors.util.snapshots import IMMUTABLE
+
+# A part ends once it has this many buffers. With those of its last result, which `FEW_BUFFERS`
+# limits, that is still few enough for a node of an older release.
+_PART_BUFFERS = 64
+
+
+class _EncodedResult(NamedTuple):
+    """One result of a batch. Those with the same `part` are sent in one message."""
+
+    part: ListEncoder
+    data: bytes | CodecError
+    failure: str | None  # the text of the error, if the result stands for one
+
+
+class BatchResults:
+    """Encodes the results of one batch.
+
+    Args:
+        flow_kind: The kind of the flow's outermost combinator, if the worker has composed it.
+        is_plain: Whether the caller has none of the flow's classes.
+    """
+
+    def __init__(self, flow_kind: str | None, *, is_plain: bool) -> None:
+        self._flow_kind = flow_kind
+        self._returns_errors = flow_kind in ("keep_going", "result")
+        self._is_plain = is_plain
+
+    def new_keeper(self) -> Callable[[Any], Any]:
+        """Return a function that turns each result into what stands for it until it is sent.
+
+        The function runs in the flow's thread. Each attempt needs its own, since the thread of an
+        attempt that has timed out may still return a result.
+        """
+        part: ListEncoder | None = None
+
+        def keep(result: Any) -> Any:
+            nonlocal part
+            # After one encoded result all are encoded, or each change would need a new message.
+            if part is None and type(result) in IMMUTABLE:
+                return result
+            if part is None or part.size >= PART_BYTES or len(part.buffers) >= _PART_BUFFERS:
+                part = ListEncoder(FEW_BUFFERS, role="value")
+            return self._encode(result, part)
+
+        return keep
+
+    def _encode(self, result: Any, part: ListEncoder) -> _EncodedResult:
+        failure = self._failure_of(result) if self._returns_errors else None
+        if self._is_plain:
+            result = without_classes(result)
+        try:
+            return _EncodedResult(part, part.encode(result), failure)
+        except CodecError as error:
+            # The flow has not failed, so this error must not cause a retry. `packed` raises it.
+            return _EncodedResult(part, error, failure)
+
+    def failures(self, results: list[Any]) -> Iterator[tuple[int, str]]:
+        """Yield the position and the text of each error that a job gets as a result."""
+        if not self._returns_errors:
+            return
+        for index, result in enumerate(results):
+            failure = result.failure if type(result) is _EncodedResult else self._failure_of(result)
+            if failure is not None:
+                yield index, failure
+
+    def _failure_of(self, result: Any) -> str | None:
+        if isinstance(result, Err):
+            return "".join(format_exception_only(without_secrets(result.error))).rstrip()
+        if self._flow_kind == "keep_going" and "value" not in result:
+            return f"{result['type']}: {result['message']}"
+        return None
+
+    def packed(self, results: list[Any]) -> Iterator[tuple[Packed, int]]:
+        """Yield consecutive results as one value, with their number.
+
+        Raises `CodecError` for the result after those that were yielded.
+        """
+        if _EncodedResult not in map(type, results):
+            yield from self._pack_now(results)
+            return
+        for part, neighbours in groupby(results, _part_of):
+            if part is None:
+                yield from self._pack_now(list(neighbours))
+            else:
+                yield from _joined(part, neighbours)
+
+    def _pack_now(self, results: list[Any]) -> Iterator[tuple[Packed, int]]:
+        if self._is_plain:
+            # What a serializer sets in the context must not stay in the worker.
+            results = copy_context().run(without_classes, results)
+        return pack_parts(results)
+
+
+def _part_of(result: Any) -> ListEncoder | None:
+    return result.part if type(result) is _EncodedResult else None
+
+
+def _joined(part: ListEncoder, results: Iterator[_EncodedResult]) -> Iterator[tuple[Packed, int]]:
+    """Yield the results up to the first that could not be encoded, and then raise its error."""
+    elements = []
+    error = None
+    for result in results:
+        if isinstance(result.data, CodecError):
+            error = result.data
+            break
+        elements.append(result.data)
+    if elements:
+        yield Packed(part.join(elements), list(part.buffers) or None), len(elements)
+    if error is not None:
+        raise error
