@@ -6,6 +6,7 @@ from itertools import pairwise
 import pytest
 
 from holon_actors import flow, flows
+from holon_actors.durable.host import job_run
 from holon_actors.durable.rows import Head, JobRows, life_cycle, pack, unpack
 from tests.durable.kit import simulated
 
@@ -137,6 +138,23 @@ async def test_jobs_pass_a_limit_in_their_order_and_keep_it_busy(world, limit, s
     starts.sort(key=lambda start: start[::-1])  # those of one burst start at the same time
     assert inputs(starts) == [*range(25)]
     assert starts[-1][1] - starts[0][1] < 9
+
+
+@pytest.mark.parametrize("limit", LIMITS[:2], ids=str)
+@simulated
+async def test_a_job_that_is_slow_to_load_is_not_overtaken(world, limit, monkeypatch):
+    job, starts = limited(world, limit, seconds=0.01)
+    jobs = await world.client.submit_many(job, ["large" * 2_000, "small"])
+    read_job = job_run.read_job
+
+    async def read_slowly(*arguments):
+        await asyncio.sleep(0.5)
+        return await read_job(*arguments)
+
+    monkeypatch.setattr(job_run, "read_job", read_slowly)
+    await world.start(job)
+    await asyncio.gather(*jobs)
+    assert [text[:5] for text in inputs(starts)] == ["large", "small"]
 
 
 @pytest.mark.slow

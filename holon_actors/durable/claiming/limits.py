@@ -100,6 +100,10 @@ class JobLimits:
         usage.grants.append(self._connection.local_time())
         return release
 
+    async def wait_for_granted(self, limit: Limit) -> None:
+        """Return when each call of `acquire` that has been granted a slot has returned."""
+        await self._usage_of(limit).slots.waiters.wait_for_served()
+
     def _usage_of(self, limit: Limit) -> _Usage:
         if limit not in self._usage:
             self._usage[limit] = _Usage(self._new_slots(limit))

@@ -7,7 +7,7 @@ import math
 from bisect import bisect_left, insort
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Hashable, Iterable, Mapping, Sequence
-from itertools import chain, islice, pairwise
+from itertools import chain, islice, pairwise, takewhile
 from typing import Any, NamedTuple
 
 from holon_actors.durable.claiming.claimer import Claimer
@@ -36,8 +36,6 @@ from holon_actors.storage.store import Range, Row, Write
 
 _REMEMBERED_MAX = 100_000  # queues
 _EARLIER = 16  # jobs in one read
-_LOADING_WAITS_S = (0.001,) * 20 + (0.01,) * 20  # for the jobs that were claimed before another
-_SAME_GRANT_S = 0.001  # for earlier jobs that have got their slots at the same time
 _QUICK_RATE_S = 0.02  # between starts; those that a job gives back at such a rate are lost
 _QUICK_GRANTS = 5  # of a limit, see `JobLimits.recent_grants`
 
@@ -51,9 +49,20 @@ _MANY_TURNS = 20  # enough for a batch of quick jobs
 _ANY_VERSION = keys.version(None, is_any=True)
 
 
+class _Pending(NamedTuple):
+    """A job for which later jobs of its queue wait."""
+
+    head: Head
+    is_over: asyncio.Event
+
+
 class StartOrder:
-    """The jobs that have waited for a limit on this engine before their start. Another engine may
-    have taken one from the store since.
+    """Lets the jobs of a queue pass their limits in order, before their start.
+
+    A job can fall behind at three points. After its claim, it may take longer to load than a later
+    job. After a grant, it may be woken after a later job that got its slot at the same time. In
+    both cases the later job waits for it in memory. And it may have gone back to the store to wait
+    for the limit, from where another engine may have taken it. Then the later job goes there too.
     """
 
     def __init__(self, claimer: Claimer, limits: JobLimits) -> None:
@@ -62,26 +71,39 @@ class StartOrder:
         self._first_ranks: dict[str, int] = {}  # by limit, of the job that is next
         self._last_ranks: dict[Hashable, int] = {}  # by limit and queue
         self._waiting: dict[Hashable, list[_Entry]] = {}  # by limit and queue, sorted
-        self._loading: dict[str, Head] = {}  # claimed in this order, and not yet at a limit
+        self._loading: dict[str, _Pending] = {}  # claimed in this order, and not yet at a limit
+        self._granted: dict[Hashable, list[_Pending]] = {}  # by limit and queue; not yet past it
 
     @property
     def returning(self) -> int:
         """The number of jobs that are on their way from the store back to a limit."""
-        return sum(head.held_at is not None for head in self._loading.values())
+        return sum(job.head.held_at is not None for job in self._loading.values())
 
-    def note_claims(self, job_ids: Iterable[str]) -> None:
-        """Note the jobs that one poll has chosen, in their order."""
-        jobs = map(self._claimer.owned.get, (*self._loading, *job_ids))
-        self._loading = {j.head.id: j.head for j in jobs if j and life_cycle.is_starting(j.head)}
+    def note_claim(self, head: Head) -> None:
+        """Note the next job that a poll has claimed. `stop_waiting_for` has to follow."""
+        if head.id in self._claimer.owned and life_cycle.is_starting(head):
+            self._loading.setdefault(head.id, _Pending(head, asyncio.Event()))
+
+    def stop_waiting_for(self, head: Head) -> None:
+        """Note that a claimed job has reached a limit, or is not about to reach one."""
+        if head.id in self._loading:
+            self._loading.pop(head.id).is_over.set()
 
     async def arrive(self, head: Head) -> None:
         """Let the jobs of a queue reach their first limits in the order of their claims."""
-        for delay_s in _LOADING_WAITS_S if head.id in self._loading else ():
-            peers = (each for each in self._loading.values() if _is_starting_peer(each, head))
-            if next((each for each in peers if each.id in self._claimer.owned), head) is head:
-                break
-            await asyncio.sleep(delay_s)
-        self._loading.pop(head.id, None)
+        while (previous := self._claimed_before(head)) is not None:
+            await previous.is_over.wait()
+        self.stop_waiting_for(head)
+
+    def _claimed_before(self, head: Head) -> _Pending | None:
+        """Return the nearest job of the same queue that was claimed earlier, and still loads."""
+        if head.id not in self._loading:
+            return None
+        earlier = takewhile(lambda job: job.head.id != head.id, self._loading.values())
+        for job in reversed(list(earlier)):
+            if _is_starting_peer(job.head, head):
+                return job
+        return None
 
     def rank(self, head: Head, limit: str) -> None:
         """Give a job with a key its position among those that wait for a limit: behind the last one
@@ -121,9 +143,7 @@ class StartOrder:
             return False
         await acquire()
         _discard(waiting, own)
-        if limit.size > 1 and (before if limit.rate else bisect_left(waiting, own)):
-            await asyncio.sleep(_SAME_GRANT_S + min(before, limit.size) * 1e-5)  # in their order
-        if await self._is_behind(waiting, head, limit) and life_cycle.is_starting(head):
+        if await self._would_overtake(waiting, head, limit):
             insort(self._waiting.setdefault(queue, waiting), own)
             return False
         if not waiting and self._waiting.get(queue) is waiting:
@@ -131,6 +151,26 @@ class StartOrder:
         if head.held_at is None:
             self.note_next(limit.name, head.held_rank)
         return True
+
+    async def _would_overtake(self, waiting: list[_Entry], head: Head, limit: Limit) -> bool:
+        """Return whether a job that has got a slot has to give it back. Jobs that have got their
+        slots together find that out one after another, in their order.
+        """
+        queue = limit.name, _queue_of(head)
+        granted = self._granted.setdefault(queue, [])
+        own = _Pending(head, asyncio.Event())
+        granted.append(own)
+        try:
+            if bisect_left(waiting, _entry_of(head)):  # they may have got their slots too
+                await self._limits.wait_for_granted(limit)
+            while earlier := [job for job in granted if _entry_of(job.head) < _entry_of(head)]:
+                await max(earlier, key=lambda job: _entry_of(job.head)).is_over.wait()
+            return await self._is_behind(waiting, head, limit) and life_cycle.is_starting(head)
+        finally:
+            own.is_over.set()
+            granted.remove(own)
+            if not granted:
+                del self._granted[queue]
 
     def _has_no_order(self, limit: Limit) -> bool:
         """Return whether jobs without a key pass a limit as they come. If several engines fill it,
@@ -324,7 +364,6 @@ class ReadyJobs:
                 writes.append(self._remove(each.job, job))
             if each.slot is not None and claimed is None:
                 self._limits.free_reserved(each.job.id)
-        self._order.note_claims(each.job.id for each in chosen)
         # Unlike `gather`, a cancelled poll cancels no claim.
         for write in reversed(writes):
             if write is not None and not write.done():
@@ -346,7 +385,10 @@ class ReadyJobs:
         if job.head.stopping and not capacity.takes_stopping_jobs:
             return None
         job.put(chosen.job.row_key, None)
-        return self._claimer.claim(job)
+        claimed = self._claimer.claim(job)
+        if claimed is not None:
+            self._order.note_claim(job.head)
+        return claimed
 
     def _remove(self, ready: ReadyJob, job: JobRows | None) -> asyncio.Future[bool] | None:
         """Remove a row that the job's own writes know nothing of. An admission may follow the

@@ -34,6 +34,8 @@ class Waiters(Generic[T]):
 
     def __init__(self) -> None:
         self._by_priority: dict[int, OrderedDict[Hashable, deque[asyncio.Future[T]]]] = {}
+        self._served: set[asyncio.Future[T]] = set()  # popped, and their tasks have not run since
+        self._all_resumed = asyncio.Event()
 
     def add(self, future: asyncio.Future[T], priority: int, queue: Hashable) -> None:
         """Put a future behind the others of its queue. A new queue has the last turn."""
@@ -65,7 +67,23 @@ class Waiters(Generic[T]):
         future = futures.popleft()
         if futures:
             queues[queue] = futures
+        self._served.add(future)
+        self._all_resumed.clear()
         return future
+
+    async def result_of(self, future: asyncio.Future[T]) -> T:
+        """Wait for a future that was added."""
+        try:
+            return await future
+        finally:
+            self._served.discard(future)
+            if not self._served:
+                self._all_resumed.set()
+
+    async def wait_for_served(self) -> None:
+        """Return when the tasks of all futures that were popped have got their results."""
+        if self._served:
+            await self._all_resumed.wait()
 
 
 class Slots:
@@ -73,7 +91,7 @@ class Slots:
 
     def __init__(self, size: int) -> None:
         self._free = size
-        self._waiters = Waiters[None]()
+        self.waiters = Waiters[None]()
 
     @property
     def is_full(self) -> bool:
@@ -92,9 +110,9 @@ class Slots:
         if (release := self.take_free()) is not None:
             return release
         future = asyncio.get_running_loop().create_future()
-        self._waiters.add(future, priority, queue)
+        self.waiters.add(future, priority, queue)
         try:
-            await future
+            await self.waiters.result_of(future)
         except asyncio.CancelledError:
             if not future.cancelled():
                 self._release()
@@ -102,7 +120,7 @@ class Slots:
         return self._release
 
     def _release(self) -> None:
-        future = self._waiters.pop()
+        future = self.waiters.pop()
         if future is None:
             self._free += 1
         else:
@@ -166,7 +184,7 @@ class CrashedSteps:
 
     def slots(self) -> dict[Limit, CrashedSlots]:
         """Return the slots of each limit."""
-        return {limit: CrashedSlots(self, limit) for limit in self._waiters}
+        return {limit: CrashedSlots(self, limit, self._waiters[limit]) for limit in self._waiters}
 
     async def acquire(self, limit: Limit, priority: int, queue: Hashable) -> Release:
         """Wait for a slot, and return the function that frees it."""
@@ -174,7 +192,7 @@ class CrashedSteps:
         self._waiters[limit].add(future, priority, queue)
         self._admit()
         try:
-            await future
+            await self._waiters[limit].result_of(future)
         except asyncio.CancelledError:
             self._running -= not future.cancelled()
             self._admit()
@@ -205,6 +223,7 @@ class CrashedSlots(NamedTuple):
 
     steps: CrashedSteps
     limit: Limit
+    waiters: Waiters[None]
 
     async def acquire(self, priority: int, queue: Hashable = None) -> Release:
         """Wait for a slot, and return the function that frees it."""

@@ -35,7 +35,7 @@ from holon_actors.durable.host.step_run import (
 )
 from holon_actors.durable.host.waits import WaitResult, Waits
 from holon_actors.durable.replay import Finished, JobCall, Pause, Permit, Program, ReadResult, Start
-from holon_actors.durable.rows import JobInput, JobRecord, JobRows, Outcome, OutputState
+from holon_actors.durable.rows import JobInput, JobRecord, JobRows, Outcome, OutputState, life_cycle
 from holon_actors.flows import Flow
 
 LINGER_S = 50.0  # for which a waiting job stays in memory
@@ -450,8 +450,18 @@ class JobRun:
             _log.exception("job %r is dropped after an internal error", self.head.id)
             self.drop()  # it is recovered through its ownership row
             return
+        if not self._is_on_way_to_limit():
+            self._services.wait_list_jobs.order.stop_waiting_for(self.head)
         if not self.new_steps:  # else their starts can share the commit
             self.journal.flush()
+
+    def _is_on_way_to_limit(self) -> bool:
+        """Return whether its first step may reach a limit without waiting for another job."""
+        if not life_cycle.is_starting(self.head) or self.is_closing:
+            return False
+        if self._program is None or self._is_scheduled or self.operations.steps:
+            return True
+        return self._inbox.reading is not None
 
     def _run_code(self, program: Program) -> None:
         operations = self.operations

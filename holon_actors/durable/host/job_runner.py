@@ -467,6 +467,7 @@ class JobRunner:
                 run.operations.close()
                 self.runs[job.head.id] = quick
                 quick.start()
+                self._services.wait_list_jobs.order.stop_waiting_for(job.head)
             else:
                 run.start(given, [], None)
 
@@ -507,6 +508,7 @@ class JobRunner:
         self._waiting.pop(run, None)
         self.capacity.note_use(run.head, 0)
         self._services.steps.limits.free_reserved(run.head.id)
+        self._services.wait_list_jobs.order.stop_waiting_for(run.head)
         if not self.runs:
             self._is_empty.set()
 
