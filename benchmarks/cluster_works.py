@@ -86,6 +86,15 @@ CLUSTER_WORKS = (
         pool=10_000,
     ),
     _tasks(
+        "cluster-jobs-order",
+        "cluster: orders, one job each",
+        1,
+        holon=2_000,
+        ray=1_000,
+        dask=500,
+        pool=3_000,
+    ),
+    _tasks(
         "cluster-1ms",
         "cluster: 1 ms tasks, no manual batching",
         2,

@@ -1,5 +1,8 @@
 """The part of the table that is about durable jobs and entities."""
 
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+
 from benchmarks.units import COMMITS, MILLISECONDS, PERCENT, SECONDS, THOUSANDS_PER_S
 from benchmarks.work import OURS, Absolute, Entrant, Relative, Work
 
@@ -41,6 +44,14 @@ def _changes(name: str, title: str, factor: float) -> Work:
         ),
         targets=(Relative(factor=factor, peers=(BARE,)),),
     )
+
+
+def _with_orders(works: Iterable[Work]) -> Iterator[Work]:
+    """Yield the same works with orders instead of integers. They have no targets."""
+    for work in works:
+        title = work.title.replace("Durable steps", "Order steps")
+        title = title.replace("Entity changes", "Entity orders")
+        yield replace(work, name=f"{work.name}-order", title=title, targets=())
 
 
 def _claiming(store: str, title: str) -> tuple[Work, ...]:
@@ -131,11 +142,25 @@ def _testing(name: str, title: str, runs: int, bound_s: float) -> Work:
     )
 
 
-DURABLE_WORKS = (
+STEP_WORKS = (
     _steps("sqlite", "SQLite, one job", 1, 2.0),
     _steps("sqlite", "SQLite, 64 jobs", 64, 10.0),
     _steps("postgres", "PostgreSQL, one job", 1, 1.0),
     _steps("postgres", "PostgreSQL, 64 jobs", 64, 10.0),
+)
+
+ENTITY_WORKS = (
+    _changes("sqlite-1-1", "SQLite, one caller", 0.4),
+    _changes("sqlite-64-64", "SQLite, 64 keys", 1.7),
+    _changes("sqlite-1-64", "SQLite, one hot key", 2.0),
+    _changes("postgres-1-1", "PostgreSQL, one caller", 0.25),
+    _changes("postgres-64-64", "PostgreSQL, 64 keys", 4.0),
+    _changes("postgres-1-64", "PostgreSQL, one hot key", 2.0),
+)
+
+DURABLE_WORKS = (
+    *STEP_WORKS,
+    *_with_orders(STEP_WORKS),
     *_claiming("sqlite", "SQLite"),
     *_claiming("postgres", "PostgreSQL"),
     *_lists("sqlite", "SQLite"),
@@ -144,10 +169,6 @@ DURABLE_WORKS = (
     _output("postgres", "PostgreSQL"),
     _testing("test-engine", "A test of a job with three steps", 50, 0.05),
     _testing("pytest-plugin", "Loading the pytest plugin", 5, 0.01),
-    _changes("sqlite-1-1", "SQLite, one caller", 0.4),
-    _changes("sqlite-64-64", "SQLite, 64 keys", 1.7),
-    _changes("sqlite-1-64", "SQLite, one hot key", 2.0),
-    _changes("postgres-1-1", "PostgreSQL, one caller", 0.25),
-    _changes("postgres-64-64", "PostgreSQL, 64 keys", 4.0),
-    _changes("postgres-1-64", "PostgreSQL, one hot key", 2.0),
+    *ENTITY_WORKS,
+    *_with_orders(ENTITY_WORKS),
 )

@@ -1,6 +1,6 @@
 """The part of the table that compares the durable engine with job queues."""
 
-from benchmarks.units import MILLISECONDS, PERCENT, THOUSANDS_PER_S, Unit
+from benchmarks.units import MICROSECONDS, MILLISECONDS, PERCENT, THOUSANDS_PER_S, Unit
 from benchmarks.work import OURS, Entrant, Relative, Work
 
 PGQUEUER = "PgQueuer"
@@ -82,6 +82,28 @@ QUEUE_WORKS = (
         _times(0.7, PGQUEUER),
         _times(1, *OTHERS),
     ),
+    _work(
+        "submit-many-order",
+        "submits of orders in batches",
+        THOUSANDS_PER_S,
+        {OURS: 5_000, PGQUEUER: 5_000, PROCRASTINATE: 2_000, DBOS: 1_000},
+    ),
+    _work(
+        "submit-many-cpu-order",
+        "CPU time to submit an order",
+        MICROSECONDS,
+        {OURS: 10_000, PGQUEUER: 10_000},
+        _times(0.15, PGQUEUER),
+    ),
+    _work("drain-1-order", "drain of orders, one worker", THOUSANDS_PER_S, BACKLOGS),
+    _work("drain-2-order", "drain of orders, two workers", THOUSANDS_PER_S, BACKLOGS),
+    _work(
+        "drain-cpu-order",
+        "CPU time to drain an order",
+        MICROSECONDS,
+        {OURS: 8_000, PGQUEUER: 8_000},
+        _times(0.6, PGQUEUER),
+    ),
     Work(
         name="queue-keys",
         title="Queue: drain with 1,000 keys",
@@ -120,5 +142,6 @@ QUEUE_WORKS = (
         SQLITE_BACKLOGS,
         _times(1.5, HUEY),
     ),
+    _work("drain-1-sqlite-order", "drain of orders, SQLite", THOUSANDS_PER_S, SQLITE_BACKLOGS),
     _work("drain-2-sqlite", "drain, two workers, SQLite", THOUSANDS_PER_S, SQLITE_BACKLOGS),
 )

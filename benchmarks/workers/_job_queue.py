@@ -45,8 +45,11 @@ class JobQueue:
 
     def wait_started(self, jobs: int) -> None:
         """Wait until so many jobs have started. This does not query the database."""
-        size = jobs * struct.calcsize(queue_apps.START_FORMAT)
-        self._wait(lambda: self._starts.stat().st_size >= size)
+        self._wait(lambda: self.count_started() >= jobs)
+
+    def count_started(self) -> int:
+        """Return how many jobs have started."""
+        return self._starts.stat().st_size // struct.calcsize(queue_apps.START_FORMAT)
 
     def wait_finished(self, jobs: int) -> None:
         """Wait until the queue has recorded the end of all its jobs."""
@@ -74,7 +77,9 @@ class JobQueue:
 
 
 @contextmanager
-def new_queue(system: str, store: str, *, flows: int, is_silent: bool) -> Iterator[JobQueue]:
+def new_queue(
+    system: str, store: str, *, flows: int, is_silent: bool, has_orders: bool
+) -> Iterator[JobQueue]:
     """A queue on "postgres", "sqlite" or "valkey". A process can have only one."""
     with ExitStack() as stack:
         if store == "valkey":
@@ -89,6 +94,7 @@ def new_queue(system: str, store: str, *, flows: int, is_silent: bool) -> Iterat
         os.environ[queue_apps.STARTS_VARIABLE] = starts
         os.environ[queue_apps.FLOWS_VARIABLE] = str(flows)
         os.environ[queue_apps.SILENT_VARIABLE] = "1" if is_silent else ""
+        os.environ[queue_apps.ORDERS_VARIABLE] = "1" if has_orders else ""
         os.environ["C_FORCE_ROOT"] = "1"  # for Celery
         os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # installed packages have their bytecode
         queue = JobQueue(stack, system, url, Path(starts))

@@ -17,6 +17,7 @@ import psutil
 WorkFunction = Callable[[int], float]
 
 LAST_RELEASE = "938fbbad141b"
+_WITH_ORDERS = "-order"
 
 
 def serve(works: Mapping[str, WorkFunction]) -> None:
@@ -30,7 +31,10 @@ def serve(works: Mapping[str, WorkFunction]) -> None:
     if "one-core" in options():
         os.sched_setaffinity(0, {min(os.sched_getaffinity(0))})
     logging.disable(logging.CRITICAL)
-    name, size = sys.argv[1], int(sys.argv[2])
+    name = sys.argv[1]
+    if name not in works:
+        name = name.removesuffix(_WITH_ORDERS)
+    size = int(sys.argv[2])
     print(json.dumps({"value": works[name](size)}), flush=True)
 
 
@@ -51,6 +55,11 @@ def _with_last_release() -> int:
 def options() -> list[str]:
     """What the command line says after the work and its size."""
     return sys.argv[3:]
+
+
+def has_orders() -> bool:
+    """Whether the work is to be done with orders instead of integers, as its name says."""
+    return sys.argv[1].endswith(_WITH_ORDERS)
 
 
 def on_loop(work: Callable[[int], Coroutine[Any, Any, float]]) -> WorkFunction:

@@ -7,10 +7,11 @@ import asyncio
 import sys
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from time import perf_counter, sleep, thread_time
+from typing import Any
 
 import psutil
 
-from benchmarks.workers._serve import warm_up_size
+from benchmarks.workers._serve import has_orders, warm_up_size
 from benchmarks.workers._server_process import tree_cpu_s
 
 WORKERS = 2  # processes, each of which runs one task at a time
@@ -34,14 +35,20 @@ def busy(value: int) -> int:
     return value
 
 
-def slices(items: range, size: int) -> Iterator[range]:
+def slices(items: Sequence[Any], size: int) -> Iterator[Sequence[Any]]:
     """Split `items` into consecutive slices of at most `size`."""
     return (items[start : start + size] for start in range(0, len(items), size))
 
 
-def passes(count: int) -> tuple[range, range]:
+def passes(count: int) -> list[Sequence[Any]]:
     """The inputs of the warm-up and of the timed pass. They differ, as Dask caches equal calls."""
-    return range(count, count + warm_up_size(count)), range(count)
+    numbers = [range(count, count + warm_up_size(count)), range(count)]
+    if not has_orders():
+        return [*numbers]
+
+    from benchmarks.workers._orders import new_order
+
+    return [[new_order(number) for number in one_pass] for one_pass in numbers]
 
 
 class Meter:

@@ -2,7 +2,8 @@
 
 durable-STORE-N: N callers each run one job after the other. A job has ten steps that do nothing,
 and the size is the number of steps. Both systems sync each commit to disk, and SQLite uses WAL for
-both. With the option `sync`, DBOS runs plain functions in threads.
+both. With the option `sync`, DBOS runs plain functions in threads. With `-order` behind the name,
+each step takes an order and returns the next.
 """
 
 import asyncio
@@ -15,11 +16,22 @@ from functools import partial
 from time import perf_counter
 from typing import Any
 
-from benchmarks.workers._serve import on_loop, options, serve, warm_up_size
+from benchmarks.workers._orders import Order, new_order
+from benchmarks.workers._serve import has_orders, on_loop, options, serve, warm_up_size
 
 STEPS = 10
 
 RunJob = Callable[[], Awaitable[Any]]
+
+
+def _value_of(number: int) -> Any:
+    """Return what a step gets after `number` steps."""
+    return new_order(number) if has_orders() else number
+
+
+def _next(value: Any) -> Any:
+    """Return the result of a step."""
+    return new_order(value.number + 1) if isinstance(value, Order) else value + 1
 
 
 @contextmanager
@@ -42,18 +54,20 @@ async def _holon(url: str) -> AsyncIterator[RunJob]:
     from holon_actors import flow
     from holon_actors.durable import DurableEngine
 
+    hint: Any = Order if has_orders() else int
+
     @flow
-    async def add(number: int) -> int:
-        return number + 1
+    async def add(value: hint) -> hint:
+        return _next(value)
 
     @flow(durable=True)
-    async def steps(number: int) -> int:
+    async def steps(value: hint) -> hint:
         for _ in range(STEPS):
-            number = await add(number)
-        return number
+            value = await add(value)
+        return value
 
     async with DurableEngine(url, flows=[steps]) as engine:
-        yield partial(engine.execute, steps, 0)
+        yield partial(engine.execute, steps, _value_of(0))
 
 
 @asynccontextmanager
@@ -63,29 +77,30 @@ async def _dbos(url: str) -> AsyncIterator[RunJob]:
     settings: Any = {"name": "bench", "system_database_url": url, "log_level": "ERROR"}
     DBOS(config=settings | {"run_admin_server": False, "enable_otlp": False})
 
-    async def add(number: int) -> int:
-        return number + 1
+    async def add(value: Any) -> Any:
+        return _next(value)
 
-    def add_sync(number: int) -> int:
-        return number + 1
+    def add_sync(value: Any) -> Any:
+        return _next(value)
 
     step, step_sync = DBOS.step()(add), DBOS.step()(add_sync)
 
-    async def steps(number: int) -> int:
+    async def steps(value: Any) -> Any:
         for _ in range(STEPS):
-            number = await step(number)
-        return number
+            value = await step(value)
+        return value
 
-    def steps_sync(number: int) -> int:
+    def steps_sync(value: Any) -> Any:
         for _ in range(STEPS):
-            number = step_sync(number)
-        return number
+            value = step_sync(value)
+        return value
 
     job, job_sync = DBOS.workflow()(steps), DBOS.workflow()(steps_sync)
     with ThreadPoolExecutor(64) as threads:
         in_thread = partial(asyncio.get_running_loop().run_in_executor, threads)
         await in_thread(DBOS.launch)
-        yield partial(in_thread, job_sync, 0) if "sync" in options() else partial(job, 0)
+        first = _value_of(0)
+        yield partial(in_thread, job_sync, first) if "sync" in options() else partial(job, first)
 
 
 async def _run_jobs(run_job: RunJob, callers: int, steps: int) -> float:
@@ -93,7 +108,8 @@ async def _run_jobs(run_job: RunJob, callers: int, steps: int) -> float:
 
     async def caller() -> None:
         for _ in range(each):
-            assert await run_job() == STEPS
+            last = await run_job()
+            assert getattr(last, "number", last) == STEPS
 
     began = perf_counter()
     await asyncio.gather(*(caller() for _ in range(callers)))

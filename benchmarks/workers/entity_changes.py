@@ -2,7 +2,8 @@
 
 entities-STORE-KEYS-CALLERS: each caller asks one of the keys to add to a counter, one ask after the
 other. The size is the number of changes. The driver commits one row of 100 bytes at a time,
-whatever the number of callers. Both sync each commit to disk.
+whatever the number of callers. Both sync each commit to disk. With `-order` behind the name, each
+ask also brings an order that the state keeps, and the driver commits the JSON of one.
 """
 
 import asyncio
@@ -13,7 +14,8 @@ from functools import partial
 from time import perf_counter
 from typing import Any
 
-from benchmarks.workers._serve import on_loop, options, serve, warm_up_size
+from benchmarks.workers._orders import Order, new_order
+from benchmarks.workers._serve import has_orders, on_loop, options, serve, warm_up_size
 from benchmarks.workers.durable_steps import new_store
 from holon_actors import Request, message
 from holon_actors.durable import DurableEngine, Entity
@@ -42,13 +44,41 @@ class Counter(Entity[Count]):
         return self.state.value
 
 
+@message
+class Place(Request[int]):
+    """Count an order and keep it, and reply with the count."""
+
+    order: Order
+
+
+@dataclass
+class Orders:
+    """The state of a customer."""
+
+    count: int = 0
+    last: Order | None = None
+
+
+class Customer(Entity[Orders]):
+    """A counter that also keeps an order."""
+
+    def receive(self, message: Add | Place, sender: object) -> int:
+        """Count."""
+        if isinstance(message, Place):
+            self.state.last = message.order
+            self.state.count += 1
+        return self.state.count
+
+
 async def _changes(engine: DurableEngine, keys: int, callers: int, changes: int) -> float:
-    refs, each = [engine.ref(Counter, str(key)) for key in range(keys)], max(changes // callers, 1)
+    with_orders = has_orders()
+    refs = [engine.ref(Customer if with_orders else Counter, str(key)) for key in range(keys)]
+    each = max(changes // callers, 1)
     before = sum(await asyncio.gather(*(ref.ask(Add(0)) for ref in refs)))
 
     async def caller(number: int) -> None:
-        for _ in range(each):
-            await refs[number % keys].ask(Add(1))
+        for change in range(each):
+            await refs[number % keys].ask(Place(new_order(change)) if with_orders else Add(1))
 
     began = perf_counter()
     await asyncio.gather(*map(caller, range(callers)))
@@ -71,11 +101,13 @@ def _bare_commits(url: str, commits: int) -> float:
         database = psycopg.connect(url, autocommit=True)
         database.execute("CREATE TABLE bare (k TEXT PRIMARY KEY, v BYTEA)")
         insert = "INSERT INTO bare VALUES (%s, %s)"
+    with_orders = has_orders()
     with closing(database):
         for first, count in ((0, warm_up_size(commits)), (10**8, commits)):
             began = perf_counter()
             for number in range(first, first + count):
-                database.execute(insert, (f"{number:09}", b"x" * 100))
+                row = new_order(number).model_dump_json().encode() if with_orders else b"x" * 100
+                database.execute(insert, (f"{number:09}", row))
         return commits / (perf_counter() - began)
 
 
@@ -84,7 +116,7 @@ async def throughput(kind: str, keys: int, callers: int, changes: int) -> float:
     with new_store(kind) as url:
         if "bare" in options():
             return _bare_commits(url, changes)
-        async with DurableEngine(url, entities=[Counter]) as engine:
+        async with DurableEngine(url, entities=[Counter, Customer]) as engine:
             await _changes(engine, keys, callers, warm_up_size(changes))
             return await _changes(engine, keys, callers, changes)
 

@@ -3,7 +3,7 @@
 Each worker has one slot, as with `holon cluster up`. The task benchmarks use a client in this
 process, `holon coordinator` and `holon worker`:
 cluster-tasks: no-op items through `map`, which batches them.
-cluster-jobs: one `submit` for each no-op item.
+cluster-jobs: one `submit` for each no-op item. cluster-jobs-order: each item is an order.
 cluster-1ms: items of a millisecond through `map`.
 cpu-jobs, cpu-1ms: the CPU time of the last two. cpu-jobs-raft: with three coordinators.
 
@@ -23,9 +23,9 @@ from time import perf_counter
 import numpy as np
 
 from benchmarks.workers import _cluster_flows
-from benchmarks.workers._cluster_flows import busy, same
+from benchmarks.workers._cluster_flows import busy, same, same_order
 from benchmarks.workers._ports import free_ports
-from benchmarks.workers._serve import on_loop, serve
+from benchmarks.workers._serve import has_orders, on_loop, serve
 from benchmarks.workers._server_process import running
 from benchmarks.workers._tasks import JOBS_IN_FLIGHT, WORKERS, async_rate, slices
 from holon_actors import flow
@@ -71,9 +71,10 @@ async def _batched(client: CoordinatorClient, items: range) -> list[int]:
 
 
 async def _jobs(client: CoordinatorClient, items: range) -> list[int]:
+    task = same_order if has_orders() else same
     results: list[int] = []
     for wave in slices(items, JOBS_IN_FLIGHT):
-        jobs = await asyncio.gather(*(client.submit(same, item) for item in wave))
+        jobs = await asyncio.gather(*(client.submit(task, item) for item in wave))
         results += await asyncio.gather(*jobs)
     return results
 

@@ -1,7 +1,8 @@
 """A job queue as applications use it: this process is a sync client, and workers are processes.
 
 The options are the system and its store, as in `queue-drain-1 10000 pgqueuer postgres`. Holon also
-takes `keys`, for a backlog with 1,000 keys, and `silent`, to send no notifications.
+takes `keys`, for a backlog with 1,000 keys, and `silent`, to send no notifications. In a
+benchmark whose name ends with `-order`, the input of each job is an order.
 """
 
 import multiprocessing
@@ -19,8 +20,8 @@ from typing import Any
 import psutil
 
 from benchmarks.workers._job_queue import JobQueue, new_queue
-from benchmarks.workers._serve import WorkFunction, options, serve, warm_up_size
-from benchmarks.workers._server_process import cpu_s_below
+from benchmarks.workers._serve import WorkFunction, has_orders, options, serve, warm_up_size
+from benchmarks.workers._server_process import cpu_s_below, tree_cpu_s
 
 BATCH = 1_000
 KEYS = 1_000
@@ -95,8 +96,15 @@ def transaction_submits(queue: JobQueue, jobs: int) -> float:
         return _rate(partial(_one_by_one, partial(queue.client.submit_in, connection)), jobs)
 
 
-def drain(workers: int, queue: JobQueue, jobs: int) -> float:
-    """Jobs per second, from the first start until all are recorded as finished."""
+def batch_submits_cpu(queue: JobQueue, jobs: int) -> float:
+    """The CPU seconds of the client and the database for each job, in batches."""
+    _in_batches(queue.client.submit_many, warm_up_size(jobs))
+    before = tree_cpu_s(psutil.Process())
+    _in_batches(queue.client.submit_many, jobs)
+    return (tree_cpu_s(psutil.Process()) - before) / jobs
+
+
+def _fill_backlog(queue: JobQueue, jobs: int) -> None:
     if "keys" in options():
         _in_batches(partial(queue.client.submit_with_keys, keys=KEYS), jobs)
     elif hasattr(queue.client, "submit_many"):
@@ -108,10 +116,31 @@ def drain(workers: int, queue: JobQueue, jobs: int) -> float:
 
         with psycopg.connect(queue.url, autocommit=True) as connection:
             connection.execute("VACUUM ANALYZE")  # as autovacuum would have done
+
+
+def drain(workers: int, queue: JobQueue, jobs: int) -> float:
+    """Jobs per second, from the first start until all are recorded as finished."""
+    _fill_backlog(queue, jobs)
     queue.start_workers(workers)
     queue.wait_finished(jobs)
     finished = monotonic()
     return jobs / (finished - min(queue.start_times().values()))
+
+
+def drain_cpu(queue: JobQueue, jobs: int) -> float:
+    """The CPU seconds of one worker and the database for each job, after the worker's start."""
+    _fill_backlog(queue, jobs)
+    queue.start_workers(1)
+    queue.wait_started(1)
+    before = cpu_s_below(psutil.Process())
+    jobs_left = max(jobs - queue.count_started(), 1)
+    queue.wait_finished(jobs)
+    return _cpu_s_since(before) / jobs_left
+
+
+def _cpu_s_since(before: dict[int, float]) -> float:
+    after = cpu_s_below(psutil.Process())
+    return sum(cpu_s - before.get(pid, 0.0) for pid, cpu_s in after.items())
 
 
 def idle(queue: JobQueue, milliseconds: int) -> float:
@@ -120,8 +149,7 @@ def idle(queue: JobQueue, milliseconds: int) -> float:
     sleep(milliseconds / 2_000)  # pollers slow down after their last job
     before = cpu_s_below(psutil.Process())
     seconds = _seconds(sleep, milliseconds / 1_000)
-    after = cpu_s_below(psutil.Process())
-    return sum(cpu_s - before.get(pid, 0.0) for pid, cpu_s in after.items()) / seconds
+    return _cpu_s_since(before) / seconds
 
 
 def new_process(queue: JobQueue, runs: int) -> float:
@@ -156,7 +184,10 @@ def writers(queue: JobQueue, jobs: int) -> float:
 def _on_queue(work: Callable[[JobQueue, int], float], flows: int = 3) -> WorkFunction:
     def run(size: int) -> float:
         system, store, *others = options()
-        with new_queue(system, store, flows=flows, is_silent="silent" in others) as queue:
+        is_silent = "silent" in others
+        with new_queue(
+            system, store, flows=flows, is_silent=is_silent, has_orders=has_orders()
+        ) as queue:
             return work(queue, size)
 
     return run
@@ -167,6 +198,8 @@ WORKS = {
     "queue-result": _on_queue(to_result),
     "queue-submit": _on_queue(submits),
     "queue-submit-many": _on_queue(batch_submits),
+    "queue-submit-many-cpu": _on_queue(batch_submits_cpu),
+    "queue-drain-cpu": _on_queue(drain_cpu),
     "queue-transaction": _on_queue(transaction_submits),
     "queue-drain-1": _on_queue(partial(drain, 1)),
     "queue-drain-2": _on_queue(partial(drain, 2)),

@@ -7,7 +7,12 @@ from benchmarks.process import measure
 from benchmarks.queue_works import QUEUE_WORKS
 
 WORKS = {work.name: work for work in QUEUE_WORKS}
-ON_SQLITE = ("queue-start-sqlite", "queue-result-sqlite", "queue-drain-2-sqlite")
+ON_SQLITE = (
+    "queue-start-sqlite",
+    "queue-result-sqlite",
+    "queue-drain-2-sqlite",
+    "queue-drain-1-sqlite-order",
+)
 ON_POSTGRES = ("queue-transaction", "queue-keys", "queue-new-process", "queue-notify")
 
 

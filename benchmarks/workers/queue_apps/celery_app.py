@@ -8,7 +8,7 @@ from celery import Celery
 from benchmarks.workers.queue_apps import job
 
 app = Celery("bench", broker=job.URL, backend=f"{job.URL}/1")
-TASKS = {name: app.task(job.run, name=name) for name in job.NAMES}
+TASKS = {name: app.task(job.run_json, name=name) for name in job.NAMES}
 
 
 def install() -> None:
@@ -24,10 +24,10 @@ def worker_commands(processes: int) -> list[list[str]]:
 
 class Client:
     def submit(self, number: int) -> None:
-        TASKS["job"].delay(number)
+        TASKS["job"].delay(job.json_of(number))
 
     def execute(self, number: int) -> None:
-        assert TASKS["job"].delay(number).get() == number
+        assert TASKS["job"].delay(job.json_of(number)).get() == number
 
     def has_finished(self, jobs: int) -> bool:
         return bool(app.backend.client.dbsize() >= jobs)

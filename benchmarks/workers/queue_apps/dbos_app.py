@@ -27,8 +27,8 @@ def _launch() -> None:
     for name in job.NAMES:
 
         @DBOS.workflow(name=name)  # it stores the name in the function
-        def run(number: int) -> int:
-            return job.run(number)
+        def run(value: job.Input) -> int:
+            return job.run(value)
 
     DBOS.launch()
     DBOS.register_queue("jobs")
@@ -49,15 +49,15 @@ class Client:
         self._database = create_engine(job.URL.replace("postgresql", "postgresql+psycopg", 1))
 
     def submit(self, number: int) -> None:
-        self._client.enqueue(JOB, number)
+        self._client.enqueue(JOB, job.input_of(number))
 
     def submit_many(self, numbers: range) -> None:
         with self._database.begin() as transaction:
             for number in numbers:
-                self._client.enqueue_in_transaction(transaction, JOB, number)
+                self._client.enqueue_in_transaction(transaction, JOB, job.input_of(number))
 
     def execute(self, number: int) -> None:
-        assert self._client.enqueue(JOB, number).get_result() == number
+        assert self._client.enqueue(JOB, job.input_of(number)).get_result() == number
 
     def has_finished(self, jobs: int) -> bool:
         return not self._client.list_workflows(status=["ENQUEUED", "PENDING"], limit=1)

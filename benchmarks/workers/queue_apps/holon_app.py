@@ -32,19 +32,19 @@ class Client:
         self._engine = blocking.DurableEngine(job.URL)
 
     def submit(self, number: int) -> None:
-        self._engine.submit("job", number)
+        self._engine.submit("job", job.input_of(number))
 
     def submit_in(self, connection: Any, number: int) -> None:
-        self._engine.submit("job", number, connection=connection)
+        self._engine.submit("job", job.input_of(number), connection=connection)
 
     def submit_many(self, numbers: range) -> None:
-        self._engine.submit_many("job", numbers)
+        self._engine.submit_many("job", map(job.input_of, numbers))
 
     def submit_with_keys(self, numbers: range, keys: int) -> None:
         self._engine.submit_many("job", numbers, key=lambda number: f"key-{number % keys}")
 
     def execute(self, number: int) -> None:
-        assert self._engine.submit("job", number).result() == number
+        assert self._engine.submit("job", job.input_of(number)).result() == number
 
     def has_finished(self, jobs: int) -> bool:
         return not any(

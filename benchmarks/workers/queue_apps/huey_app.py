@@ -21,10 +21,10 @@ def worker_commands(processes: int) -> list[list[str]]:
 
 class Client:
     def submit(self, number: int) -> None:
-        TASKS["job"](number)
+        TASKS["job"](job.input_of(number))
 
     def execute(self, number: int) -> None:
-        assert TASKS["job"](number).get(blocking=True) == number
+        assert TASKS["job"](job.input_of(number)).get(blocking=True) == number
 
     def has_finished(self, jobs: int) -> bool:
         return bool(app.result_count() >= jobs)

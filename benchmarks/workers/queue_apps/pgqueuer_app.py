@@ -27,7 +27,7 @@ async def _connected() -> AsyncIterator[AsyncpgDriver]:
 @asynccontextmanager
 async def worker() -> AsyncIterator[PgQueuer]:
     async def run(queued: Job) -> None:
-        job.run(int(queued.payload))
+        job.run_bytes(queued.payload)
 
     async with _connected() as driver:
         queuer = PgQueuer(driver)
@@ -59,10 +59,10 @@ class Client:
         self._watcher: Any = None
 
     def submit(self, number: int) -> Any:
-        return self._queries.enqueue("job", str(number).encode())[0]
+        return self._queries.enqueue("job", job.bytes_of(number))[0]
 
     def submit_many(self, numbers: range) -> None:
-        payloads = [str(number).encode() for number in numbers]
+        payloads = [job.bytes_of(number) for number in numbers]
         self._queries.enqueue(["job"] * len(payloads), payloads, [0] * len(payloads))
 
     def execute(self, number: int) -> None:

@@ -8,7 +8,7 @@ from procrastinate import App, PsycopgConnector
 from benchmarks.workers.queue_apps import job
 
 app = App(connector=PsycopgConnector(conninfo=job.URL))
-TASKS = {name: app.task(name=name)(job.run_async) for name in job.NAMES}
+TASKS = {name: app.task(name=name)(job.run_json_async) for name in job.NAMES}
 
 
 def install() -> None:
@@ -28,13 +28,13 @@ class Client:
         app.open()
 
     def submit(self, number: int) -> None:
-        TASKS["job"].defer(number=number)
+        TASKS["job"].defer(data=job.json_of(number))
 
     def submit_in(self, connection: Any, number: int) -> None:
-        TASKS["job"].configure(connection=connection).defer(number=number)
+        TASKS["job"].configure(connection=connection).defer(data=job.json_of(number))
 
     def submit_many(self, numbers: range) -> None:
-        TASKS["job"].batch_defer(*[{"number": number} for number in numbers])
+        TASKS["job"].batch_defer(*[{"data": job.json_of(number)} for number in numbers])
 
     def has_finished(self, jobs: int) -> bool:
         unfinished = "SELECT 1 FROM procrastinate_jobs WHERE status IN ('todo', 'doing') LIMIT 1"
