@@ -4,6 +4,7 @@ from holon_actors.durable.codec import values
 from holon_actors.durable.codec.digests import (
     globals_named,
     input_digest,
+    is_digested_whole,
     names_in,
     value_digest,
     wire_digest,
@@ -34,6 +35,7 @@ __all__ = [
     "hints_by_field",
     "hints_within",
     "input_digest",
+    "is_digested_whole",
     "load_error",
     "names_in",
     "plain_form",

@@ -40,7 +40,14 @@ from msgpack import ExtType, Packer
 from holon_actors.durable.codec.histories import ITEMS_MIN, Histories, ItemReader, Piece
 from holon_actors.flows import Flow, FlowInputError
 from holon_actors.flows._function import FunctionBody
-from holon_actors.flows.inputs import CallArguments, NoInput, Parameters, bind_input
+from holon_actors.flows.inputs import (
+    Args,
+    CallArguments,
+    NamedInput,
+    NoInput,
+    Parameters,
+    bind_input,
+)
 from holon_actors.flows.schema import ExternalInput
 from holon_actors.flows.shape import entry_of
 from holon_actors.util.lazy_items import with_lists
@@ -278,6 +285,19 @@ def input_digest(flow: Flow[Any, Any], value: Any, histories: Histories | None =
         return _input_digest(flow, _with_lists(value, error))
     finally:
         _histories.reset(token)
+
+
+def is_digested_whole(flow: Flow[Any, Any], value: Any) -> bool:
+    """Return True if `input_digest(flow, value)` is sure to be `value_digest(value)`."""
+    if type(value) in (Args, CallArguments, ExternalInput, NamedInput, NoInput):
+        return False
+    entry = entry_of(flow)
+    parameters = getattr(entry.body, "parameters", None)
+    if not isinstance(parameters, Parameters):
+        return True
+    if parameters.shape != "one" or not parameters.positional:
+        return False
+    return parameters.positional[0] not in _parameter_defaults(entry)
 
 
 def _plain_digest(flow: Flow[Any, Any], call: CallArguments) -> bytes:

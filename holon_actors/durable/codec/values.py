@@ -24,11 +24,18 @@ from holon_transports.codec.stored import (
     decode,
     encode,
     extension,
+    has_only_plain_classes,
     is_classless,
 )
 
 from holon_actors.actors.remote.error_records import ErrorRecord, record_of, restored
-from holon_actors.durable.codec.digests import input_digest, union_digest, value_digest
+from holon_actors.durable.codec.copies import is_copy
+from holon_actors.durable.codec.digests import (
+    input_digest,
+    is_digested_whole,
+    union_digest,
+    value_digest,
+)
 from holon_actors.durable.codec.unions import classes_in_unions
 from holon_actors.flows import Err, Flow, FlowInputError
 from holon_actors.flows.inputs import (
@@ -314,6 +321,18 @@ def has_classes(data: bytes) -> bool:
     return not is_classless(data[_HEADER_SIZE : _HEADER_SIZE + 2])
 
 
+def loads_plainly(data: bytes) -> bool:
+    """Return whether loading a value only sets fields, and runs no code of the user's classes."""
+    if not has_classes(data):
+        return True
+    return has_only_plain_classes(data[_HEADER_SIZE:], ("arguments", "named"))
+
+
+def is_stored_as_validated(data: bytes) -> bool:
+    """Return whether the bytes of a job's input hold just the value that validation returned."""
+    return data[:_HEADER_SIZE] == bytes((FORMAT, _VALIDATED))
+
+
 def classes_defined(data: bytes) -> int:
     """Return the number of different classes in a stored value. Raises `CodecError`."""
     return class_count(data[_HEADER_SIZE:])
@@ -541,7 +560,11 @@ def encode_input(
         if type(given) not in (Args, NoInput)
         else [without_flow(given), plain_form(flow, given)]
     )
+    digested = [valid] if is_digested_whole(flow, valid) else []
     for form in forms:
+        if any(is_copy(form, other) for other in digested):
+            continue
+        digested.append(form)
         with suppress(CodecError):  # such as an iterator that validation has turned into a list
             as_given = value_digest(form)
             if as_given not in digests:

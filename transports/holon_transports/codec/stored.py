@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import datetime as dt
 import sys
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import is_dataclass
 from functools import lru_cache, partial
@@ -25,9 +25,16 @@ from holon_transports.codec._definitions import Definition, Maker
 from holon_transports.codec._frames import Unframer
 from holon_transports.codec._lowering import SIMPLE
 from holon_transports.codec._marks import Code, Mark
-from holon_transports.codec._records import KINDS, NOTES, Record, record_of, without_class
+from holon_transports.codec._records import (
+    KINDS,
+    NOTES,
+    Record,
+    may_derive,
+    record_of,
+    without_class,
+)
 from holon_transports.codec._scripts import closest, same_named, script_name
-from holon_transports.codec._shapes import Field, Shape, is_serializable
+from holon_transports.codec._shapes import Field, Shape, is_created_normally, is_serializable
 from holon_transports.codec.adapters import adapter_for
 from holon_transports.codec.decoder import Decoder
 from holon_transports.codec.encoder import Encoder
@@ -45,6 +52,7 @@ __all__ = [
     "decode",
     "encode",
     "extension",
+    "has_only_plain_classes",
     "is_classless",
     "is_data",
     "is_found_by_name",
@@ -229,6 +237,34 @@ def is_classless(data: bytes) -> bool:
     return data.startswith(_CLASSLESS)
 
 
+def has_only_plain_classes(data: Buffer, extensions: Collection[str]) -> bool:
+    """Return whether decoding a value only sets fields, and so runs no code of the user's. Its
+    classes have to be known and unchanged. `extensions` names those that count as plain.
+    """
+    try:
+        for definitions in _objects_of(data)[:-1]:
+            for name, kind, fields, *_ in definitions.values():
+                if kind == _EXTENSION and name in extensions:
+                    continue
+                if not _is_plain_record(name, kind, tuple(fields), REGISTRY.generation):
+                    return False
+    except (CodecError, ValueError, TypeError):  # the bytes are damaged, or a class is unknown
+        return False
+    return True
+
+
+@lru_cache(1024)
+def _is_plain_record(name: str, kind: str, fields: tuple[str, ...], generation: int) -> bool:
+    if kind not in KINDS:
+        return False
+    record = _record_named(name, "all", generation)
+    if record.kind != kind or fields != (*record.fields, NOTES):
+        return False
+    if kind == "dataclass" and not is_created_normally(record.cls):
+        return False
+    return kind == "member" or not may_derive(record.cls)
+
+
 def class_count(data: Buffer) -> int:
     """Return the number of classes that an encoded value defines. Raises `CodecError`."""
     return len(_objects_of(data)) - 1
@@ -236,6 +272,8 @@ def class_count(data: Buffer) -> int:
 
 def class_names(data: Buffer) -> list[str]:
     """Return the names of the classes in an encoded value, without modules. Raises `CodecError`."""
+    if data[:2] == _CLASSLESS:
+        return []
     defined = (each for found in _objects_of(data)[:-1] for each in found.values())
     return sorted({name.rpartition(".")[2] for name, kind, *_ in defined if kind != _EXTENSION})
 
