@@ -9,7 +9,7 @@ from holon_transports import CodecError
 from pydantic import BaseModel, ConfigDict
 
 from holon_actors import flow
-from holon_actors.durable.codec import Histories, digests, input_digest
+from holon_actors.durable.codec import Histories, contents, input_digest
 from holon_actors.flows.inputs import CallArguments
 from tests.durable.kit import durable, simulated
 
@@ -165,13 +165,13 @@ def test_an_item_without_content_is_rejected_and_leaves_nothing_wrong_behind():
 @pytest.fixture
 def reduced(monkeypatch):
     """Return the values that are reduced from now on."""
-    found, content = [], digests._content
+    found, content = [], contents._content
 
-    def noting(value, depth_left):
+    def noting(reader, value, depth_left):
         found.append(value)
-        return content(value, depth_left)
+        return content(reader, value, depth_left)
 
-    monkeypatch.setattr(digests, "_content", noting)
+    monkeypatch.setattr(contents, "_content", noting)
     return found
 
 

@@ -20,6 +20,7 @@ from pathlib import Path
 __all__ = [
     "THIS_VERSION",
     "WITHOUT_ARGS",
+    "WITH_ARGS",
     "WITH_SERVICES",
     "WITH_STORES",
     "WITH_WORKERS",
@@ -34,6 +35,7 @@ WITH_SERVICES = "99266a4ab677"
 WITH_WORKERS = "88bf088ac38e"
 WITH_STORES = "6b85196b7e23"  # 0.2.0
 WITHOUT_ARGS = "983f458f7255"  # 0.3.0
+WITH_ARGS = "369581eec087"  # 0.4.0
 
 
 @dataclass(frozen=True)

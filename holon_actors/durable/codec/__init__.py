@@ -1,11 +1,10 @@
 """Converts values, errors and inputs to the bytes in a store, and computes their digests."""
 
 from holon_actors.durable.codec import values
+from holon_actors.durable.codec.code_names import globals_named, names_in
 from holon_actors.durable.codec.digests import (
-    globals_named,
     input_digest,
     is_digested_whole,
-    names_in,
     value_digest,
     wire_digest,
 )

@@ -46,17 +46,17 @@ def _dtype_text(dtype: Any) -> str:
     return str(dtype.str)
 
 
-def lower_array(encoder: Encoder, value: Any, left: int) -> Any:
+def lower_array(encoder: Encoder, value: Any, depth_left: int) -> Any:
     """Return dtype, order, shape and content. The content is not copied if it is contiguous."""
     if not is_simple(value.dtype):
-        return encoder.lower(SpecialArray(value), left)
+        return encoder.lower(SpecialArray(value), depth_left)
     order = "F" if value.flags.fnc else "C"
     flat = sys.modules["numpy"].ascontiguousarray(value.reshape(-1, order=order))
     content = encoder.content(memoryview(flat.view("u1")))
     return [PACKED[Code.ARRAY], value.dtype.str, order, list(value.shape), content]
 
 
-def lower_scalar(encoder: Encoder, value: Any, left: int) -> list[Any]:
+def lower_scalar(encoder: Encoder, value: Any, depth_left: int) -> list[Any]:
     """Return dtype and content. Texts are sent as such, since numpy drops zeros at their ends."""
     if value.dtype.kind == "S":
         return [PACKED[Code.SCALAR], "S", bytes(value)]

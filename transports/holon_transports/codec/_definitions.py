@@ -28,7 +28,8 @@ if TYPE_CHECKING:
     from holon_transports.codec.decoder import Decoder
 
 
-# (decoder, packed fields, levels left) -> message
+# A maker makes the messages of one class. It takes the decoder, the packed fields, and the number
+# of levels that the message may have.
 Maker = Callable[["Decoder", Any, int], Any]
 
 
@@ -73,29 +74,31 @@ def maker_of(definition: Definition, role: Role | None = None) -> Maker:
     """Return a function that makes messages of the defined class. Raises `CodecError` if the class
     is unknown here or does not match the definition.
     """
-    name = definition.name
-    shape = adapter_named(name, definition.kind)
+    shape = adapter_named(definition.name, definition.kind)
+    # Errors name an adapted class without the advice that its name has on the wire.
+    name = definition.name if shape is None else shape.name
     if shape is None:
-        if role is not None:
-            shape = received_shape(name, is_result=role == "result")
-        elif (cls := REGISTRY.find(name)) is not None:
-            shape = REGISTRY.shape(cls)
-        if shape is None:
-            raise CodecError(_unknown(name), message=name)
-    else:
-        name = shape.name
+        shape = _allowed_shape(name, role)
+    if shape is None:
+        raise CodecError(_unknown(name), message=name)
     if shape.kind != definition.kind:
         raise CodecError(
             f"a {definition.kind} was sent, a {shape.kind} is known here", message=name
         )
-    _compare(definition, shape)
-    known = tuple(field.name for field in shape.fields)
+    _check_fields(definition, shape)
     slots = [
         _Slot(field, shape.checks.get(field), shape.roles.get(field)) for field in definition.fields
     ]
-    if shape.positional and definition.fields == known:
+    if shape.positional and definition.fields == shape.field_names:
         return _by_position(name, shape.cls, slots)
     return _by_name(name, shape, slots)
+
+
+def _allowed_shape(name: str, role: Role | None) -> Shape | None:
+    if role is not None:
+        return received_shape(name, is_result=role == "result")
+    cls = REGISTRY.find(name)
+    return None if cls is None else REGISTRY.shape(cls)
 
 
 def _unknown(name: str) -> str:
@@ -104,26 +107,26 @@ def _unknown(name: str) -> str:
     A file that is run as a program has the module name `__main__` in its own process and its real
     name in others, so one class can have two wire names.
     """
-    module, _, last = name.rpartition(".")
+    module, _, class_name = name.rpartition(".")
     remedy = (
         "if it was renamed, add this name to its aliases=; otherwise import its module, or"
         " register_message it"
     )
-    twin = f"__main__.{last}"
+    twin = f"__main__.{class_name}"
     if is_script_name(name):
         remedy = "no flow here has a type hint that names the class of that script"
     elif module == "__main__" or REGISTRY.find(twin) is not None:
-        both = "a script is the module __main__ only in its own process"
-        remedy = f"{both}; put the class in a module that both sides import"
+        cause = "a script is the module __main__ only in its own process"
+        remedy = f"{cause}; put the class in a module that both sides import"
         if module != "__main__":
             remedy = f"{twin} is a different class, since {remedy}"
     return f"not a message class here: {remedy}"
 
 
-def _compare(definition: Definition, shape: Shape) -> None:
-    known = {field.name for field in shape.fields}
+def _check_fields(definition: Definition, shape: Shape) -> None:
+    """Raise `CodecError` if only one end has a field, and it has no default there."""
     for field in definition.fields:
-        if field not in known and field not in definition.optional:
+        if field not in shape.field_names and field not in definition.optional:
             raise CodecError("removed here, or renamed", message=definition.name, field=field)
     for own in shape.fields:
         if own.name not in definition.fields and not own.optional:
@@ -133,9 +136,7 @@ def _compare(definition: Definition, shape: Shape) -> None:
 
 
 class _Slot:
-    """A received field: its name, and the check of its value. A field without a check is
-    ignored.
-    """
+    """A received field. One without a check is left out, as the class here does not have it."""
 
     __slots__ = ("check", "leaves", "left_out", "name", "role")
 
@@ -151,55 +152,58 @@ def _by_position(name: str, cls: Callable[..., Any], slots: list[_Slot]) -> Make
     leaves = [slot.leaves for slot in slots]
     size = len(slots)
 
-    def make(decoder: Decoder, fields: Any, left: int) -> Any:
+    def make(decoder: Decoder, fields: Any, depth_left: int) -> Any:
         if type(fields) is not list or len(fields) != size:
             raise _wrong_count(name, fields, size)
-        # As long, checked above.
+        # The lengths are checked above, and `strict=` would cost each message time.
         for kind, accepted in zip(map(type, fields), leaves):  # noqa: B905
             if kind not in accepted:
-                _lift_fields(decoder, name, slots, fields, left)
+                _lift_fields(decoder, name, slots, fields, depth_left)
                 break
         try:
             return cls(*fields)
         except Exception as error:  # a constructor may raise anything
-            raise _refused(name, error) from error
+            raise _constructor_error(name, error) from error
 
     return make
 
 
 def _by_name(name: str, shape: Shape, slots: list[_Slot]) -> Maker:
     size = len(slots)
+    names = [slot.name for slot in slots]
+    left_out = [slot.name for slot in slots if slot.left_out]
 
-    def make(decoder: Decoder, fields: Any, left: int) -> Any:
+    def make(decoder: Decoder, fields: Any, depth_left: int) -> Any:
         if type(fields) is not list or len(fields) != size:
             raise _wrong_count(name, fields, size)
-        _lift_fields(decoder, name, slots, fields, left)
-        values = {
-            slot.name: value for slot, value in zip(slots, fields, strict=True) if not slot.left_out
-        }
+        _lift_fields(decoder, name, slots, fields, depth_left)
+        values = dict(zip(names, fields, strict=True))
+        for field in left_out:
+            del values[field]
         try:
             return shape.build(values)
         except CodecError:
             raise
         except Exception as error:  # a constructor may raise anything
-            raise _refused(name, error) from error
+            raise _constructor_error(name, error) from error
 
     return make
 
 
 def _lift_fields(
-    decoder: Decoder, name: str, slots: list[_Slot], fields: list[Any], left: int
+    decoder: Decoder, name: str, slots: list[_Slot], fields: list[Any], depth_left: int
 ) -> None:
     for index, slot in enumerate(slots):
         if type(fields[index]) not in slot.leaves and not slot.left_out:
-            fields[index] = _lift_field(decoder, name, slot, fields[index], left)
+            fields[index] = _lift_field(decoder, name, slot, fields[index], depth_left)
 
 
-def _lift_field(decoder: Decoder, name: str, slot: _Slot, packed: Any, left: int) -> Any:
-    outer = decoder.role
-    decoder.role = outer or slot.role
+def _lift_field(decoder: Decoder, name: str, slot: _Slot, packed: Any, depth_left: int) -> Any:
+    """Return the value of a field. Raises `CodecError` if it does not match its hint."""
+    outer_role = decoder.role
+    decoder.role = outer_role or slot.role
     try:
-        value = decoder.lift(packed, left - 1)
+        value = decoder.lift(packed, depth_left - 1)
         if slot.check.fits(value):
             return value
     except CodecError as error:
@@ -209,7 +213,7 @@ def _lift_field(decoder: Decoder, name: str, slot: _Slot, packed: Any, left: int
     except Exception as error:  # hashing a received value may run code of a message class
         raise CodecError(f"{error!r}"[:200], message=name, field=slot.name) from error
     finally:
-        decoder.role = outer
+        decoder.role = outer_role
     raise CodecError(
         f"{slot.check.text} is declared here, {type(value).__name__} was sent",
         message=name,
@@ -222,5 +226,5 @@ def _wrong_count(name: str, fields: Any, size: int) -> CodecError:
     return CodecError(f"{count} fields of {size}", message=name)
 
 
-def _refused(name: str, error: Exception) -> CodecError:
+def _constructor_error(name: str, error: Exception) -> CodecError:
     return CodecError(f"its constructor raised {error!r}"[:500], message=name)

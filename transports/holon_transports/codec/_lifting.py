@@ -1,4 +1,4 @@
-"""Makes values from the objects that msgpack unpacked: the counterpart of `_lowering`.
+"""*Lifts* the objects that msgpack has unpacked: makes values of them, as `_lowering` reversed.
 
 Received bytes may hold anything. Every function here either returns the value or raises
 `CodecError`, `ValueError`, `TypeError` or `OverflowError`; the decoder turns all of them into
@@ -21,94 +21,96 @@ if TYPE_CHECKING:
     from holon_transports.codec.decoder import Decoder
 
 
-# (decoder, the array with its mark, levels left) -> value
+# A lifter takes the decoder, an array that starts with its mark, and the number of levels that the
+# value may have.
 Lifter = Callable[["Decoder", list[Any], int], Any]
 
 
-def _elements(decoder: Decoder, parts: list[Any], left: int) -> list[Any]:
-    return decoder.lift_all(parts[1:], left)
+def _elements(decoder: Decoder, parts: list[Any], depth_left: int) -> list[Any]:
+    return decoder.lift_all(parts[1:], depth_left)
 
 
-def _tuple(decoder: Decoder, parts: list[Any], left: int) -> tuple[Any, ...]:
-    return tuple(_elements(decoder, parts, left))
+def _tuple(decoder: Decoder, parts: list[Any], depth_left: int) -> tuple[Any, ...]:
+    return tuple(_elements(decoder, parts, depth_left))
 
 
-def _set(decoder: Decoder, parts: list[Any], left: int) -> set[Any]:
-    return set(_elements(decoder, parts, left))
+def _set(decoder: Decoder, parts: list[Any], depth_left: int) -> set[Any]:
+    return set(_elements(decoder, parts, depth_left))
 
 
-def _frozenset(decoder: Decoder, parts: list[Any], left: int) -> frozenset[Any]:
-    return frozenset(_elements(decoder, parts, left))
+def _frozenset(decoder: Decoder, parts: list[Any], depth_left: int) -> frozenset[Any]:
+    return frozenset(_elements(decoder, parts, depth_left))
 
 
-def _dict(decoder: Decoder, parts: list[Any], left: int) -> dict[Any, Any]:
-    keys = decoder.lift_all(parts[1::2], left)
-    return dict(zip(keys, decoder.lift_all(parts[2::2], left), strict=True))
+def _dict(decoder: Decoder, parts: list[Any], depth_left: int) -> dict[Any, Any]:
+    keys = decoder.lift_all(parts[1::2], depth_left)
+    return dict(zip(keys, decoder.lift_all(parts[2::2], depth_left), strict=True))
 
 
-def _message(decoder: Decoder, parts: list[Any], left: int) -> Any:
-    return decoder.message(parts[1], parts[2:], left)
+def _message(decoder: Decoder, parts: list[Any], depth_left: int) -> Any:
+    _, class_id, *fields = parts
+    return decoder.message(class_id, fields, depth_left)
 
 
-def _reference(decoder: Decoder, parts: list[Any], left: int) -> Any:
+def _reference(decoder: Decoder, parts: list[Any], depth_left: int) -> Any:
     return decoder.reference(_part_of_type(parts, str))
 
 
-def _bytes(decoder: Decoder, parts: list[Any], left: int) -> bytes:
+def _bytes(decoder: Decoder, parts: list[Any], depth_left: int) -> bytes:
     content = decoder.content(_only_part(parts))
     return content if type(content) is bytes else bytes(content)
 
 
-def _bytearray(decoder: Decoder, parts: list[Any], left: int) -> bytearray:
+def _bytearray(decoder: Decoder, parts: list[Any], depth_left: int) -> bytearray:
     return bytearray(decoder.content(_only_part(parts)))
 
 
-def _memoryview(decoder: Decoder, parts: list[Any], left: int) -> memoryview:
+def _memoryview(decoder: Decoder, parts: list[Any], depth_left: int) -> memoryview:
     return memoryview(decoder.content(_only_part(parts))).toreadonly()
 
 
-def _array(decoder: Decoder, parts: list[Any], left: int) -> Any:
+def _array(decoder: Decoder, parts: list[Any], depth_left: int) -> Any:
     _, dtype, order, shape, content = parts
     return _arrays.lift_array(dtype, order, shape, decoder.content(content))
 
 
-def _scalar(decoder: Decoder, parts: list[Any], left: int) -> Any:
+def _scalar(decoder: Decoder, parts: list[Any], depth_left: int) -> Any:
     _, dtype, content = parts
     return _arrays.lift_scalar(dtype, content)
 
 
-def _int(decoder: Decoder, parts: list[Any], left: int) -> int:
+def _int(decoder: Decoder, parts: list[Any], depth_left: int) -> int:
     content = _part_of_type(parts, bytes)
     if len(content) > decoder.limits.int_max:
         raise CodecError(f"an int of {len(content)} bytes: int_max is {decoder.limits.int_max}")
     return int.from_bytes(content, "big", signed=True)
 
 
-def _datetime(decoder: Decoder, parts: list[Any], left: int) -> dt.datetime:
+def _datetime(decoder: Decoder, parts: list[Any], depth_left: int) -> dt.datetime:
     _, text, zone, fold = parts
     when = dt.datetime.fromisoformat(text)
     return when.replace(tzinfo=_zones.lift_zone(zone), fold=fold)
 
 
-def _date(decoder: Decoder, parts: list[Any], left: int) -> dt.date:
+def _date(decoder: Decoder, parts: list[Any], depth_left: int) -> dt.date:
     return dt.date.fromisoformat(_only_part(parts))
 
 
-def _time(decoder: Decoder, parts: list[Any], left: int) -> dt.time:
+def _time(decoder: Decoder, parts: list[Any], depth_left: int) -> dt.time:
     _, text, zone, fold = parts
     return dt.time.fromisoformat(text).replace(tzinfo=_zones.lift_zone(zone), fold=fold)
 
 
-def _timedelta(decoder: Decoder, parts: list[Any], left: int) -> dt.timedelta:
+def _timedelta(decoder: Decoder, parts: list[Any], depth_left: int) -> dt.timedelta:
     _, days, seconds, microseconds = parts
     return dt.timedelta(days, seconds, microseconds)
 
 
-def _uuid(decoder: Decoder, parts: list[Any], left: int) -> uuid.UUID:
+def _uuid(decoder: Decoder, parts: list[Any], depth_left: int) -> uuid.UUID:
     return uuid.UUID(bytes=_part_of_type(parts, bytes))
 
 
-def _decimal(decoder: Decoder, parts: list[Any], left: int) -> decimal.Decimal:
+def _decimal(decoder: Decoder, parts: list[Any], depth_left: int) -> decimal.Decimal:
     try:
         return decimal.Decimal(_part_of_type(parts, str))
     except decimal.InvalidOperation as error:

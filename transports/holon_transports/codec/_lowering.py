@@ -1,8 +1,10 @@
-"""Converts each kind of value to types that msgpack can pack; `_marks` describes the forms.
+"""*Lowers* each kind of value: converts it to types that msgpack can pack.
 
-Rules: only exact types are converted. A value of a subclass of a built-in type would be received as
-the built-in type, so it is rejected. The functions here change the session only through the
-encoder's `lower` and `content`.
+`_marks` describes the packed forms. Only exact types are converted. A value of a subclass of a
+built-in type would be received as the built-in type, so it is rejected.
+
+A *lowerer* takes the encoder, a value, and `depth_left`: the number of levels that the value may
+have. It changes the session only through the encoder's `lower` and `content`.
 """
 
 from __future__ import annotations
@@ -20,126 +22,126 @@ from holon_actors.util.lazy_items import is_lazy
 from holon_transports.codec import _arrays, _zones, django_values
 from holon_transports.codec._checks import LEAVES
 from holon_transports.codec._marks import PACKED, Code
+from holon_transports.codec._rows import SIMPLE
 from holon_transports.codec.adapters import LIBRARIES, adapter_for
 from holon_transports.errors import CodecError
 
 if TYPE_CHECKING:
-    from holon_transports.codec.encoder import Encoder
+    from holon_transports.codec.encoder import Encoder, Reference
 
 
 Lowerer = Callable[["Encoder", Any, int], Any]
 
-# Types that are packed as they are. Not bytes: large ones are sent as separate buffers.
-SIMPLE = LEAVES - {bytes}
+_ONLY_STR = frozenset({str})
+_SORTABLE = {int, str, bool, type(None)}
 
 
 class LazyItemsFound(Exception):
     """A value has an iterator of pydantic. The encoder replaces it by a list, and starts again."""
 
 
-def _lower_all(encoder: Encoder, values: Any, left: int) -> list[Any]:
+def _lower_all(encoder: Encoder, values: Any, depth_left: int) -> list[Any]:
     lower = encoder.lower
-    return [item if type(item) in SIMPLE else lower(item, left - 1) for item in values]
+    return [item if type(item) in SIMPLE else lower(item, depth_left - 1) for item in values]
 
 
-def _list(encoder: Encoder, value: list[Any], left: int) -> list[Any]:
-    encoder.descend(len(value), left)
+def _list(encoder: Encoder, value: list[Any], depth_left: int) -> list[Any]:
+    encoder.descend(len(value), depth_left)
     if SIMPLE.issuperset(map(type, value)):
         return value
-    return _lower_all(encoder, value, left)
+    if type(value[0]) is dict and encoder.accepts_rows(value, depth_left):
+        return value
+    return _lower_all(encoder, value, depth_left)
 
 
-def _tuple(encoder: Encoder, value: tuple[Any, ...], left: int) -> list[Any]:
-    encoder.descend(len(value), left)
+def _tuple(encoder: Encoder, value: tuple[Any, ...], depth_left: int) -> list[Any]:
+    encoder.descend(len(value), depth_left)
     if SIMPLE.issuperset(map(type, value)):
         return [PACKED[Code.TUPLE], *value]
-    return [PACKED[Code.TUPLE], *_lower_all(encoder, value, left)]
+    return [PACKED[Code.TUPLE], *_lower_all(encoder, value, depth_left)]
 
 
-def _dict(encoder: Encoder, value: dict[Any, Any], left: int) -> Any:
-    encoder.descend(len(value), left)
+def _dict(encoder: Encoder, value: dict[Any, Any], depth_left: int) -> Any:
+    encoder.descend(len(value), depth_left)
     if not _are_map_keys(value):
         flat = [PACKED[Code.DICT]]
         for pair in value.items():
-            flat += _lower_all(encoder, pair, left)
+            flat += _lower_all(encoder, pair, depth_left)
         return flat
     if SIMPLE.issuperset(map(type, value.values())):
         return value
     lower = encoder.lower
     return {
-        key: item if type(item) in SIMPLE else lower(item, left - 1) for key, item in value.items()
+        key: item if type(item) in SIMPLE else lower(item, depth_left - 1)
+        for key, item in value.items()
     }
 
 
 def _are_map_keys(keys: dict[Any, Any]) -> bool:
-    if _TEXT.issuperset(map(type, keys)):
+    """Return whether msgpack can pack all keys as they are. Its integers have 64 bits."""
+    if _ONLY_STR.issuperset(map(type, keys)):
         return True
-    return LEAVES.issuperset(map(type, keys)) and all(
-        type(key) is not int or -(2**63) <= key < 2**64 for key in keys
-    )
+    if not LEAVES.issuperset(map(type, keys)):
+        return False
+    return all(-(2**63) <= key < 2**64 for key in keys if type(key) is int)
 
 
-_TEXT = frozenset({str})
-
-
-def _set(encoder: Encoder, value: Any, left: int) -> list[Any]:
-    encoder.descend(len(value), left)
+def _set(encoder: Encoder, value: Any, depth_left: int) -> list[Any]:
+    encoder.descend(len(value), depth_left)
     code = Code.SET if type(value) is set else Code.FROZENSET
-    kinds = set(map(type, value))
-    if len(kinds) <= 1 and kinds <= _SORTABLE:
+    types = set(map(type, value))
+    if len(types) <= 1 and types <= _SORTABLE:
         return [PACKED[code], *sorted(value)]
-    # The order of a set differs between processes, but equal sets must give equal bytes.
+    # The order of a set differs between processes, but equal sets must give equal bytes. So the
+    # classes are defined in the order of their names, and the members are sorted by their bytes.
     by_type = sorted(value, key=_class_name)
-    return [PACKED[code], *encoder.sorted_by_bytes(_lower_all(encoder, by_type, left))]
-
-
-_SORTABLE = {int, str, bool, type(None)}
+    return [PACKED[code], *encoder.sorted_by_bytes(_lower_all(encoder, by_type, depth_left))]
 
 
 def _class_name(item: Any) -> tuple[str, str]:
     return type(item).__module__, type(item).__qualname__
 
 
-def _bytes(encoder: Encoder, value: bytes, left: int) -> Any:
+def _bytes(encoder: Encoder, value: bytes, depth_left: int) -> Any:
     content = encoder.content(value)
     return content if type(content) is bytes else [PACKED[Code.BYTES], content]
 
 
-def _bytearray(encoder: Encoder, value: bytearray, left: int) -> list[Any]:
+def _bytearray(encoder: Encoder, value: bytearray, depth_left: int) -> list[Any]:
     # A copy, since the owner may change the bytearray at any time.
     return [PACKED[Code.BYTEARRAY], encoder.content(bytes(value))]
 
 
-def _memoryview(encoder: Encoder, value: memoryview, left: int) -> list[Any]:
+def _memoryview(encoder: Encoder, value: memoryview, depth_left: int) -> list[Any]:
     if value.format != "B" or value.ndim != 1:
         raise CodecError(f"a memoryview of {value.format!r}: cast it to bytes, cast('B')")
     data = value if value.c_contiguous else value.tobytes()
     return [PACKED[Code.MEMORYVIEW], encoder.content(data)]
 
 
-def _datetime(encoder: Encoder, value: dt.datetime, left: int) -> list[Any]:
+def _datetime(encoder: Encoder, value: dt.datetime, depth_left: int) -> list[Any]:
     text = value.replace(tzinfo=None).isoformat()
     return [PACKED[Code.DATETIME], text, _zones.lower_zone(value.tzinfo), value.fold]
 
 
-def _date(encoder: Encoder, value: dt.date, left: int) -> list[Any]:
+def _date(encoder: Encoder, value: dt.date, depth_left: int) -> list[Any]:
     return [PACKED[Code.DATE], value.isoformat()]
 
 
-def _time(encoder: Encoder, value: dt.time, left: int) -> list[Any]:
+def _time(encoder: Encoder, value: dt.time, depth_left: int) -> list[Any]:
     text = value.replace(tzinfo=None).isoformat()
     return [PACKED[Code.TIME], text, _zones.lower_zone(value.tzinfo), value.fold]
 
 
-def _timedelta(encoder: Encoder, value: dt.timedelta, left: int) -> list[Any]:
+def _timedelta(encoder: Encoder, value: dt.timedelta, depth_left: int) -> list[Any]:
     return [PACKED[Code.TIMEDELTA], value.days, value.seconds, value.microseconds]
 
 
-def _uuid(encoder: Encoder, value: uuid.UUID, left: int) -> list[Any]:
+def _uuid(encoder: Encoder, value: uuid.UUID, depth_left: int) -> list[Any]:
     return [PACKED[Code.UUID], value.bytes]
 
 
-def _decimal(encoder: Encoder, value: decimal.Decimal, left: int) -> list[Any]:
+def _decimal(encoder: Encoder, value: decimal.Decimal, depth_left: int) -> list[Any]:
     return [PACKED[Code.DECIMAL], str(value)]
 
 
@@ -161,12 +163,14 @@ LOWERERS: dict[type, Lowerer] = {
 }
 
 
-def lowerer_for(cls: type, reference: tuple[type, Callable[[Any], str]] | None) -> Lowerer:
+def lowerer_for(cls: type, reference: Reference | None) -> Lowerer:
     """Return the conversion for a class that is neither built-in nor a message class. Raises
     `CodecError` if its values cannot be sent.
     """
-    if reference is not None and issubclass(cls, reference[0]):
-        return _reference(reference[1])
+    if reference is not None:
+        reference_class, to_text = reference
+        if issubclass(cls, reference_class):
+            return _reference(to_text)
     numpy = sys.modules.get("numpy")
     if numpy is not None and cls is numpy.ndarray:
         return _arrays.lower_array
@@ -177,14 +181,14 @@ def lowerer_for(cls: type, reference: tuple[type, Callable[[Any], str]] | None) 
     if is_lazy(cls):
         raise LazyItemsFound
     if django_values.is_django_string(cls):
-        return lambda encoder, value, left: django_values.plain_string(value)
+        return lambda encoder, value, depth_left: django_values.plain_string(value)
     if django_values.is_choices(cls):
-        return lambda encoder, value, left: encoder.lower(value.value, left)
+        return lambda encoder, value, depth_left: encoder.lower(value.value, depth_left)
     django_values.reject_model(cls)
     raise CodecError(_reason_against(cls))
 
 
-def _reject_class(encoder: Encoder, value: type, left: int) -> NoReturn:
+def _reject_class(encoder: Encoder, value: type, depth_left: int) -> NoReturn:
     name = f"{type(value).__module__}.{type(value).__qualname__}"
     example = f"{value.__qualname__}(...)"
     raise CodecError(
@@ -193,7 +197,7 @@ def _reject_class(encoder: Encoder, value: type, left: int) -> NoReturn:
 
 
 def _reference(to_text: Callable[[Any], str]) -> Lowerer:
-    def lower(encoder: Encoder, value: Any, left: int) -> list[Any]:
+    def lower(encoder: Encoder, value: Any, depth_left: int) -> list[Any]:
         text = to_text(value)
         if len(text) > encoder.limits.name_max:
             raise CodecError(f"a reference of {len(text)} characters")
@@ -208,6 +212,7 @@ def _is_supported(cls: type) -> bool:
 
 
 def _reason_against(cls: type) -> str:
+    """Return why the values of a class cannot be sent, and what the user can do instead."""
     name = f"{cls.__module__}.{cls.__qualname__}"
     if dataclasses.is_dataclass(cls) or issubclass(cls, enum.Enum) or hasattr(cls, "_fields"):
         return (

@@ -53,6 +53,7 @@ class Mark:
 
 
 PACKED = {code: ExtType(code, b"") for code in Code}
+PACKED_MESSAGE = PACKED[Code.MESSAGE]  # Looking it up for each record is a measurable cost.
 _MARKS = {int(code): Mark(code) for code in Code}
 
 

@@ -1,15 +1,13 @@
 """Decodes bytes to values, for one session.
 
-`items` unpacks a frame, and `value` makes the value of one item. An item that cannot be decoded
-does not affect others; a frame that is not well formed is rejected as a whole.
+A *frame* holds definitions of classes and *items*, each of which is one packed value. `items`
+unpacks a frame, and `value` makes the value of one item. An item that cannot be decoded does not
+affect the others. A frame that is not well formed is rejected as a whole.
 """
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Callable, Iterator, Sequence
-from itertools import repeat
-from types import MemberDescriptorType
 from typing import Any
 
 from holon_transports.codec._checks import LEAVES
@@ -17,75 +15,16 @@ from holon_transports.codec._definitions import Definition, Maker, definition_of
 from holon_transports.codec._frames import Unframer
 from holon_transports.codec._lifting import LIFTERS
 from holon_transports.codec._marks import Mark
-from holon_transports.codec._shapes import Role, Shape, is_plain
+from holon_transports.codec._rows import are_rows
+from holon_transports.codec._run_builders import Builder, build_leaves, builder_of, one_by_one
+from holon_transports.codec._shapes import Role
 from holon_transports.codec.limits import Limits
 from holon_transports.codec.registry import REGISTRY
 from holon_transports.codec.run import FIELDS_MAX
 from holon_transports.errors import CodecError
 from holon_transports.transport import Buffer
 
-# Makes the messages of a run from its fields. Returns None if a message needs a closer look.
-Builder = Callable[[list[Any]], list[Any] | None]
-
-
-# Makes many messages of one class at a time, if the class has no code of its own to run.
-#
-# A frozen dataclass with slots may have a generated constructor that takes all fields, calls no
-# `__post_init__` and only sets the fields. For such classes this module sets the fields directly,
-# one field for all messages at a time, and runs no Python code per message.
-
-
-def builder_of(definition: Definition) -> Builder:
-    """Return the function that makes the messages of a run."""
-    cls = REGISTRY.find(definition.name)
-    if cls is None:
-        return one_by_one
-    shape = REGISTRY.shape(cls)
-    same = definition.fields == tuple(field.name for field in shape.fields)
-    if not (same and shape.kind == definition.kind == "record" and shape.positional):
-        return one_by_one
-    setters = [_setter(cls, name) for name in definition.fields]
-    if None in setters or not is_plain(cls):
-        return one_by_one
-    return _builder(cls, shape, setters)
-
-
-def one_by_one(fields: list[Any]) -> None:
-    """Return None, for classes whose messages have to be made one by one."""
-
-
-def _setter(cls: type, name: str) -> Callable[[Any, Any], None] | None:
-    for base in cls.__mro__:
-        if name in vars(base):
-            slot = vars(base)[name]
-            return slot.__set__ if type(slot) is MemberDescriptorType else None
-    return None
-
-
-def _builder(cls: type, shape: Shape, setters: list[Any]) -> Builder:
-    accepted = [shape.checks[field.name].leaves for field in shape.fields]
-    new, width = object.__new__, len(setters)
-
-    def build(fields: list[Any]) -> list[Any] | None:
-        columns = [fields] if width == 1 else [fields[n::width] for n in range(width)]
-        for leaves, column in zip(accepted, columns, strict=True):
-            if not leaves.issuperset(map(type, column)):
-                return None
-        messages: list[Any] = list(map(new, repeat(cls, len(columns[0]))))
-        for setter, column in zip(setters, columns, strict=True):
-            deque(map(setter, messages, column), maxlen=0)
-        return messages
-
-    return build if width else _fieldless(cls)
-
-
-def _fieldless(cls: type) -> Builder:
-    def build(fields: list[Any]) -> list[Any] | None:
-        if fields.count(None) < len(fields):
-            return None
-        return list(map(object.__new__, repeat(cls, len(fields))))
-
-    return build
+_ONLY_LIST = frozenset({list})
 
 
 class Decoder:
@@ -94,6 +33,8 @@ class Decoder:
     `resolve` returns the value of a reference for its text. Whatever the received bytes are,
     methods raise only `CodecError`. While `role` is set, values are restored as those of a flow.
     """
+
+    _lifters = LIFTERS
 
     def __init__(
         self, limits: Limits | None = None, resolve: Callable[[str], Any] | None = None
@@ -117,10 +58,11 @@ class Decoder:
 
     def items(self, frame: Buffer) -> Iterator[list[Any]]:
         """Return the items of a frame, each `[*header, class id, payload]`, for `value`.
-        Definitions in the frame are stored.
+
+        The definitions in the frame are added to the session.
         """
         objects = self._unframer.objects(frame)
-        if not _ITEMS.issuperset(map(type, objects)):
+        if not _ONLY_LIST.issuperset(map(type, objects)):
             for definition in objects:
                 if type(definition) is not list:
                     self._define(definition)
@@ -156,21 +98,21 @@ class Decoder:
         be made. `fields` is modified and cannot be used again. Raises `CodecError` if it is not a
         run.
         """
-        values, is_whole = self.run_in_order(class_id, fields)
-        if is_whole:
+        values, has_no_errors = self.run_in_order(class_id, fields)
+        if has_no_errors:
             return values, []
-        errors = [each for each in values if isinstance(each, CodecError)]
-        return [each for each in values if not isinstance(each, CodecError)], errors
+        errors = [value for value in values if isinstance(value, CodecError)]
+        return [value for value in values if not isinstance(value, CodecError)], errors
 
     def run_in_order(self, class_id: Any, fields: Any) -> tuple[list[Any], bool]:
         """Like `run`, but each error takes the place of its value. The flag is True if there is
-        certainly none.
+        certainly no error.
         """
         if self._generation != REGISTRY.generation:
             self._renew()
         known = self._runs.get(class_id) if type(class_id) is int else None
         if known is None:
-            known = self._runs[class_id] = self._run(class_id)
+            known = self._runs[class_id] = self._prepare_run(class_id)
         width, build = known
         if type(fields) is not list or len(fields) % (width or 1):
             raise CodecError("a run with an incomplete message")
@@ -181,13 +123,14 @@ class Decoder:
             return self._one_by_one(class_id, fields, width), False
         return values, True
 
-    def _run(self, class_id: Any) -> tuple[int, Builder]:
+    def _prepare_run(self, class_id: Any) -> tuple[int, Builder]:
+        """Return the number of fields of each message in a run of a class, and its builder."""
         if class_id == 0 and type(class_id) is int:
-            return 1, _leaves
+            return 1, build_leaves
         definition = self._defined(class_id)
         try:
             build = builder_of(definition)
-        except Exception:  # noqa: BLE001  # making each message reports the error
+        except Exception:  # noqa: BLE001 - making the messages one by one reports the error
             build = one_by_one
         return len(definition.fields), build
 
@@ -195,6 +138,7 @@ class Decoder:
         values = []
         for first in range(0, len(fields), width or 1):
             payload = fields[first]
+            # A message without fields is sent as None. Anything else is passed on, to be rejected.
             if class_id and (width or payload is None):
                 payload = fields[first : first + width]
             try:
@@ -212,53 +156,57 @@ class Decoder:
 
     # The following methods are called by `_lifting` and `_definitions`.
 
-    def lift(self, packed: Any, left: int) -> Any:
-        """Return the value of an unpacked object, which may have up to `left` levels."""
+    def lift(self, packed: Any, depth_left: int) -> Any:
+        """Return the value of an unpacked object, which may have up to `depth_left` levels."""
         kind = type(packed)
         if kind in LEAVES:
             return packed
         if kind is list:
             if packed and type(packed[0]) is Mark:
-                return LIFTERS[packed[0].code](self, packed, left)
-            return self.lift_all(packed, left)
+                return self._lifters[packed[0].code](self, packed, depth_left)
+            return self.lift_all(packed, depth_left)
         if kind is dict:
-            return self._lift_dict(packed, left)
+            return self._lift_dict(packed, depth_left)
         raise CodecError(f"expected a value, got {kind.__name__}")
 
-    def lift_all(self, packed: list[Any], left: int) -> list[Any]:
+    def lift_all(self, packed: list[Any], depth_left: int) -> list[Any]:
         """Replace the elements of a container by their values, and return the container."""
-        self._descend(len(packed), left)
-        if not LEAVES.issuperset(map(type, packed)):
-            for index, item in enumerate(packed):
-                if type(item) not in LEAVES:
-                    packed[index] = self.lift(item, left - 1)
+        self._descend(len(packed), depth_left)
+        if LEAVES.issuperset(map(type, packed)):
+            return packed
+        if type(packed[0]) is dict and depth_left > 1 and are_rows(packed, self.limits.items_max):
+            return packed
+        for index, item in enumerate(packed):
+            if type(item) not in LEAVES:
+                packed[index] = self.lift(item, depth_left - 1)
         return packed
 
-    def _lift_dict(self, packed: dict[Any, Any], left: int) -> dict[Any, Any]:
-        self._descend(len(packed), left)
+    def _lift_dict(self, packed: dict[Any, Any], depth_left: int) -> dict[Any, Any]:
+        self._descend(len(packed), depth_left)
         if not LEAVES.issuperset(map(type, packed)):
             raise CodecError("a map with keys that are not simple")
         for key, item in packed.items():
             if type(item) not in LEAVES:
-                packed[key] = self.lift(item, left - 1)
+                packed[key] = self.lift(item, depth_left - 1)
         return packed
 
-    def _descend(self, size: int, left: int) -> None:
-        if left <= 0:
+    def _descend(self, size: int, depth_left: int) -> None:
+        if depth_left <= 0:
             raise CodecError(f"deeper than depth_max, {self.limits.depth_max}")
         if size > self.limits.items_max:
             raise CodecError(f"{size} elements: items_max is {self.limits.items_max}")
 
-    def message(self, class_id: Any, fields: Any, left: int) -> Any:
+    def message(self, class_id: Any, fields: Any, depth_left: int) -> Any:
         """Return a message of the class with this id."""
-        self._descend(0, left)
+        if depth_left <= 0:
+            raise CodecError(f"deeper than depth_max, {self.limits.depth_max}")
         if self._generation != REGISTRY.generation:
             self._renew()
         key = class_id if self.role is None else (class_id, self.role)
         maker = self._makers.get(key)
         if maker is None:
             maker = self._makers[key] = self._maker(class_id)
-        return maker(self, fields, left)
+        return maker(self, fields, depth_left)
 
     def _renew(self) -> None:
         """Drop what was derived from the registry, which has changed."""
@@ -297,10 +245,3 @@ class Decoder:
             return self._resolve(text)
         except Exception as error:  # `resolve` may raise anything, as the text may be anything
             raise CodecError(f"not a reference: {error}") from error
-
-
-def _leaves(fields: list[Any]) -> list[Any] | None:
-    return fields if LEAVES.issuperset(map(type, fields)) else None
-
-
-_ITEMS = frozenset({list})

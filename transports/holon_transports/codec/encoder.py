@@ -1,8 +1,11 @@
-"""Encodes values as bytes, for one session.
+"""Encodes values as bytes, for one *session*: a sequence of values that one decoder reads in order.
 
-A value is first converted to types that msgpack can pack (`lower`), then packed in one call. Depth
-and sizes are thus checked exactly, errors are raised before the first byte is written, and large
-buffers are found at any depth. A list or dict of simple values is packed without conversion.
+A session defines each message class once, with its wire name and the names of its fields. From then
+on a small integer, the *class id*, stands for the class.
+
+A value is first *lowered* to types that msgpack can pack, and then packed in one call. Depth and
+sizes are thus checked exactly, errors are raised before the first byte is written, and large
+buffers are found at any depth. Containers of simple values, and rows, need no lowering.
 """
 
 from __future__ import annotations
@@ -15,8 +18,9 @@ from msgpack import Packer
 
 from holon_actors.util.lazy_items import with_lists
 from holon_transports.codec._checks import LEAVES
-from holon_transports.codec._lowering import LOWERERS, SIMPLE, LazyItemsFound, lowerer_for
-from holon_transports.codec._marks import PACKED, Code
+from holon_transports.codec._lowering import LOWERERS, LazyItemsFound, Lowerer, lowerer_for
+from holon_transports.codec._marks import PACKED, PACKED_MESSAGE, Code
+from holon_transports.codec._rows import SIMPLE, are_rows
 from holon_transports.codec._shapes import Role, Shape, is_serializable
 from holon_transports.codec._states import sent_shape
 from holon_transports.codec.adapters import adapter_for, sent_name
@@ -26,10 +30,13 @@ from holon_transports.codec.run import RunKind, kind_of, kind_of_values
 from holon_transports.errors import CodecError
 from holon_transports.transport import Buffer
 
+# A class whose values are sent as text, and the function that returns the text of a value.
 Reference = tuple[type, Callable[[Any], str]]
 
-_PACKER_SIZE = 4096  # bytes; it grows. msgpack's default is large for one packer per session
-_PACKER_KEPT_MAX = 4 * 1024 * 1024  # bytes; a packer keeps the largest buffer that it ever had
+# The initial bytes of a packer's buffer. Msgpack's default is large for one packer in each session.
+_PACKER_SIZE = 4096
+# A packer keeps the largest buffer that it ever had, so it is replaced after a value of this size.
+_PACKER_KEPT_MAX = 4 * 1024 * 1024
 
 
 class _Known(NamedTuple):
@@ -39,7 +46,8 @@ class _Known(NamedTuple):
     read: Callable[[Any], list[Any]]
     shape: Shape
     definition: bytes
-    take: Callable[[Any], list[Any] | None] | None  # faster than `read`, for most values
+    # A faster `read`, which returns None if a field needs lowering.
+    take: Callable[[Any], list[Any] | None] | None
 
 
 class Encoder:
@@ -66,7 +74,7 @@ class Encoder:
         self._known: dict[object, _Known] = {}  # by class, with the role if there is one
         self._run_kinds: dict[type, RunKind | None] = {}
         self._names_size = 0  # characters of all defined names
-        self._new: dict[object, bytes] = {}  # definitions that the value being packed needs first
+        self._new_definitions: dict[object, bytes] = {}  # for the value being packed
         self._first_buffer = 0  # index of the first buffer of the value being packed
 
     def set_limits(self, limits: Limits) -> None:
@@ -79,8 +87,8 @@ class Encoder:
         self._renew_packer()
 
     def _renew_packer(self) -> None:
-        wide = partial(_pack_large_int, self.limits.int_max)
-        self._packer = Packer(default=wide, strict_types=True, buf_size=_PACKER_SIZE)
+        lower_int = partial(_lower_large_int, self.limits.int_max)
+        self._packer = Packer(default=lower_int, strict_types=True, buf_size=_PACKER_SIZE)
 
     @property
     def classes(self) -> int:
@@ -93,8 +101,7 @@ class Encoder:
         return b"".join(known.definition for known in self._known.values())
 
     def pack(self, header: tuple[Any, ...], value: object) -> bytes:
-        """Pack a message as `[*header, class id, payload]`, preceded by the definitions that it
-        needs.
+        """Pack a message as `[*header, class id, payload]`, after the definitions that it needs.
 
         The header has simple values only. Raises `CodecError` if the value cannot be sent or is not
         allowed; the session is then unchanged.
@@ -105,6 +112,7 @@ class Encoder:
             if known is None:
                 packed: bytes = self._packer.pack([*header, *self._class_and_payload(value)])
             else:
+                # Most messages come this way, so it has no call that could be avoided.
                 class_id, read, shape, _, take = known
                 fields = None if take is None else take(value)
                 if fields is None:
@@ -114,8 +122,8 @@ class Encoder:
                 packed = self._packer.pack([*header, class_id, fields])
             if len(packed) > _PACKER_KEPT_MAX:
                 self._renew_packer()
-            if self._new:
-                packed = b"".join((*self._new.values(), packed))
+            if self._new_definitions:
+                packed = b"".join((*self._new_definitions.values(), packed))
             if len(packed) > self._small_max or self.buffers:
                 self._check_size(len(packed), first_buffer)
         except LazyItemsFound:
@@ -124,11 +132,12 @@ class Encoder:
         except Exception as error:  # properties and hashes of a value may raise anything
             self._forget(first_buffer)
             raise _error_for(error, type(value)) from error
-        if self._new:
-            self._new.clear()
+        if self._new_definitions:
+            self._new_definitions.clear()
         return packed
 
     def _pack_with_lists(self, header: tuple[Any, ...], value: object) -> bytes:
+        """Pack a value with lists in place of pydantic's iterators."""
         try:
             listed, has_replaced = with_lists(value)
         except Exception as error:  # validators and generators may raise anything
@@ -146,7 +155,8 @@ class Encoder:
             raise CodecError(f"{size} bytes in all: size_max is {self.limits.size_max}")
 
     def run_kind(self, cls: type) -> RunKind | None:
-        """Return how values of a class are added to a `Run`, or None if a run never accepts them.
+        """Return how values of a class are added to a run, or None if a run never accepts them.
+
         Raises `CodecError` if values of the class cannot be sent.
         """
         try:
@@ -175,21 +185,18 @@ class Encoder:
             known = self._known.get(cls) or self._find(cls)
             class_id = 0 if known is None else known.class_id
             packed: bytes = self._packer.pack([*header, class_id, fields])
-            if self._new:
-                packed = b"".join((*self._new.values(), packed))
+            if self._new_definitions:
+                packed = b"".join((*self._new_definitions.values(), packed))
             if len(packed) > self._frame_max:
                 raise CodecError(f"{len(packed)} bytes: frame_max is {self._frame_max}")
-        # Such as a string with half a surrogate pair, or an int beyond the limit.
-        except Exception as error:
+        except Exception as error:  # such as for half a surrogate pair in a string
             self._forget(len(self.buffers))
             raise _error_for(error, cls) from error
-        self._new.clear()
+        self._new_definitions.clear()
         return packed
 
     def take(self) -> list[Buffer]:
-        """Return the separate buffers since the last call. The next value starts at index 0
-        again.
-        """
+        """Return the separate buffers since the last call. The next one gets the index 0."""
         buffers = self.buffers
         if buffers:
             self.buffers = []
@@ -199,11 +206,12 @@ class Encoder:
         """Undo the changes that a value has made to the session, as it is not sent."""
         del self.buffers[first_buffer:]
         self._renew_packer()
-        for key in self._new:
+        for key in self._new_definitions:
             self._names_size -= self._known.pop(key).shape.names_size
-        self._new.clear()
+        self._new_definitions.clear()
 
     def _class_and_payload(self, value: object) -> tuple[int, Any]:
+        """Return the class id and the lowered fields of a message, or 0 and any other value."""
         cls = type(value)
         if cls in SIMPLE:
             return 0, value
@@ -216,30 +224,32 @@ class Encoder:
 
     # The following methods are called by `_lowering`.
 
-    def lower(self, value: Any, left: int) -> Any:
-        """Convert a value to types that msgpack can pack. The value may have up to `left`
-        levels.
-        """
+    def lower(self, value: Any, depth_left: int) -> Any:
+        """Convert a value of at most `depth_left` levels to types that msgpack can pack."""
         cls = type(value)
         if cls in SIMPLE:
             return value
         lower = self._lowerers.get(cls)
         if lower is None:
             lower = self._lowerers[cls] = self._lowerer(cls)
-        return lower(self, value, left)
+        return lower(self, value, depth_left)
 
-    def descend(self, size: int, left: int) -> None:
+    def descend(self, size: int, depth_left: int) -> None:
         """Check the size and depth of a container. Raises `CodecError` beyond the limits."""
-        if left <= 0:
+        if depth_left <= 0:
             raise CodecError(f"deeper than depth_max, {self.limits.depth_max}")
         if size > self.limits.items_max:
             raise CodecError(f"{size} elements: items_max is {self.limits.items_max}")
 
+    def accepts_rows(self, items: list[Any], depth_left: int) -> bool:
+        """Return whether `items` are rows within the limits, and so need no lowering."""
+        return depth_left > 1 and are_rows(items, self.limits.items_max)
+
     def content(self, data: bytes | memoryview) -> bytes | int:
         """Return the bytes themselves, or the index of a large buffer, which is sent separately."""
         size = len(data)
-        found = len(self.buffers) - self._first_buffer
-        if size < self.buffer_min or found >= self.limits.buffers_max:
+        buffer_count = len(self.buffers) - self._first_buffer
+        if size < self.buffer_min or buffer_count >= self.limits.buffers_max:
             return data if type(data) is bytes else bytes(data)
         if size > self.limits.buffer_max:
             raise CodecError(f"{size} bytes at once: buffer_max is {self.limits.buffer_max}")
@@ -251,49 +261,50 @@ class Encoder:
         """Sort converted values by their packed bytes."""
         return sorted(lowered, key=self._packer.pack)
 
-    def _lowerer(self, cls: type) -> Callable[[Encoder, Any, int], Any]:
-        if self._find(cls) is not None or (is_serializable(cls) and not self._is_reference(cls)):
+    def _lowerer(self, cls: type) -> Lowerer:
+        if self._find(cls) is not None:
             return Encoder._lower_message
+        if is_serializable(cls) and not self._is_reference(cls):
+            return Encoder._lower_message  # The class may be allowed later, or in another role.
         return lowerer_for(cls, self._reference)
 
-    def _lower_message(self, value: Any, left: int) -> Any:
+    def _lower_message(self, value: Any, depth_left: int) -> Any:
         cls = type(value)
-        known = (self._known.get(cls) if self.role is None else None) or self._find(cls)
-        if known is None:  # it may be allowed later, or in another role
-            return lowerer_for(cls, self._reference)(self, value, left)
+        known = self._known.get(cls if self.role is None else (cls, self.role)) or self._find(cls)
+        if known is None:
+            return lowerer_for(cls, self._reference)(self, value, depth_left)
         fields = known.read(value)
-        self._lower_fields(known.shape, fields, left)
-        return [PACKED[Code.MESSAGE], known.class_id, *fields]
+        self._lower_fields(known.shape, fields, depth_left)
+        return [PACKED_MESSAGE, known.class_id, *fields]
 
-    def _lower_fields(self, shape: Shape, fields: list[Any], left: int) -> None:
-        if left <= 0:
+    def _lower_fields(self, shape: Shape, fields: list[Any], depth_left: int) -> None:
+        """Replace the fields of a message by their lowered forms."""
+        if depth_left <= 0:
             raise CodecError(f"deeper than depth_max, {self.limits.depth_max}", message=shape.name)
-        outer, roles = self.role, shape.roles
-        for index, item in enumerate(fields):
-            kind = type(item)
-            if kind not in SIMPLE and (kind is not bytes or len(item) >= self.buffer_min):
-                if roles and outer is None:
-                    self.role = roles.get(shape.fields[index].name)
-                try:
-                    fields[index] = self.lower(item, left - 1)
-                except CodecError as error:
-                    if error.message is not None:
-                        raise
-                    field = shape.fields[index].name
-                    raise CodecError(error.reason, message=shape.name, field=field) from error
-                finally:
-                    self.role = outer
+        outer_role = self.role
+        for index, field in enumerate(fields):
+            if type(field) in SIMPLE or (type(field) is bytes and len(field) < self.buffer_min):
+                continue
+            if outer_role is None and shape.roles:
+                self.role = shape.roles.get(shape.field_names[index])
+            try:
+                fields[index] = self.lower(field, depth_left - 1)
+            except CodecError as error:
+                if error.message is not None:  # It names a message further inside already.
+                    raise
+                name = shape.field_names[index]
+                raise CodecError(error.reason, message=shape.name, field=name) from error
+            finally:
+                self.role = outer_role
 
     def _find(self, cls: type) -> _Known | None:
-        """Return the entry of a message class, and define the class if it is new. None for other
-        classes.
-        """
+        """Return the entry of a message class, which is defined if it is new, or else None."""
         key = cls if self.role is None else (cls, self.role)
         known = self._known.get(key)
         if known is not None:
             return known
-        is_other = self._lowerers.get(cls, Encoder._lower_message) is not Encoder._lower_message
-        if is_other or self._is_reference(cls):
+        lowerer = self._lowerers.get(cls)
+        if lowerer not in (None, Encoder._lower_message) or self._is_reference(cls):
             return None
         shape, kind = self._shape_and_kind(cls)
         if shape is None:
@@ -302,13 +313,14 @@ class Encoder:
         take = None if kind is None else kind.take
         class_id = len(self._known) + 1
         parts = [sent_name(shape), shape.kind, [*shape.field_names], [*shape.optional_indexes]]
-        definition = self._new[key] = self._packer.pack({class_id: parts})
+        definition = self._new_definitions[key] = self._packer.pack({class_id: parts})
         known = _Known(class_id, shape.read, shape, definition, take)
         self._known[key] = known
         self._names_size += shape.names_size
         return known
 
     def _shape_and_kind(self, cls: type) -> tuple[Shape | None, RunKind | None]:
+        """Return how a class is sent in the current role, and how its values are added to a run."""
         shape = adapter_for(cls)
         if shape is None and self.role is not None and is_serializable(cls):
             return sent_shape(cls, any_class=self.role == "input"), None
@@ -317,16 +329,23 @@ class Encoder:
         return REGISTRY.shape(cls), self.run_kind(cls)
 
     def _is_reference(self, cls: type) -> bool:
-        return self._reference is not None and issubclass(cls, self._reference[0])
+        if self._reference is None:
+            return False
+        reference_class, _ = self._reference
+        return issubclass(cls, reference_class)
 
     def _check_definition(self, shape: Shape) -> None:
+        """Raise `CodecError` if the decoder would reject the definition of a class."""
         limits = self.limits
+        invalid_names = [
+            name for name in shape.names if len(name) > limits.name_max or not name.isprintable()
+        ]
         if len(self._known) >= limits.definitions_max:
             reason = f"more than {limits.definitions_max} message classes in one session"
         elif len(shape.fields) > limits.fields_max:
             reason = f"{len(shape.fields)} fields: fields_max is {limits.fields_max}"
-        elif bad := [n for n in shape.names if len(n) > limits.name_max or not n.isprintable()]:
-            reason = f"a name that is too long or not printable: {bad[0][:64]!r}"
+        elif invalid_names:
+            reason = f"a name that is too long or not printable: {invalid_names[0][:64]!r}"
         elif self._names_size + shape.names_size > limits.definitions_size_max:
             reason = f"more than {limits.definitions_size_max} characters of names in one session"
         else:
@@ -342,7 +361,8 @@ def _error_for(error: Exception, cls: type) -> CodecError:
     return CodecError(error.reason, message=name, field=error.field)
 
 
-def _pack_large_int(int_max: int, value: Any) -> Any:
+def _lower_large_int(int_max: int, value: Any) -> Any:
+    """Lower what msgpack cannot pack. In a lowered value, that is an integer beyond 64 bits."""
     if type(value) is not int:
         raise CodecError(f"{type(value).__qualname__} in a header")
     size = value.bit_length() // 8 + 1

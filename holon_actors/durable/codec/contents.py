@@ -1,0 +1,590 @@
+"""Reduces a value to its *content*: plain values that msgpack packs in only one way.
+
+A digest is the hash of a content. Digests are stored, so these rules must never change:
+
+- A list and a tuple have the same content, and so have an object and a dict of its fields.
+- The order of a dict or a set does not count.
+- A field that has its default does not count, so adding such a field to a class changes no digest.
+- A value of a type that msgpack lacks becomes a list that starts with a tag.
+
+Each kind of value has a *reducer*, a function that `_reducer_for` chooses once for each class.
+"""
+
+from __future__ import annotations
+
+import builtins
+import dataclasses
+import datetime as dt
+import math
+import re
+import sys
+from collections import Counter, OrderedDict, defaultdict, deque
+from collections.abc import Callable, Iterator, Mapping, ValuesView
+from collections.abc import Set as AbstractSet
+from decimal import Decimal
+from enum import Enum, Flag
+from functools import lru_cache, partial
+from inspect import isroutine
+from itertools import chain, repeat
+from operator import attrgetter, eq, or_
+from pathlib import PurePath
+from random import Random
+from types import FunctionType, SimpleNamespace
+from typing import Any, get_origin
+from uuid import UUID
+
+from holon_transports import CodecError
+from holon_transports.codec.adapters import adapter_for
+from holon_transports.codec.registry import wire_name
+from holon_transports.codec.stored import is_data, record_of
+
+from holon_actors.durable.codec.code_names import names_in
+from holon_actors.durable.codec.histories import ITEMS_MIN, Histories, ItemReader
+from holon_actors.durable.codec.packing import (
+    PackedList,
+    digest_of,
+    hash_of,
+    packed,
+    packed_items,
+    tagged,
+)
+from holon_actors.flows import Flow
+from holon_actors.flows.inputs import CallArguments, NoInput
+from holon_actors.flows.schema import ExternalInput
+from holon_actors.util.user_errors import error_text
+from holon_actors.util.wire_names import stable_name
+
+_DEPTH_MAX = 128
+_INLINE_BYTES_MAX = 256  # Longer bytes are replaced by their hash.
+_MESSAGE_CHARS_MAX = 10_000  # of an exception; fewer than a stored one keeps
+
+# The values of these types are their own content. So is a float, unless it is NaN.
+OWN_CONTENT = frozenset({type(None), bool, int, str})
+_SCALARS = OWN_CONTENT | {float}
+_ONLY_STR = frozenset({str})
+_ONLY_DICT = frozenset({dict})
+_ONLY_FLOAT = frozenset({float})
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class ContentReader:
+    """Returns the contents of values. By default, the classes of the user's objects do not count.
+
+    Attributes:
+        histories: The lists of a job that may have grown. They only save time.
+        has_names: Whether wire names count, and the stored attributes that are no fields.
+        union_classes: The classes whose names count, because they share a union in a hint.
+    """
+
+    histories: Histories | None = None
+    has_names: bool = False
+    union_classes: frozenset[type] = frozenset()
+
+    def read(self, value: Any, what: str) -> Any:
+        """Return the content of a value. Raises `CodecError`, which calls the value `what`."""
+        try:
+            return _content(self, value, _DEPTH_MAX)
+        except CodecError as error:
+            raise CodecError(f"{what}: {error}") from error.__cause__
+        except Exception as error:  # The properties and iterators of a value may raise anything.
+            raise CodecError(f"{what}: reading it raised {error!r:.200}") from error
+
+
+PLAIN_READER = ContentReader()
+NAMING_READER = ContentReader(has_names=True)
+
+Reducer = Callable[[ContentReader, Any, int], Any]
+
+
+def call_content(in_order: list[Any], by_name: dict[str, Any]) -> Any:
+    """Return the content of a call from those of its arguments. A single one stands for itself."""
+    if len(in_order) == 1 and not by_name:
+        return in_order[0]
+    return tagged("call", in_order, by_name)
+
+
+def _content(reader: ContentReader, value: Any, depth_left: int) -> Any:
+    cls: type = type(value)
+    if cls in OWN_CONTENT:
+        return value
+    if depth_left <= 0:
+        raise CodecError(f"it contains itself, or has more than {_DEPTH_MAX} levels")
+    content = _reducer_for(cls)(reader, value, depth_left - 1)
+    if cls in reader.union_classes:
+        return tagged("class", cls.__name__, content)
+    if reader.has_names:
+        attributes = _given_attributes(value)
+        if attributes:
+            content = tagged("with", content, _mapping(reader, attributes, depth_left - 1))
+        return _with_wire_name(cls, content)
+    return content
+
+
+def _given_attributes(value: Any) -> dict[str, Any]:
+    """Return what a store keeps of an object beside its fields, or beside an error's message."""
+    if isinstance(value, BaseException):
+        attributes = {
+            name: attribute
+            for name, attribute in (vars(value) | {"args": value.args}).items()
+            if not name.startswith(("__", "_holon")) and is_data(attribute)
+        }
+        attributes["exceptions"] = value.exceptions if isinstance(value, BaseExceptionGroup) else ()
+        return attributes
+    if _is_record(type(value)):
+        return record_of(value.__class__).given_attributes(value)
+    return {}
+
+
+def _with_wire_name(cls: type, content: Any) -> Any:
+    """Add the name of a class to the content of its instance, if that is a record or an error."""
+    if not (_is_record(cls) or issubclass(cls, Enum | BaseException)):
+        return content
+    name = wire_name(cls) or stable_name(cls)
+    module, _, qualified_name = name.partition(".")
+    if module in ("__main__", "__mp_main__"):
+        # Another process imports the script, so the name that it has there is the one that counts.
+        script = sys.modules.get(module)
+        file_stem = PurePath(getattr(script, "__file__", module)).stem
+        spec = getattr(script, "__spec__", None)
+        name = f"{getattr(spec, 'name', file_stem)}.{qualified_name}"
+    return tagged("class", name, content)
+
+
+# --- Defaults ---
+
+_NOTHING = object()
+# Calling one of these has no side effect, and always gives the same value.
+_CONSTANT_CLASSES = (
+    list,
+    dict,
+    set,
+    frozenset,
+    tuple,
+    deque,
+    defaultdict,
+    Counter,
+    OrderedDict,
+    str,
+    bytes,
+    bytearray,
+    int,
+    float,
+    bool,
+    Decimal,
+    dt.timedelta,
+)
+
+
+class Default:
+    """The default of a field or a parameter.
+
+    Attributes:
+        opaque: The default itself, if it has no content. It is then recognized by its identity.
+    """
+
+    def __init__(self, value: Any) -> None:
+        self.opaque = self._content = self._named_content = _NOTHING
+        try:
+            self._content = PLAIN_READER.read(value, "a default")
+            self._named_content = NAMING_READER.read(value, "a default")
+        except CodecError:
+            self.opaque = value
+
+    def matches(self, reader: ContentReader, value: Any, content: Any) -> bool:
+        """Return whether a value, for which `reader` has returned `content`, is the default."""
+        expected = self._named_content if reader.has_names else self._content
+        if content is expected:
+            return True
+        if content != expected:
+            return False
+        # Values such as 1 and True are equal, but differ in their bytes.
+        if type(content) is type(expected) and (type(content) is str or content in ([], {})):
+            return True
+        return packed(content) == packed(expected)
+
+
+class _RecordDefault(Default):
+    """The default of `default_factory=cls`: an instance whose fields all have their defaults."""
+
+    def __init__(self, cls: type) -> None:
+        self.opaque = _NOTHING
+        self._cls = cls
+
+    def matches(self, reader: ContentReader, value: Any, content: Any) -> bool:
+        if type(value) is not self._cls:
+            return False
+        expected = _with_wire_name(self._cls, {}) if reader.has_names else {}
+        return bool(content == expected)
+
+
+def pydantic_default(info: Any) -> Default | None:
+    """Return the default of a pydantic `FieldInfo`, or None if it has no constant one."""
+    if info.default_factory is not None:
+        return _factory_default(info.default_factory)
+    return None if info.is_required() else Default(info.default)
+
+
+def _dataclass_default(field: dataclasses.Field[Any]) -> Default | None:
+    if field.default_factory is not dataclasses.MISSING:
+        return _factory_default(field.default_factory)
+    if type(field.default).__name__ == "FieldInfo":
+        return pydantic_default(field.default)
+    return None if field.default is dataclasses.MISSING else Default(field.default)
+
+
+def _factory_default(factory: Any) -> Default | None:
+    """Return the default that a factory makes, or None if it may differ from call to call."""
+    factory = get_origin(factory) or factory
+    if isinstance(factory, type) and _is_record(factory):
+        return _RecordDefault(factory)
+    try:
+        return Default(factory()) if _is_constant(factory) else None
+    except Exception:  # noqa: BLE001 - for example, the factory needs arguments
+        return None
+
+
+def _is_constant(factory: Any) -> bool:
+    """Return whether a factory only builds containers.
+
+    It is not called to find out: `date.today` would pass such a test, and a counter would advance.
+    """
+    if isinstance(factory, partial):
+        return _is_constant(factory.func)
+    if type(factory) is not FunctionType:
+        is_copy_method = getattr(factory, "__name__", "") == "copy"
+        return factory in _CONSTANT_CLASSES or (is_copy_method and _is_container(factory.__self__))
+    if factory.__closure__:
+        return False
+    namespace = vars(builtins) | factory.__globals__
+    used = [namespace.get(name) for name in names_in(factory.__code__) if name != "copy"]
+    return all(_is_container(value) or value in _CONSTANT_CLASSES for value in used)
+
+
+def _is_container(value: Any) -> bool:
+    return type(value) in (list, tuple, dict, set, frozenset)
+
+
+# --- Records: dataclasses, pydantic models and named tuples ---
+
+
+def _is_model(cls: type) -> bool:
+    return issubclass(cls, getattr(sys.modules.get("pydantic"), "BaseModel", ()))
+
+
+def _is_record(cls: type) -> bool:
+    is_named_tuple = issubclass(cls, tuple) and hasattr(cls, "_field_defaults")
+    return is_named_tuple or dataclasses.is_dataclass(cls) or _is_model(cls)
+
+
+@lru_cache(1024)
+def _defaults_of(cls: Any) -> dict[str, Default | None]:
+    """Return the default of each field of a record, sorted by name."""
+    if _is_model(cls):
+        defaults = {name: pydantic_default(info) for name, info in cls.model_fields.items()}
+    elif dataclasses.is_dataclass(cls):
+        fields = [field for field in dataclasses.fields(cls) if field.init or field.compare]
+        defaults = {field.name: _dataclass_default(field) for field in fields}
+    else:
+        defaults = dict.fromkeys(cls._fields)
+        defaults |= {name: Default(value) for name, value in cls._field_defaults.items()}
+    return {name: defaults[name] for name in sorted(defaults)}
+
+
+def _record(reader: ContentReader, value: Any, depth_left: int) -> Any:
+    cls: type = type(value)
+    defaults = _defaults_of(cls)
+    fields = map(getattr, repeat(value), defaults)
+    contents = {}
+    for (name, default), field in zip(defaults.items(), fields, strict=True):
+        if default is not None and field is default.opaque:
+            continue
+        # Most fields are their own content, and a call for each would double the time.
+        is_own_content = type(field) in _SCALARS and field == field
+        content = field if is_own_content else _content(reader, field, depth_left)
+        if default is None or not default.matches(reader, field, content):
+            contents[name] = content
+    return contents
+
+
+def _model(reader: ContentReader, value: Any, depth_left: int) -> Any:
+    if value.__pydantic_root_model__:
+        return _content(reader, value.root, depth_left)
+    contents = _record(reader, value, depth_left)
+    extra = value.__pydantic_extra__
+    if not extra:
+        return contents
+    contents |= _mapping(reader, extra, depth_left)
+    return dict(sorted(contents.items()))
+
+
+def _counted_attributes(value: Any) -> tuple[str, ...] | None:
+    """Return the attributes that the content of a record is made of, or None for other values."""
+    cls: type = type(value)
+    reducer = _reducer_for(cls)
+    if reducer is not _record and reducer is not _model:
+        return None
+    names = tuple(_defaults_of(cls))
+    has_extra = reducer is _model and value.model_extra is not None
+    return (*names, "__pydantic_extra__") if has_extra else names
+
+
+# --- Containers ---
+
+
+def _sequence(reader: ContentReader, value: Any, depth_left: int) -> list[Any]:
+    items = value if type(value) is list else list(value)
+    types = set(map(type, items))
+    if types <= OWN_CONTENT or (types == _ONLY_FLOAT and not math.isnan(sum(items))):
+        return items.copy()
+    if types == _ONLY_DICT and _are_rows(items):
+        return _sorted_rows(items)
+    return [
+        item if type(item) in OWN_CONTENT else _content(reader, item, depth_left) for item in items
+    ]
+
+
+def _are_rows(dicts: list[dict[Any, Any]]) -> bool:
+    """Return whether dicts have only strings as keys, and values that are their own content."""
+    cells = [*chain.from_iterable(map(dict.values, dicts))]
+    return (
+        _SCALARS.issuperset(map(type, cells))
+        and all(map(eq, cells, cells))  # Only NaN differs from itself.
+        and _ONLY_STR.issuperset(map(type, chain.from_iterable(dicts)))
+    )
+
+
+def _sorted_rows(rows: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    """Return each row with its keys in order. No Python code runs for a row."""
+    # Rows mostly have the same keys. `template | row` then has the order of the template and the
+    # values of the row, and takes a fifth of the time of sorting.
+    template = dict.fromkeys(sorted(rows[0]))
+    width = {len(template)}
+    if width.issuperset(map(len, rows)):
+        merged = list(map(or_, repeat(template), rows))
+        if width.issuperset(map(len, merged)):
+            return merged
+    return list(map(dict, map(sorted, map(dict.items, rows))))
+
+
+def _list(reader: ContentReader, value: Any, depth_left: int) -> Any:
+    """Return the content of a sequence, which is packed already if it is a job's history."""
+    if reader.histories is None or len(value) < ITEMS_MIN:
+        return _sequence(reader, value, depth_left)
+    items = value if type(value) is list else list(value)
+    # A list of scalars is packed faster than it is compared with its history.
+    if len(items) < ITEMS_MIN or type(items[-1]) in _SCALARS:
+        return _sequence(reader, items, depth_left)
+
+    # The lists within the items belong to this history, and get none of their own.
+    def pack(some_items: list[Any]) -> bytes:
+        return packed_items(_sequence(PLAIN_READER, some_items, depth_left))
+
+    pieces = reader.histories.pieces_of(items, depth_left, ItemReader(pack, _counted_attributes))
+    if pieces is None:
+        return _sequence(reader, items, depth_left)
+    return PackedList(len(items), pieces)
+
+
+def _set(reader: ContentReader, value: Any, depth_left: int) -> list[Any]:
+    members = _sequence(reader, value, depth_left)
+    if set(map(type, members)) in ({str}, {int}):
+        return tagged("set", sorted(members))
+    return tagged("set", sorted(members, key=packed))
+
+
+def _mapping(reader: ContentReader, value: Any, depth_left: int) -> Any:
+    if type(value) is dict and _ONLY_STR.issuperset(map(type, value)):
+        contents = {}
+        for key in sorted(value):
+            item = value[key]
+            is_own_content = type(item) in _SCALARS and item == item
+            contents[key] = item if is_own_content else _content(reader, item, depth_left)
+        return contents
+    keys = _sequence(reader, value.keys(), depth_left)
+    items = _sequence(reader, value.values(), depth_left)
+    pairs = list(zip(keys, items, strict=True))
+    if _ONLY_STR.issuperset(map(type, keys)) and len(set(keys)) == len(keys):
+        return dict(sorted(pairs))
+    return tagged("map", sorted(map(packed, pairs)))
+
+
+def _arguments(reader: ContentReader, value: CallArguments, depth_left: int) -> Any:
+    in_order = _sequence(reader, value.args, depth_left)
+    return call_content(in_order, _mapping(reader, value.kwargs, depth_left))
+
+
+# --- Single values ---
+
+
+def _float(reader: ContentReader, value: Any, depth_left: int) -> float:
+    # Processors differ in the sign that they give to NaN.
+    return math.nan if math.isnan(value) else float(value)
+
+
+def _bytes(reader: ContentReader, value: Any, depth_left: int) -> Any:
+    view = memoryview(value)
+    if view.nbytes <= _INLINE_BYTES_MAX:
+        return view.tobytes()
+    return tagged("bytes", hash_of(view if view.c_contiguous else view.tobytes()))
+
+
+def _member(reader: ContentReader, value: Enum, depth_left: int) -> Any:
+    """A member counts by its string, or else by its name, as the numbers of `auto()` may change."""
+    if isinstance(value, Flag) or type(value.value) is str:
+        return value.value
+    return tagged("member", value.name)
+
+
+def _named(reader: ContentReader, value: Any, depth_left: int) -> Any:
+    if isinstance(value, Flow):
+        return tagged("name", value.meta.name)
+    return tagged("name", getattr(value, "__name__", None) or type(value).__name__)
+
+
+def _error_message(error: BaseException) -> bytes:
+    return error_text(error)[:_MESSAGE_CHARS_MAX].encode("utf-8", "backslashreplace")
+
+
+def _other(reader: ContentReader, value: Any, depth_left: int) -> Any:
+    if isroutine(value):
+        return _named(reader, value, depth_left)
+    if reader.has_names and hasattr(value, "__dict__") and not isinstance(value, Iterator | Random):
+        public = {name: item for name, item in vars(value).items() if not name.startswith("_")}
+        return _mapping(reader, public, depth_left)
+    name = f"{type(value).__module__}.{type(value).__qualname__}".removeprefix("builtins.")
+    remedy = "pass data instead, and give a step its clients with needs()"
+    if isinstance(value, Iterator):
+        remedy = "convert it with list()"
+    raise CodecError(f"a {name} has no content that replay could recognize: {remedy}")
+
+
+# --- Arrays and tables ---
+
+
+def _array(reader: ContentReader, value: Any, depth_left: int) -> Any:
+    numpy = sys.modules["numpy"]
+    dtype = value.dtype
+    shape = list(value.shape)
+    if dtype.names:
+        columns = {name: value[name] for name in dtype.names}
+        return tagged("array", shape, _mapping(reader, columns, depth_left))
+    is_long_double = dtype.char in "gG"  # Its bytes differ between machines.
+    if dtype.kind not in "biufcmM" or hasattr(value, "mask") or is_long_double:
+        return tagged("array", shape, _content(reader, value.tolist(), depth_left))
+    if dtype.kind == "f":
+        is_nan = numpy.isnan(value)
+        if is_nan.any():
+            value = numpy.where(is_nan, dtype.type("nan"), value)
+    flat = numpy.ascontiguousarray(value, dtype.newbyteorder("<")).reshape(-1)
+    return tagged("array", shape, flat.dtype.str, hash_of(flat.view("u1")))
+
+
+def _numpy_scalar(reader: ContentReader, value: Any, depth_left: int) -> Any:
+    if value.dtype.kind in "mM":
+        return _array(reader, sys.modules["numpy"].asarray(value), depth_left)
+    if value.dtype.kind == "f":
+        return _float(reader, value, depth_left)
+    return _content(reader, value.item(), depth_left)
+
+
+def _column(reader: ContentReader, value: Any, depth_left: int) -> Any:
+    """Return the content of a column, which does not depend on its chunks or its memory layout."""
+    dtype = getattr(value, "dtype", None)
+    if type(dtype).__module__.startswith("numpy") and getattr(dtype, "kind", "O") != "O":
+        return _array(reader, value.to_numpy(), depth_left)
+    method = next(name for name in ("to_pylist", "to_list", "tolist") if hasattr(value, name))
+    return digest_of(_sequence(reader, getattr(value, method)(), depth_left))
+
+
+def _table(reader: ContentReader, value: Any, depth_left: int) -> Any:
+    contents = [
+        [_content(reader, name, depth_left), _column(reader, column, depth_left)]
+        for name, column in _columns_of(value)
+    ]
+    return tagged("table", contents)
+
+
+def _columns_of(table: Any) -> list[tuple[Any, Any]]:
+    """Return the names and columns of a table, or of a single column."""
+    if hasattr(type(table), "iloc"):  # pandas, whose index counts as a column
+        columns = table.items() if table.ndim == 2 else [(table.name, table)]
+        return [(list(table.index.names), table.index), *columns]
+    if hasattr(type(table), "column_names"):  # pyarrow
+        return list(zip(table.column_names, table.columns, strict=True))
+    if hasattr(type(table), "get_columns"):  # polars
+        return [(column.name, column) for column in table.get_columns()]
+    return [(getattr(table, "name", None), table)]
+
+
+# --- The choice of a reducer ---
+
+
+def _tagged_as(tag: str, convert: Callable[[Any], Any]) -> Reducer:
+    """Return a reducer that gives a value a tag, and the content of `convert(value)`."""
+
+    def reduce(reader: ContentReader, value: Any, depth_left: int) -> Any:
+        return tagged(tag, _content(reader, convert(value), depth_left))
+
+    return reduce
+
+
+def _same_as(convert: Callable[[Any], Any]) -> Reducer:
+    """Return a reducer that gives a value the content of `convert(value)`."""
+    return lambda reader, value, depth_left: _content(reader, convert(value), depth_left)
+
+
+# The first entry that covers a class counts.
+_REDUCERS: tuple[tuple[Any, Reducer], ...] = (
+    (str, _same_as(str.__str__)),
+    (int, _same_as(int)),
+    (float, _float),
+    (bytes | bytearray | memoryview, _bytes),
+    (list | tuple | deque | ValuesView, _list),
+    (Mapping, _mapping),
+    (AbstractSet, _set),
+    (SimpleNamespace, lambda reader, value, depth_left: _mapping(reader, vars(value), depth_left)),
+    (dt.date | dt.time, _tagged_as("time", lambda value: value.isoformat())),
+    (dt.timedelta, _tagged_as("timedelta", attrgetter("days", "seconds", "microseconds"))),
+    (UUID, _tagged_as("uuid", str)),
+    (Decimal, _tagged_as("decimal", str)),
+    (PurePath, _tagged_as("path", PurePath.as_posix)),
+    (re.Pattern, _tagged_as("pattern", attrgetter("pattern", "flags"))),
+    (partial, _tagged_as("partial", attrgetter("func", "args", "keywords"))),
+    (CallArguments, _arguments),
+    (NoInput, lambda reader, value, depth_left: call_content([], {})),
+    (ExternalInput, _same_as(attrgetter("value"))),
+)
+
+
+@lru_cache(1024)
+def _reducer_for(cls: type) -> Reducer:
+    if issubclass(cls, BaseException):
+        return _tagged_as("error", _error_message)
+    if issubclass(cls, Flow | type):
+        return _named
+    if issubclass(cls, Enum):
+        return _member
+    if _is_record(cls):
+        return _model if _is_model(cls) else _record
+    for base, reducer in _REDUCERS:
+        if issubclass(cls, base):
+            return reducer
+    return _library_reducer(cls) or _other
+
+
+def _library_reducer(cls: type) -> Reducer | None:
+    numpy = sys.modules.get("numpy")
+    if numpy is not None and issubclass(cls, numpy.ndarray | numpy.generic):
+        return _array if issubclass(cls, numpy.ndarray) else _numpy_scalar
+    package = cls.__module__.partition(".")[0]
+    if package in ("pandas", "polars", "pyarrow"):
+        if any(hasattr(cls, name) for name in ("iloc", "get_columns", "to_pylist", "to_list")):
+            return _table
+        if hasattr(cls, "tolist"):
+            return _column
+        if hasattr(cls, "as_py"):
+            return _same_as(lambda value: value.as_py())
+    if package == "pydantic" and hasattr(cls, "get_secret_value"):
+        return _tagged_as("secret", lambda value: value.get_secret_value())
+    shape = adapter_for(cls)
+    return None if shape is None else _tagged_as(shape.name, shape.read)

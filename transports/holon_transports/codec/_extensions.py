@@ -1,0 +1,44 @@
+"""Lets a layer above the codec store its own types, such as exceptions.
+
+An *extension* replaces each value of a class by one other value, which the codec can store.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from functools import lru_cache
+from typing import Any
+
+from holon_transports.codec._shapes import Field, Shape
+
+EXTENSION = "extension"  # the kind of their shapes, which is stored
+
+
+def extension(
+    cls: type, name: str, read: Callable[[Any], Any], build: Callable[[Any], Any]
+) -> Shape:
+    """Return the shape of a class and its subclasses whose values are stored as `read(value)`."""
+    return Shape(
+        cls,
+        name,
+        EXTENSION,
+        fields=(Field("value", optional=False),),
+        read=lambda value: [read(value)],
+        build=lambda fields: build(fields["value"]),
+    )
+
+
+class Extensions:
+    """Shapes from `extension`. They take precedence over the codec's own."""
+
+    def __init__(self, *shapes: Shape) -> None:
+        self.by_name: Mapping[str, Shape] = {shape.name: shape for shape in shapes}
+
+
+@lru_cache(1024)
+def extension_for(cls: type, extensions: Extensions) -> Shape | None:
+    """Return the first of the extensions that covers a class, or None."""
+    for shape in extensions.by_name.values():
+        if issubclass(cls, shape.cls):
+            return shape
+    return None

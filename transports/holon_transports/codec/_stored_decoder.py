@@ -1,0 +1,341 @@
+"""The decoders of stored values. `stored` is their interface.
+
+A stored value may be older than the code that reads it, or be read by a process that lacks its
+classes. The reader says with `Classes` what is to happen then. A class is also found if its file
+has moved, or is run as a script in only one of the two processes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from functools import lru_cache, partial
+from typing import Any, Literal
+
+from holon_actors.util.hidden_fields import Audience
+from holon_actors.util.lazy_names import load_own_classes
+from holon_transports.codec._definitions import Definition, Maker
+from holon_transports.codec._extensions import EXTENSION, Extensions
+from holon_transports.codec._lifting import LIFTERS, Lifter
+from holon_transports.codec._marks import Code
+from holon_transports.codec._records import (
+    KINDS,
+    NOTES,
+    Record,
+    may_derive,
+    record_of,
+    without_class,
+)
+from holon_transports.codec._scripts import closest, same_named
+from holon_transports.codec._shapes import is_created_normally
+from holon_transports.codec._stored_encoder import STORED_LIMITS, stored_name
+from holon_transports.codec.decoder import Decoder
+from holon_transports.codec.registry import REGISTRY, REGISTRY_LOCK
+from holon_transports.errors import CodecError
+from holon_transports.transport import Buffer
+
+# Which of the user's classes a decoded value has. Values of other classes are mostly dicts.
+Classes = Literal[
+    "all",  # A class that is unknown or does not match is a `CodecError`.
+    "exact",  # As "all", and so is a stored field that its class no longer has.
+    "message",  # As "all", and so is a stored field that its class has replaced by another.
+    "known",  # Those that are known and match.
+    "event",  # As "known", if they have not replaced a stored field by another.
+    "checked",  # Those that are known under exactly their stored name, and accept their fields.
+    "given",  # As "checked", and their loaded subclasses. Only the types of fields are checked.
+    "none",
+    "text",  # None, and a description replaces any value that cannot be decoded.
+]
+
+_STRICT = ("all", "exact", "message")
+_CHECKING = ("checked", "given")
+_NO_SUCH_FIELD = "a field is stored that the class does not have"
+_OWN_PACKAGES = ("holon_actors.", "holon_transports.")
+
+
+def decoder_for(
+    definitions: list[Any], extensions: Extensions, classes: Classes, audience: Audience | None
+) -> StoredDecoder:
+    """Return a decoder for the values that have these unpacked definitions."""
+    if classes in _STRICT:
+        return StoredDecoder(definitions, extensions, classes, audience)
+    if classes == "text":
+        return _TextDecoder(definitions, extensions, classes, audience)
+    return _LenientDecoder(definitions, extensions, classes, audience)
+
+
+def subclasses(classes: Iterable[type]) -> Iterator[type]:
+    """Yield classes and all their loaded subclasses, each once. Siblings come oldest first."""
+    pending = list(classes)
+    seen = set(map(id, pending))
+    for cls in pending:
+        yield cls
+        direct: list[type] = type.__subclasses__(cls)
+        for subclass in direct:
+            if id(subclass) not in seen:
+                seen.add(id(subclass))
+                pending.append(subclass)
+
+
+@lru_cache(1024)
+def record_named(name: str, classes: Classes, generation: int) -> Record:
+    """Return the class that a stored name means here. Raises `CodecError`.
+
+    `generation` is that of the registry, and only keys the cache.
+    """
+    with REGISTRY_LOCK:
+        is_known = REGISTRY.find(name) is not None
+    if not is_known:
+        load_own_classes(name)
+    with REGISTRY_LOCK:
+        cls = REGISTRY.find(name)
+        if cls is None and classes != "checked":
+            cls = _moved_class(name, must_keep_name=classes == "given")
+    if cls is None:
+        raise CodecError(
+            "the class of a stored value is not known here: name it in a type hint of the step. If"
+            " it was renamed, call register_message() with this name in aliases=",
+            message=name,
+        )
+    return record_of(cls)
+
+
+def _moved_class(name: str, *, must_keep_name: bool) -> type | None:
+    """Return the newest allowed class or subclass with the qualified name in `name`, or None."""
+    allowed = [cls for cls in REGISTRY.classes() if not cls.__module__.startswith(_OWN_PACKAGES)]
+    candidates = same_named(name, subclasses(allowed))
+    if must_keep_name:
+        candidates = [cls for cls in candidates if _has_name(cls, name)]
+    return candidates[-1] if candidates else None
+
+
+def _has_name(cls: type, name: str) -> bool:
+    """Return whether a class has a stored name, also if its file is a script in one process."""
+    return stored_name(cls) == name or closest(name, [cls]) is cls
+
+
+def has_same_fields(definition: Definition, record: Record) -> bool:
+    """Return whether a value was stored with the fields that its class has today."""
+    return definition.fields == (*record.fields, NOTES)
+
+
+@lru_cache(1024)
+def is_plain_record(name: str, kind: str, fields: tuple[str, ...], generation: int) -> bool:
+    """Return whether a stored class is unchanged, and restoring its values only sets fields."""
+    if kind not in KINDS:
+        return False
+    record = record_named(name, "all", generation)
+    if record.kind != kind or fields != (*record.fields, NOTES):
+        return False
+    if kind == "dataclass" and not is_created_normally(record.cls):
+        return False
+    return kind == "member" or not may_derive(record.cls)
+
+
+class StoredDecoder(Decoder):
+    """Restores each record with its class, or raises `CodecError`."""
+
+    def __init__(
+        self,
+        definitions: list[Any],
+        extensions: Extensions,
+        classes: Classes,
+        audience: Audience | None,
+    ) -> None:
+        super().__init__(STORED_LIMITS)
+        self._extensions = extensions
+        self._classes = classes
+        self._audience = audience
+        for definition in definitions:
+            self._define(definition)
+
+    def definition(self, class_id: int) -> Definition:
+        """Return the definition of a class. Raises `CodecError` if there is none."""
+        return self._defined(class_id)
+
+    def _maker(self, class_id: Any) -> Maker:
+        definition = self._defined(class_id)
+        if definition.kind in KINDS:
+            return self._record_maker(definition)
+        if definition.kind != EXTENSION:
+            return super()._maker(class_id)
+        shape = self._extensions.by_name.get(definition.name)
+        if shape is None:
+            reason = "this version of Holon cannot read it: upgrade"
+            raise CodecError(reason, message=definition.name)
+
+        def make(decoder: Decoder, fields: Any, depth_left: int) -> Any:
+            return shape.build({"value": decoder.lift(fields[0], depth_left - 1)})
+
+        return make
+
+    def _record(self, definition: Definition) -> Record:
+        """Return today's class for a definition. Raises `CodecError` if it has changed too much."""
+        record = record_named(definition.name, self._classes, REGISTRY.generation)
+        if record.kind != definition.kind:
+            # A dataclass may have become a model, for example, but not an enum.
+            involves_enum = "member" in (record.kind, definition.kind)
+            if involves_enum or self._classes in _CHECKING:
+                reason = f"a {definition.kind} is stored, but the class is a {record.kind}"
+                raise CodecError(reason, message=definition.name)
+
+        removed = set(definition.fields) - {*record.fields, NOTES}
+        added = set(record.fields) - set(definition.fields)
+        if removed and self._classes == "exact":
+            raise CodecError(_NO_SUCH_FIELD, message=definition.name, field=min(removed))
+        if removed and added and self._classes in ("message", "event"):
+            reason = f"{_NO_SUCH_FIELD}, and {min(added)!r} would get its default instead"
+            raise CodecError(reason, message=definition.name, field=min(removed))
+        return record
+
+    def _record_maker(self, definition: Definition) -> Maker:
+        record = self._record(definition)
+        is_unchanged = has_same_fields(definition, record)
+        # A removed field is not decoded, since its class may be gone too.
+        kept = [(at, name) for at, name in enumerate(definition.fields) if name in record.fields]
+
+        def make(decoder: Decoder, fields: Any, depth_left: int) -> Any:
+            if is_unchanged:
+                value = record.restore_flat(fields)
+                if value is not None:
+                    return value
+            values = {name: decoder.lift(fields[at], depth_left - 1) for at, name in kept}
+            notes = decoder.lift(fields[-1], depth_left - 1) or {}
+            if self._classes == "exact" and not record.has_place_for(notes):
+                raise CodecError(_NO_SUCH_FIELD, message=definition.name)
+            return record.restore(values, notes, checked=False)
+
+        return make
+
+
+def _lift_set_or_list(cls: type, decoder: Decoder, parts: list[Any], depth_left: int) -> Any:
+    members = decoder.lift_all(parts[1:], depth_left)
+    try:
+        return cls(members)
+    except TypeError:  # A dict has replaced a member, and cannot be hashed.
+        return members
+
+
+def _lift_dict_or_pairs(decoder: Decoder, parts: list[Any], depth_left: int) -> Any:
+    items = decoder.lift_all(parts[1:], depth_left)
+    pairs = list(zip(items[::2], items[1::2], strict=True))
+    try:
+        return dict(pairs)
+    except TypeError:  # A dict has replaced a key, and cannot be hashed.
+        return pairs
+
+
+_LENIENT_LIFTERS: dict[Code, Lifter] = {
+    Code.SET: partial(_lift_set_or_list, set),
+    Code.FROZENSET: partial(_lift_set_or_list, frozenset),
+    Code.DICT: _lift_dict_or_pairs,
+}
+
+
+class _LenientDecoder(StoredDecoder):
+    """Does without the classes that it cannot or should not use."""
+
+    _lifters = LIFTERS | _LENIENT_LIFTERS
+
+    def _record_maker(self, definition: Definition) -> Maker:
+        record = None
+        if self._classes not in ("none", "text"):
+            with suppress(CodecError):
+                record = self._record(definition)
+        if record is None or not has_same_fields(definition, record):
+            return lambda _, fields, depth_left: self._make(definition, record, fields, depth_left)
+        checked = self._classes == "checked"
+
+        def make(_: Decoder, fields: Any, depth_left: int) -> Any:
+            try:
+                value = record.restore_flat(fields, checked=checked)
+            except Exception:  # noqa: BLE001 - the user's class may raise anything
+                return self._rejected(
+                    definition, record, *self._lift(definition, fields, depth_left)
+                )
+            if value is None:
+                return self._make(definition, record, fields, depth_left)
+            return value
+
+        return make
+
+    def _make(
+        self, definition: Definition, record: Record | None, fields: Any, depth_left: int
+    ) -> Any:
+        values, notes = self._lift(definition, fields, depth_left)
+        if record is None:
+            return self._without_class(definition, values, notes)
+        kept = {name: values[name] for name in record.fields if name in values}
+        try:
+            return record.restore(kept, notes, checked=self._must_check(record, kept))
+        except Exception:  # noqa: BLE001 - the user's class may raise anything
+            return self._rejected(definition, record, values, notes)
+
+    def _lift(
+        self, definition: Definition, fields: Any, depth_left: int
+    ) -> tuple[dict[str, Any], dict[str, Any]]:
+        """Return the stored fields of a record by name, and its notes."""
+        values = dict(zip(definition.fields, self.lift_all(fields, depth_left), strict=True))
+        notes = values.pop(NOTES) or {}
+        return values, notes
+
+    def _must_check(self, record: Record, values: dict[str, Any]) -> bool:
+        if self._classes == "given":
+            # A model has validated its fields, also one that does not look like its hint.
+            return record.kind != "pydantic" and bool(record.misfits(values))
+        return self._classes == "checked"
+
+    def _rejected(
+        self, definition: Definition, record: Record, values: dict[str, Any], notes: dict[str, Any]
+    ) -> Any:
+        """Return what stands for a record that its class does not accept."""
+        if self._classes in _CHECKING:  # The reader validates it next.
+            values = record.for_validation(values)
+        return self._without_class(definition, values, notes)
+
+    def _without_class(
+        self, definition: Definition, values: dict[str, Any], notes: dict[str, Any]
+    ) -> Any:
+        for_display = self._classes == "text"
+        return without_class(
+            definition.kind, values, notes, for_display=for_display, audience=self._audience
+        )
+
+
+def _lift_or_describe(code: Code, decoder: Decoder, parts: list[Any], depth_left: int) -> Any:
+    try:
+        return LIFTERS[code](decoder, parts, depth_left)
+    except (ValueError, TypeError):
+        return f"<{code.name.lower()}>"
+
+
+class _TextDecoder(_LenientDecoder):
+    """Decodes a value for display. A description such as `<array>` replaces what it cannot make."""
+
+    _lifters = {code: partial(_lift_or_describe, code) for code in Code} | _LENIENT_LIFTERS
+
+    def value(self, class_id: Any, payload: Any, buffers: Sequence[Buffer] = ()) -> Any:
+        if class_id:  # The base class bypasses `message` for a class that it has seen before.
+            return self.message(class_id, payload, self._depth_max)
+        return super().value(class_id, payload, buffers)
+
+    def message(self, class_id: Any, fields: Any, depth_left: int) -> Any:
+        try:
+            return super().message(class_id, fields, depth_left)
+        except Exception:  # noqa: BLE001 - for example, a library is missing
+            name_without_advice = self._defined(class_id).name.partition(" ")[0]
+            return f"<{name_without_advice}>"
+
+
+class NamingDecoder(_TextDecoder):
+    """Notes the record that it has made last, which is the outermost one."""
+
+    last_name: str | None = None
+    last_value: Any = None
+
+    def _without_class(
+        self, definition: Definition, values: dict[str, Any], notes: dict[str, Any]
+    ) -> Any:
+        self.last_value = super()._without_class(definition, values, notes)
+        self.last_name = definition.name
+        return self.last_value

@@ -1,0 +1,212 @@
+"""The encoder of stored values. `stored` is its interface.
+
+It differs from the encoder of a link in three ways. It reads the user's objects by the rules of
+`_records`. Each value defines all its classes again, so that it can be decoded by itself. And it
+counts a lower bound of the size as it walks, so that it gives up early on a huge value.
+"""
+
+from __future__ import annotations
+
+import datetime as dt
+import sys
+from collections.abc import Iterable
+from functools import lru_cache
+from typing import Any
+
+from holon_actors.util.wire_names import stable_name
+from holon_transports.codec._extensions import Extensions, extension_for
+from holon_transports.codec._lowering import LOWERERS
+from holon_transports.codec._marks import PACKED_MESSAGE
+from holon_transports.codec._records import KINDS, NOTES, record_of
+from holon_transports.codec._rows import SIMPLE, are_rows, cells_of, keys_of
+from holon_transports.codec._scripts import script_name
+from holon_transports.codec._shapes import Field, Shape, is_serializable
+from holon_transports.codec.adapters import adapter_for
+from holon_transports.codec.encoder import Encoder
+from holon_transports.codec.limits import Limits
+from holon_transports.codec.registry import REGISTRY, REGISTRY_LOCK, wire_name
+from holon_transports.errors import CodecError
+
+STORED_LIMITS = Limits(
+    depth_max=100,
+    items_max=2**28,
+    frame_max=2**30,
+    definitions_max=16_384,
+    fields_max=16_384,
+    int_max=2**24,
+    name_max=4096,
+)
+
+_CONTAINERS = frozenset({list, tuple, set, frozenset, dict})
+_TABLE_PACKAGES = ("pandas", "polars", "pyarrow")
+_TABLE_SHRINKS_MAX = 8  # A table may take this many times more memory than it has encoded bytes.
+
+# With this as its test, `filter` finds strings without running Python code.
+_is_str = str.__instancecheck__
+
+
+def stored_name(cls: type) -> str:
+    """Return the name under which a class is stored. That of a script's class includes the file."""
+    name = wire_name(cls) or stable_name(cls)
+    if name == f"__main__.{cls.__qualname__}":
+        return script_name(cls) or name
+    return name
+
+
+class StoredEncoder(Encoder):
+    """Encodes one value, or several values of one class: see `prepare_for_next`."""
+
+    def __init__(self, extensions: Extensions, any_class: bool, for_callers: bool) -> None:
+        super().__init__(STORED_LIMITS, buffer_min=sys.maxsize)
+        self._extensions = extensions
+        self._any_class = any_class
+        self._for_callers = for_callers
+        self._size_max = 0
+        self._bytes_left = 0
+        self._earlier_definition = b""  # of an earlier value's class, which `pack` will not repeat
+
+    def encode(self, value: object, size_max: int) -> bytes | None:
+        """Return the bytes of a value, or None once they are certain to exceed `size_max`."""
+        self._size_max = self._bytes_left = size_max
+        try:
+            return self._earlier_definition + self.pack((), value)
+        except CodecError:
+            if self._bytes_left < 0:
+                return None
+            raise
+
+    def prepare_for_next(self, cls: type) -> bool:
+        """After a value of `cls`, return whether the encoder can be used for another one.
+
+        The next value has to get the same bytes as from a new encoder. That holds if no class was
+        defined, or only `cls` itself, since any other class might not occur again.
+        """
+        if len(self._known) == bool(self._earlier_definition):  # No class is new.
+            return True
+        known = self._known.get(cls)
+        if known is None or len(self._known) > 1 or known.shape.kind not in KINDS:
+            return False
+
+        # For a known class, `pack` would skip `_lower_fields` if all fields are simple, and their
+        # size would not be counted.
+        def take(value: Any) -> list[Any]:
+            fields = known.read(value)
+            self._lower_fields(known.shape, fields, self._depth_max)
+            return fields
+
+        self._known[cls] = known._replace(take=take)
+        self._earlier_definition = known.definition
+        return True
+
+    def _pack_with_lists(self, header: tuple[Any, ...], value: object) -> bytes:
+        self._bytes_left = self._size_max  # The walk starts again.
+        return super()._pack_with_lists(header, value)
+
+    def _count(self, size: int, parts: Iterable[Any] = ()) -> None:
+        """Count `size` bytes, and the characters of those `parts` that are strings."""
+        self._bytes_left -= size + sum(map(len, filter(_is_str, parts)))
+        if self._bytes_left < 0:
+            raise CodecError("too large")
+
+    def lower(self, value: Any, depth_left: int) -> Any:
+        """Count the size of a value, and convert it."""
+        cls = type(value)
+        if cls in _CONTAINERS:
+            self._count(len(value) + 1, value)
+            if cls is dict:
+                self._count(0, value.values())
+            return LOWERERS[cls](self, value, depth_left)
+        known = self._known.get(cls)
+        if known is not None and known.shape.kind in KINDS:
+            fields = known.read(value)
+            self._lower_fields(known.shape, fields, depth_left)
+            return [PACKED_MESSAGE, known.class_id, *fields]
+        if cls is dt.datetime:
+            value = _with_standard_zone(value)
+        elif cls not in LOWERERS:
+            self._check_array(value)
+        return super().lower(value, depth_left)
+
+    def accepts_rows(self, items: list[Any], depth_left: int) -> bool:
+        """Return whether `items` are rows. If so, count their size."""
+        if depth_left <= 1 or not are_rows(items, self._bytes_left):
+            return False
+        self._count(sum(map(len, keys_of(items))), cells_of(items))
+        return True
+
+    def content(self, data: bytes | memoryview) -> bytes | int:
+        """Count the size of binary data, and return it as bytes."""
+        self._count(len(data))
+        return super().content(data)
+
+    def _class_and_payload(self, value: object) -> tuple[int, Any]:
+        self._check_array(value)
+        return super()._class_and_payload(value)
+
+    def _check_array(self, value: Any) -> None:
+        """Give up on an array or a table that is too large, before it is copied."""
+        package = type(value).__module__.partition(".")[0]
+        size = 0
+        if package in _TABLE_PACKAGES:
+            size = _table_size(value) // _TABLE_SHRINKS_MAX
+        elif package == "numpy" and hasattr(value, "nbytes"):
+            size = value.size if value.dtype.hasobject else value.nbytes
+        if size > self._bytes_left:
+            self._count(size)
+
+    def _lower_fields(self, shape: Shape, fields: list[Any], depth_left: int) -> None:
+        self._count(len(fields), fields)
+        if depth_left > 0 and SIMPLE.issuperset(map(type, fields)):
+            return
+        # The bytes in a field are packed as they are, so `content` does not see them.
+        for field in fields:
+            if type(field) is bytes:
+                self._count(len(field))
+        super()._lower_fields(shape, fields, depth_left)
+
+    def _shape_and_kind(self, cls: type) -> tuple[Shape | None, None]:
+        shape = extension_for(cls, self._extensions) or adapter_for(cls)
+        if shape is not None or not is_serializable(cls):
+            return shape, None
+        if not (self._any_class or _is_allowed(cls, REGISTRY.generation)):
+            return None, None
+        return _record_shape(cls, stored_name(cls), self._for_callers), None
+
+
+def _with_standard_zone(when: dt.datetime) -> dt.datetime:
+    """Replace a fixed offset of another library, such as dateutil's UTC, by Python's own."""
+    zone = when.tzinfo
+    if zone is None or type(zone) is dt.timezone or type(zone).__module__ == "zoneinfo":
+        return when
+    offset = zone.utcoffset(None)
+    return when if offset is None else when.replace(tzinfo=dt.timezone(offset))
+
+
+def _table_size(table: Any) -> int:
+    """Return the memory that a value of polars, pyarrow or pandas reports, or else 0."""
+    if hasattr(type(table), "estimated_size"):
+        return int(table.estimated_size())
+    if hasattr(type(table), "nbytes"):
+        return int(table.nbytes)
+    if hasattr(type(table), "memory_usage"):
+        return int(table.memory_usage().sum())
+    return 0
+
+
+@lru_cache(1024)
+def _is_allowed(cls: type, generation: int) -> bool:
+    """Return whether a class or one of its bases is allowed. `generation` only keys the cache."""
+    with REGISTRY_LOCK:
+        # A script's message class reaches a worker process as a copy, which nothing has registered.
+        if wire_name(cls) is not None and REGISTRY.name_of(cls) is None:
+            REGISTRY.add_hinted(cls)
+        return any(REGISTRY.name_of(base) is not None for base in cls.__mro__)
+
+
+@lru_cache(1024)
+def _record_shape(cls: type, name: str, for_callers: bool) -> Shape:
+    record = record_of(cls)
+    fields = tuple(Field(field, optional=False) for field in (*record.fields, NOTES))
+    read = record.read_for_callers if for_callers else record.read
+    # The decoder of stored values builds with the record, so `build` is never called.
+    return Shape(cls, name, record.kind, fields, read, build=dict)
