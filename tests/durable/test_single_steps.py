@@ -1,10 +1,15 @@
 """Jobs of one step, which run without a program for as long as nothing else happens."""
 
 import asyncio
+import math
 import time
 from collections import Counter
 from dataclasses import asdict, dataclass
+from datetime import datetime
+from decimal import Decimal
 from typing import Annotated
+from uuid import UUID
+from zoneinfo import ZoneInfo
 
 import pytest
 from pydantic import AfterValidator
@@ -12,6 +17,7 @@ from pydantic import AfterValidator
 from holon_actors import current_call, flow, flows
 from holon_actors.durable import DurableEngine
 from holon_actors.durable.client import read_records
+from holon_actors.durable.codec import input_digest
 from holon_actors.durable.host import job_run, job_runner
 from holon_actors.durable.rows import Head, keys
 from holon_actors.errors import OutcomeUnknown
@@ -26,6 +32,7 @@ from tests.support.soak import runs
 from tests.support.waiting import until
 
 DIFFERING = ("started_at", "last_start_at", "finished_at", "stopped_at", "expires_at", "due")
+ZONED = datetime(2026, 10, 25, 2, 30, fold=1, tzinfo=ZoneInfo("Europe/Berlin"))
 
 
 @dataclass
@@ -39,6 +46,10 @@ async def echo(value):
 
 def move(point: Point, by: int = 1) -> Point:
     return Point(point.x + by)
+
+
+async def first_of(points: list[Point]) -> Point:
+    return points[0]
 
 
 async def take_last(items: list[int]) -> int:
@@ -79,7 +90,10 @@ async def stored_after(store, target):
         (flow(echo), 7),
         (flow(echo, version="2", idempotent=False), {"a": [1.5, None]}),
         (flow(echo, pure=True), "x" * 450),
+        (flow(echo), [ZONED, {1, 2}, b"x" * 300, math.nan, Decimal("1.0"), (UUID(int=1),)]),
+        (flow(first_of), [Point(1)]),
         (flow(move), {"point": {"x": 1}}),
+        (flow(take_last), ["1"]),
         (flow(take_last), [2]),
         (flow(flows.retry(echo), name="retried"), None),
         (flow(flows.retry(take_last, delay=0), name="retried"), [1, 2]),
@@ -99,17 +113,58 @@ async def test_it_stores_what_a_program_would_have_stored(target, data, by_name,
     assert quick == await stored_after(copy, target)
 
 
-async def test_a_backlog_needs_no_program_and_few_commits(monkeypatch):
+@pytest.mark.parametrize(
+    ("target", "data"),
+    [("echo", 1), ("echo", "x" * 4_096), (flow(move), {"point": Point(1)})],
+    ids=["integer", "4 kB", "object"],
+)
+async def test_a_backlog_needs_no_program_and_few_commits(target, data, monkeypatch):
     monkeypatch.setattr(job_run, "Program", None)
     store = CountingStore()
-    jobs = await DurableEngine(store).submit_many("echo", range(150))
+    jobs = await DurableEngine(store).submit_many(target, [data] * 150)
     commit, writes = store.table.commit, Counter()
     store.table.commit = lambda batch: writes.update(each.key for each in batch) or commit(batch)
 
-    async with DurableEngine(store, [echo]):
+    async with DurableEngine(store, [echo, move]):
         await asyncio.gather(*jobs)
 
     assert {writes[keys.head(job.id)] for job in jobs} == {2}
+
+
+async def test_a_constructor_runs_only_after_the_claim_by_which_its_crashes_count():
+    store = MemoryStore(time.time)
+    owners = []
+
+    @dataclass
+    class Checked:
+        def __post_init__(self):
+            if (row := store.table.rows.get(keys.head("a"))) is not None:
+                owners.append(Head.of(row.value).owner)
+
+    @flow
+    async def take(values: list[Checked]) -> None:
+        pass
+
+    job = await DurableEngine(store).submit(take, [Checked()], id="a")
+    async with DurableEngine(store, [take]):
+        await job
+    assert owners
+    assert None not in owners
+
+
+async def test_a_step_gets_the_digest_of_a_replay_after_a_change_of_its_default():
+    async def before(size: int = 1) -> None:
+        pass
+
+    async def after(size: int) -> None:
+        pass
+
+    store = MemoryStore(time.time)
+    job = await DurableEngine(store).submit(flow(before, name="draw"), 1)
+    async with DurableEngine(store, [draw := flow(after, name="draw")]) as engine:
+        await job
+        (record,) = await read_records(engine._jobs.connection, job.id)
+    assert record.digest == input_digest(draw, 1)
 
 
 async def test_a_validator_runs_only_after_the_claim_by_which_its_crashes_count():

@@ -124,8 +124,8 @@ class SingleStepRun:
         ):
             with suppress(ValueError):  # the `JobRun` pauses the job
                 data = values.dump_for_callers(execution.result())
-                if values.has_classes(data):
-                    values.load(data)
+                if not values.loads_plainly(data):
+                    values.load(data)  # a constructor may reject it
                 self._finish(data)
                 return
         self._hand_over()

@@ -11,7 +11,13 @@ from typing import Any, NamedTuple, NoReturn, Union, get_args, get_origin
 
 from holon_transports.errors import CodecError
 
-from holon_actors.durable.codec import Histories, input_digest, load_error, values
+from holon_actors.durable.codec import (
+    Histories,
+    input_digest,
+    is_digested_whole,
+    load_error,
+    values,
+)
 from holon_actors.durable.replay.calls import JobCall, Key, Permit, Position, Step, current_position
 from holon_actors.durable.replay.compiling import compiled, only_step_of, reject_key_limits
 from holon_actors.durable.replay.failures import Causes, Failures
@@ -436,10 +442,11 @@ class SingleStep(NamedTuple):
 
     def may_run_user_code(self, given: JobInput) -> bool:
         """Return whether reading an input may call the application's validators or classes."""
-        has_validation = not (self.has_built_in_hints or values.is_validated(given.value))
-        return has_validation or any(
-            map(values.has_classes, filter(None, (given.value, given.context)))
-        )
+        if given.context and values.has_classes(given.context):
+            return True
+        if values.is_validated(given.value):
+            return not values.loads_plainly(given.value)
+        return not self.has_built_in_hints or values.has_classes(given.value)
 
     def first_call(
         self, flow: Flow[Any, Any], head: Head, given: JobInput, context: Context
@@ -451,7 +458,7 @@ class SingleStep(NamedTuple):
         try:
             value = context.run(values.load_input, given.value, flow)
             context.run(enter_job, head, given)
-            digest = input_digest(step.flow, value)
+            digest = self._digest_of(value, head, given)
         except BaseException:  # noqa: BLE001  # a validator may even call `sys.exit`
             return None
         position = Position(_ABSENT, head.nonce.hex())
@@ -462,6 +469,19 @@ class SingleStep(NamedTuple):
         call.key = key_of(call)
         context.run(current_step.set, StepInfo(head.id, call.key.text, head.key))
         return call
+
+    def _digest_of(self, value: Any, head: Head, given: JobInput) -> bytes:
+        """Return the digest of the step's input. It has to be the one that a replay computes.
+
+        That of the submit is the same for a value without classes, if both processes digest the
+        value as a whole. The digest of an object depends on the defaults of its class, which a
+        deploy may have changed since. A fork, which has `any_version`, has no digest of its input.
+        """
+        is_one_value = len(head.digests) == 1 and not head.any_version
+        is_data = values.is_stored_as_validated(given.value) and not values.has_classes(given.value)
+        if is_one_value and is_data and is_digested_whole(self.step.flow, value):
+            return head.digests[0]
+        return input_digest(self.step.flow, value)
 
 
 def single_step_of(flow: Flow[Any, Any]) -> SingleStep | None:

@@ -24,6 +24,9 @@ CLOCKS_DIFFER_S = 1.0  # the store's time, as two engines estimate it
 INBOX_MARKERS = keys.TIMERS + keys.time(0)
 _EVENT_MARK_S = 3600.0  # for which a repeated write of an event without a key is recognized
 _INLINE_MAX = 512  # bytes; larger results are not read for a list of steps
+# An input row of up to this many bytes is copied into the job's row. That saves the job a commit, a
+# read and a `Program`. It has room for a value of 4 kB, with a context and a trace.
+_SMALL_INPUT_MAX = 5_120
 _WAIT_LIST_MAX_S = 3_600.0  # after which a job leaves a limit's list, which 0.2.0 does not read
 # The value of a request. An engine of 0.2.0 reads all messages but the cancellation as outcomes.
 _REQUEST = Outcome(is_error=False, data=b"", at=0.0).packed()
@@ -202,7 +205,7 @@ class JobRows:
     def set_input(self, row: bytes) -> None:
         """Put the input of a job that has not started."""
         self.put(self._prefix + b"i", row)
-        self.head.small_input = row if len(row) <= _INLINE_MAX else None
+        self.head.small_input = row if len(row) <= _SMALL_INPUT_MAX else None
 
     def save(self, record: JobRecord) -> None:
         """Write a record, as it is at the time of the write."""
