@@ -2,7 +2,7 @@
 
 from holon_actors.durable import DurableEngine
 from holon_actors.durable.claiming import plan
-from holon_actors.durable.claiming.queues import StartOrder
+from holon_actors.durable.claiming.start_order import StartOrder
 from holon_actors.durable.client import keyed_jobs
 from holon_actors.durable.rows import QueueState, Resumption, job_rows, life_cycle
 from holon_actors.durable.rows.key_queues import KeyLimits, KeyQueue

@@ -1,0 +1,189 @@
+"""Lets the jobs of a queue pass their limits in order, before their start.
+
+A job can fall behind at three points. After its claim, it may take longer to load than a later job.
+After a grant, it may be woken after a later job that got its slot at the same time. In both cases
+the later job waits for it in memory. And it may have gone back to the store to wait for the limit,
+from where another engine may have taken it. Then the later job goes there too.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from bisect import bisect_left, insort
+from collections.abc import Awaitable, Callable, Hashable
+from itertools import takewhile
+from typing import NamedTuple
+
+from holon_actors.durable.claiming.claimer import Claimer
+from holon_actors.durable.claiming.limits import JobLimits
+from holon_actors.durable.replay import Limit
+from holon_actors.durable.rows import Head, life_cycle
+
+_REMEMBERED_MAX = 100_000  # queues
+_EARLIER = 16  # jobs in one read
+QUICK_RATE_S = 0.02  # between starts; those that a job gives back at such a rate are lost
+QUICK_GRANTS = 5  # of a limit, see `JobLimits.recent_grants`
+
+_Entry = tuple[float, str]  # the position of a job in a wait list, and its id
+
+
+class _Pending(NamedTuple):
+    """A job for which later jobs of its queue wait."""
+
+    head: Head
+    is_over: asyncio.Event
+
+
+class StartOrder:
+    """The jobs of one engine that are on their way to a limit, or have waited for one."""
+
+    def __init__(self, claimer: Claimer, limits: JobLimits) -> None:
+        self._claimer = claimer
+        self._limits = limits
+        self._first_ranks: dict[str, int] = {}  # by limit, of the job that is next
+        self._last_ranks: dict[Hashable, int] = {}  # by limit and queue
+        self._waiting: dict[Hashable, list[_Entry]] = {}  # by limit and queue, sorted
+        self._loading: dict[str, _Pending] = {}  # claimed in this order, and not yet at a limit
+        self._granted: dict[Hashable, list[_Pending]] = {}  # by limit and queue; not yet past it
+
+    @property
+    def returning(self) -> int:
+        """The number of jobs that are on their way from the store back to a limit."""
+        return sum(job.head.held_at is not None for job in self._loading.values())
+
+    def note_claim(self, head: Head) -> None:
+        """Note the next job that a poll has claimed. `stop_waiting_for` has to follow."""
+        if head.id in self._claimer.owned and life_cycle.is_starting(head):
+            self._loading.setdefault(head.id, _Pending(head, asyncio.Event()))
+
+    def stop_waiting_for(self, head: Head) -> None:
+        """Note that a claimed job has reached a limit, or is not about to reach one."""
+        if head.id in self._loading:
+            self._loading.pop(head.id).is_over.set()
+
+    async def arrive(self, head: Head) -> None:
+        """Let the jobs of a queue reach their first limits in the order of their claims."""
+        while (previous := self._claimed_before(head)) is not None:
+            await previous.is_over.wait()
+        self.stop_waiting_for(head)
+
+    def _claimed_before(self, head: Head) -> _Pending | None:
+        """Return the nearest job of the same queue that was claimed earlier, and still loads."""
+        if head.id not in self._loading:
+            return None
+        earlier = takewhile(lambda job: job.head.id != head.id, self._loading.values())
+        for job in reversed(list(earlier)):
+            if _is_starting_peer(job.head, head):
+                return job
+        return None
+
+    def rank(self, head: Head, limit: str) -> None:
+        """Give a job with a key its position among those that wait for a limit: behind the last one
+        of its queue. It keeps that, so that a job with many steps finishes before later ones start.
+        """
+        if head.key is None or head.held_rank is not None:
+            return
+        ranks = self._last_ranks
+        if len(ranks) >= _REMEMBERED_MAX:
+            ranks.clear()
+        last = max(self._first_ranks.get(limit, 0), ranks.get((limit, head.queue), 0))
+        head.held_rank = ranks[limit, head.queue] = last + 1
+
+    def note_next(self, limit: str, rank: int | None) -> None:
+        """Note the rank of the job that passes a limit next."""
+        self._first_ranks[limit] = max(rank or 0, self._first_ranks.get(limit, 0))
+
+    async def pass_limit(
+        self, head: Head, limit: Limit, acquire: Callable[[], Awaitable[None]]
+    ) -> bool:
+        """Acquire a limit for a job that has not started. Returns False if that would overtake an
+        earlier job, behind which it has to wait in the store.
+        """
+        if head.key is None and self._has_no_order(limit):
+            await acquire()
+            return True
+        self.rank(head, limit.name)
+        if len(self._waiting) >= _REMEMBERED_MAX:
+            self._waiting.clear()
+        queue = limit.name, _queue_of(head)
+        waiting = self._waiting.setdefault(queue, [])
+        own = _entry_of(head)
+        _discard(waiting, own)
+        insort(waiting, own)
+        before = bisect_left(waiting, own)
+        if head.held_at is None and before and waiting[before - 1][1] not in self._claimer.owned:
+            return False
+        await acquire()
+        _discard(waiting, own)
+        if await self._would_overtake(waiting, head, limit):
+            insort(self._waiting.setdefault(queue, waiting), own)
+            return False
+        if not waiting and self._waiting.get(queue) is waiting:
+            del self._waiting[queue]
+        if head.held_at is None:
+            self.note_next(limit.name, head.held_rank)
+        return True
+
+    async def _would_overtake(self, waiting: list[_Entry], head: Head, limit: Limit) -> bool:
+        """Return whether a job that has got a slot has to give it back. Jobs that have got their
+        slots together find that out one after another, in their order.
+        """
+        queue = limit.name, _queue_of(head)
+        granted = self._granted.setdefault(queue, [])
+        own = _Pending(head, asyncio.Event())
+        granted.append(own)
+        try:
+            if bisect_left(waiting, _entry_of(head)):  # they may have got their slots too
+                await self._limits.wait_for_granted(limit)
+            while earlier := [job for job in granted if _entry_of(job.head) < _entry_of(head)]:
+                await max(earlier, key=lambda job: _entry_of(job.head)).is_over.wait()
+            return await self._is_behind(waiting, head, limit) and life_cycle.is_starting(head)
+        finally:
+            own.is_over.set()
+            granted.remove(own)
+            if not granted:
+                del self._granted[queue]
+
+    def _has_no_order(self, limit: Limit) -> bool:
+        """Return whether jobs without a key pass a limit as they come. If several engines fill it,
+        each job that went back to the store would send back those that were claimed meanwhile.
+        """
+        if limit.rate is not None:
+            return limit.rate.distance_s < QUICK_RATE_S
+        has_peers = len(self._claimer.leases.rotation.engines) > 1
+        is_shared = limit.is_global and has_peers and limit.size > 1
+        return is_shared and self._limits.recent_grants(limit) >= QUICK_GRANTS
+
+    async def _is_behind(self, waiting: list[_Entry], head: Head, limit: Limit) -> bool:
+        """Return whether an earlier job still waits, and forget those that do not."""
+        owned = self._claimer.owned
+        while earlier := waiting[: min(bisect_left(waiting, _entry_of(head)[:1]), _EARLIER)]:
+            heads = [owned[job_id].head for _, job_id in earlier if job_id in owned]
+            if others := [job_id for _, job_id in earlier if job_id not in owned]:
+                found = (job.head for job in await self._claimer.jobs(others) if job is not None)
+                heads += (each for each in found if each.held_by == limit.name or each.id in owned)
+            heads = [each for each in heads if _entry_of(each) in earlier]
+            if any(_is_starting_peer(each, head) for each in heads):
+                return True
+            for entry in earlier:
+                _discard(waiting, entry)
+        return False
+
+
+def _queue_of(head: Head) -> Hashable:
+    return head.flow, head.key, head.priority
+
+
+def _is_starting_peer(other: Head, head: Head) -> bool:
+    has_version = other.any_version or other.version == head.version
+    return _queue_of(other) == _queue_of(head) and has_version and life_cycle.is_starting(other)
+
+
+def _entry_of(head: Head) -> _Entry:
+    return head.created_at if head.held_rank is None else head.held_rank, head.id
+
+
+def _discard(entries: list[_Entry], entry: _Entry) -> None:
+    at = bisect_left(entries, entry)
+    if entries[at : at + 1] == [entry]:
+        del entries[at]
