@@ -107,16 +107,18 @@ class StartOrder:
             self._waiting.clear()
         queue = limit.name, _queue_of(head)
         waiting = self._waiting.setdefault(queue, [])
-        own = _entry_of(head)
-        _discard(waiting, own)
-        insort(waiting, own)
-        before = bisect_left(waiting, own)
-        if head.held_at is None and before and waiting[before - 1][1] not in self._claimer.owned:
-            return False
+        entry = _entry_of(head)
+        _discard(waiting, entry)
+        insort(waiting, entry)
+        before = bisect_left(waiting, entry)
+        if head.held_at is None and before:
+            _, previous_id = waiting[before - 1]
+            if previous_id not in self._claimer.owned:
+                return False
         await acquire()
-        _discard(waiting, own)
+        _discard(waiting, entry)
         if await self._would_overtake(waiting, head, limit):
-            insort(self._waiting.setdefault(queue, waiting), own)
+            insort(self._waiting.setdefault(queue, waiting), entry)
             return False
         if not waiting and self._waiting.get(queue) is waiting:
             del self._waiting[queue]
@@ -130,8 +132,8 @@ class StartOrder:
         """
         queue = limit.name, _queue_of(head)
         granted = self._granted.setdefault(queue, [])
-        own = _Pending(head, asyncio.Event())
-        granted.append(own)
+        pending = _Pending(head, asyncio.Event())
+        granted.append(pending)
         try:
             if bisect_left(waiting, _entry_of(head)):  # they may have got their slots too
                 await self._limits.wait_for_granted(limit)
@@ -139,8 +141,8 @@ class StartOrder:
                 await max(earlier, key=lambda job: _entry_of(job.head)).is_over.wait()
             return await self._is_behind(waiting, head, limit) and life_cycle.is_starting(head)
         finally:
-            own.is_over.set()
-            granted.remove(own)
+            pending.is_over.set()
+            granted.remove(pending)
             if not granted:
                 del self._granted[queue]
 
@@ -157,13 +159,16 @@ class StartOrder:
     async def _is_behind(self, waiting: list[_Entry], head: Head, limit: Limit) -> bool:
         """Return whether an earlier job still waits, and forget those that do not."""
         owned = self._claimer.owned
-        while earlier := waiting[: min(bisect_left(waiting, _entry_of(head)[:1]), _EARLIER)]:
+        position, _ = _entry_of(head)
+        while bisect_left(waiting, (position,)):
+            earlier = waiting[: min(bisect_left(waiting, (position,)), _EARLIER)]
             heads = [owned[job_id].head for _, job_id in earlier if job_id in owned]
-            if others := [job_id for _, job_id in earlier if job_id not in owned]:
-                found = (job.head for job in await self._claimer.jobs(others) if job is not None)
-                heads += (each for each in found if each.held_by == limit.name or each.id in owned)
-            heads = [each for each in heads if _entry_of(each) in earlier]
-            if any(_is_starting_peer(each, head) for each in heads):
+            stored_ids = [job_id for _, job_id in earlier if job_id not in owned]
+            if stored_ids:
+                stored = [job.head for job in await self._claimer.jobs(stored_ids) if job]
+                heads += [job for job in stored if job.held_by == limit.name or job.id in owned]
+            unmoved = [other for other in heads if _entry_of(other) in earlier]
+            if any(_is_starting_peer(other, head) for other in unmoved):
                 return True
             for entry in earlier:
                 _discard(waiting, entry)
@@ -180,10 +185,11 @@ def _is_starting_peer(other: Head, head: Head) -> bool:
 
 
 def _entry_of(head: Head) -> _Entry:
-    return head.created_at if head.held_rank is None else head.held_rank, head.id
+    position = head.created_at if head.held_rank is None else head.held_rank
+    return position, head.id
 
 
 def _discard(entries: list[_Entry], entry: _Entry) -> None:
-    at = bisect_left(entries, entry)
-    if entries[at : at + 1] == [entry]:
-        del entries[at]
+    index = bisect_left(entries, entry)
+    if entries[index : index + 1] == [entry]:
+        del entries[index]

@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import cache
-from typing import Any
+from typing import Any, NamedTuple
 
 from holon_transports.codec.stored import record_of
 
@@ -31,6 +31,11 @@ from holon_actors.typed_values.adapters import check_of
 Origin = tuple[Any, Any]  # a stored value without its classes and with them, or None twice
 
 
+class _Key(NamedTuple):
+    text: str  # which keeps its id
+    owner_id: int  # of its dict
+
+
 class Origins:
     """Finds the stored classes of the dicts and lists that an upgrade has got, by identity.
 
@@ -42,33 +47,36 @@ class Origins:
         self._kept_places = kept_places  # see `with_untouched`
         # Each value itself, so that no other gets its id; an unchanged copy; and its typed form.
         self._by_id: dict[int, tuple[Any, Any, Any]] = {}
-        self._by_key: dict[int, tuple[str, int]] = {}  # each key, and the id of its dict
+        self._by_key: dict[int, _Key] = {}
         self._remaining: set[int] = set()  # the ids of all that the upgrade has returned
 
-    def add(self, given: Any, plain: Any, typed: Any) -> None:
+    def add(self, argument: Any, plain: Any, typed: Any) -> None:
         """Note a value and all its parts."""
-        if parts := parts_of(given):
-            self._by_id[id(given)] = given, plain, typed
-            if type(given) is dict and not isinstance(typed, dict):
-                given.clear()
-                given |= {self._own_key(key, given): part for key, part in parts.items()}
-            plain_parts, typed_parts = parts_of(plain), parts_of(typed, parts)
+        parts = parts_of(argument)
+        if parts:
+            self._by_id[id(argument)] = argument, plain, typed
+            if type(argument) is dict and not isinstance(typed, dict):
+                argument.clear()
+                argument |= {self._own_key(key, argument): part for key, part in parts.items()}
+            plain_parts = parts_of(plain)
+            typed_parts = parts_of(typed, parts)
             for key in parts.keys() & plain_parts.keys() & typed_parts.keys():
                 self.add(parts[key], plain_parts[key], typed_parts[key])
-        elif type(given) is dict:  # an object without fields
-            self._by_id[id(given)] = given, plain, typed
+        elif type(argument) is dict:  # an object without fields
+            self._by_id[id(argument)] = argument, plain, typed
 
     def _own_key(self, key: Any, owner: Any) -> Any:
         if type(key) is str and len(key) > 1:  # Python has one object for each character
             key = f"{key} "[:-1]
-            self._by_key[id(key)] = key, id(owner)
+            self._by_key[id(key)] = _Key(key, id(owner))
         return key
 
     def note_result(self, value: Any) -> None:
         """Note what the upgrade has returned."""
         pending = [value]
         while pending:
-            if id(part := pending.pop()) not in self._remaining:
+            part = pending.pop()
+            if id(part) not in self._remaining:
                 self._remaining.add(id(part))
                 pending += parts_of(part).values()
 
@@ -76,8 +84,8 @@ class Origins:
         """Return what was stored for a value, or for the `hinted` object that it copies."""
         if id(value) in self._by_id:
             return self._by_id[id(value)][1:]
-        keys = value if type(value) is dict else ()
-        owners = {self._by_key[id(key)][1] for key in keys if id(key) in self._by_key}
+        key_ids = map(id, value) if type(value) is dict else ()
+        owners = {self._by_key[key_id].owner_id for key_id in key_ids if key_id in self._by_key}
         if len(owners) == 1 and owners.isdisjoint(self._remaining):
             _, plain, typed = self._by_id[owners.pop()]
             if isinstance(typed, hinted) and plain.keys() <= value.keys():
@@ -92,7 +100,8 @@ class Origins:
         plain, typed = self.origin_of(value, hinted)
         if plain is not None and _is_same(value, plain):
             return typed
-        if plain is None and type(place[1]) is type(value):
+        _, typed_in_place = place
+        if plain is None and type(typed_in_place) is type(value):
             plain, typed = place
         before = parts_of(plain)
         has_shifted = isinstance(value, list | tuple) and len(value) < len(before)
@@ -108,29 +117,32 @@ class Origins:
             return type(value)(parts.values())
         if issubclass(type(typed), hinted):
             with suppress(Exception):  # of a validator, too
-                found = (check := _check_of_class(typed.__class__))(parts)
-                if lost_field(plain_of(value), plain_of(found)) is None:
-                    found = with_untouched(check, found, plain, value, self._kept_places)
-                    _keep_attributes(found, typed, plain, value)
-                    return with_dict_classes(found, value)
+                check = _check_of_class(typed.__class__)
+                validated = check(parts)
+                if lost_field(plain_of(value), plain_of(validated)) is None:
+                    validated = with_untouched(check, validated, plain, value, self._kept_places)
+                    _keep_attributes(validated, typed, plain, value)
+                    return with_dict_classes(validated, value)
         return with_dict_classes(parts, value)
 
 
-def _keep_attributes(found: Any, stored: Any, before: Any, after: Any) -> None:
+def _keep_attributes(validated: Any, stored: Any, before: Any, after: Any) -> None:
     """Give a changed object what was stored beside its fields, unless validation derives that."""
     derived = None
     with suppress(Exception):  # of a validator; the upgrade may be what makes the value valid
         derived = _check_of_class(stored.__class__)(plain_of(before))
     for name, item in record_of(stored.__class__).stored_attributes(stored).items():
-        if name in after or (hasattr(derived, name) and are_equal(getattr(derived, name), item)):
+        is_derived = hasattr(derived, name) and are_equal(getattr(derived, name), item)
+        if name in after or is_derived:
             continue
-        if (private := getattr(found, "__pydantic_private__", None)) is None:
-            object.__setattr__(found, name, item)
+        private = getattr(validated, "__pydantic_private__", None)
+        if private is None:
+            object.__setattr__(validated, name, item)
         else:
             private[name] = item
     for name in before.keys() - getattr(stored, "model_fields_set", before):
         if name in after and _is_same(after[name], before[name]):
-            found.model_fields_set.discard(name)
+            validated.model_fields_set.discard(name)
 
 
 @cache
@@ -148,44 +160,48 @@ def parts_of(value: Any, fields: Iterable[Any] = ()) -> dict[Any, Any]:
 
 
 def _is_same(value: Any, other: Any) -> bool:
-    first, second = stored_form(value, any_class=True), stored_form(other, any_class=True)
+    first = stored_form(value, any_class=True)
+    second = stored_form(other, any_class=True)
     return type(first) is type(second) and first == second
 
 
-def with_dict_classes(found: Any, stored: Any) -> Any:
+def with_dict_classes(validated: Any, stored: Any) -> Any:
     """Return a validated value with the `defaultdict` objects and the like of the stored one, which
     a hint `dict[...]` turns into dicts.
     """
-    if type(found) is list and type(stored) is list and len(found) == len(stored):
-        return [*map(with_dict_classes, found, stored)]
-    if type(stored) is dict and type(found) not in DICTS:
-        for name in stored.keys() & attributes_of(found).keys():
-            vars(found)[name] = with_dict_classes(vars(found)[name], stored[name])
-    if type(found) not in DICTS or type(stored) not in DICTS:
-        return found
-    items = {key: with_dict_classes(item, stored.get(key)) for key, item in found.items()}
-    kept = (stored if type(found) is dict else found).copy()
-    kept.clear()
+    are_lists = type(validated) is list and type(stored) is list
+    if are_lists and len(validated) == len(stored):
+        return [*map(with_dict_classes, validated, stored)]
+    if type(stored) is dict and type(validated) not in DICTS:
+        for name in stored.keys() & attributes_of(validated).keys():
+            vars(validated)[name] = with_dict_classes(vars(validated)[name], stored[name])
+    if type(validated) not in DICTS or type(stored) not in DICTS:
+        return validated
+    items = {key: with_dict_classes(item, stored.get(key)) for key, item in validated.items()}
+    template = stored if type(validated) is dict else validated
+    result = template.copy()
+    result.clear()
     for key, item in items.items():  # the `update` of a `Counter` would add
-        kept[key] = item
-    return kept
+        result[key] = item
+    return result
 
 
-def lost_field(stored: Any, kept: Any) -> str | None:
-    """Return the path of a field that `stored` has and `kept` lacks, or None."""
-    if isinstance(stored, dict) and isinstance(kept, dict):
-        if len(stored) == len(kept) and stored.keys() != kept.keys():
-            is_converted = {*map(type, stored)} != {*map(type, kept)}  # such as "1" to 1
+def lost_field(stored: Any, validated: Any) -> str | None:
+    """Return the path of a field that `stored` has and `validated` lacks, or None."""
+    if isinstance(stored, dict) and isinstance(validated, dict):
+        if len(stored) == len(validated) and stored.keys() != validated.keys():
+            is_converted = {*map(type, stored)} != {*map(type, validated)}  # such as "1" to 1
             if is_converted:
-                kept = dict(zip(stored, kept.values(), strict=True))
+                validated = dict(zip(stored, validated.values(), strict=True))
         for key, value in stored.items():
-            found = "" if key not in kept else lost_field(value, kept[key])
-            if found is not None:
-                return f".{key}{found}"
-    elif isinstance(stored, list | tuple) and isinstance(kept, list | tuple):
-        for at, pair in enumerate(zip(stored, kept, strict=False)):
-            if (found := lost_field(*pair)) is not None:
-                return f"[{at}]{found}"
-        if len(kept) < len(stored):
-            return f"[{len(kept)}]"
+            path = "" if key not in validated else lost_field(value, validated[key])
+            if path is not None:
+                return f".{key}{path}"
+    elif isinstance(stored, list | tuple) and isinstance(validated, list | tuple):
+        for index, pair in enumerate(zip(stored, validated, strict=False)):
+            path = lost_field(*pair)
+            if path is not None:
+                return f"[{index}]{path}"
+        if len(validated) < len(stored):
+            return f"[{len(validated)}]"
     return None

@@ -98,7 +98,15 @@ _NO_HINT = 0  # the checksum of a field that its next reader has to validate
 
 _log = logging.getLogger("holon_actors.durable")
 
-Fields = dict[str, tuple[float, Any]]  # by name: the checksum and the stored value
+
+class StoredField(NamedTuple):
+    """A field in the row of a state."""
+
+    checksum: float  # of its type hint
+    stored: Any  # see `stored_form`
+
+
+Fields = dict[str, StoredField]  # by name
 
 
 class Loaded(NamedTuple):
@@ -126,10 +134,13 @@ def plain_state(data: bytes) -> Any:
     """Return a stored state as JSON data, without any of the user's classes. NaN and the
     infinities stay. Raises `CodecError`.
     """
-    return {
-        name: MASK if _is_hidden(checksum) else loaded_form(stored, values.load_for_operator)
-        for name, (checksum, stored) in _contents_of(data)[0].items()
-    }
+    fields, _ = _contents_of(data)
+    plain = {}
+    for name, (checksum, stored) in fields.items():
+        plain[name] = (
+            MASK if _is_hidden(checksum) else loaded_form(stored, values.load_for_operator)
+        )
+    return plain
 
 
 class EntityType:
@@ -152,16 +163,14 @@ class EntityType:
         generic = getattr(self._state_class, "__pydantic_generic_metadata__", {})
         self._accepted = (self._state_class, generic.get("origin"))
         self._checksums: dict[str, float] = {n: _checksum(hint) for n, hint in self._hints.items()}
-        if hidden := hidden_fields(self._state_class):
-            for name in {
-                *hidden.excluded,
-                *hidden.not_in_repr,
-                *hidden.serialized,
-            } & self._hints.keys():
+        hidden = hidden_fields(self._state_class)
+        if hidden:
+            hidden_names = {*hidden.excluded, *hidden.not_in_repr, *hidden.serialized}
+            for name in hidden_names & self._hints.keys():
                 self._checksums[name] = float(self._checksums[name])
         # The checksums of the values that need no validation: a hint may have become optional.
         self._valid_for = {
-            name: {_checksum(each) for each in (hint, *choices_of(hint))}
+            name: {_checksum(choice) for choice in (hint, *choices_of(hint))}
             for name, hint in self._hints.items()
         }
         self._classes = {name: hinted_classes([hint]) for name, hint in self._hints.items()}
@@ -188,9 +197,11 @@ class EntityType:
     def dump(self, state: Any, unknown: Fields, *, max_bytes: float = STATE_BYTES_MAX) -> bytes:
         """Return the bytes of a state. Raises `CodecError`, also if they exceed `max_bytes`."""
         if type(state) not in self._accepted:
-            wanted = self._state_class.__name__
-            given = type(state).__name__
-            raise CodecError(f"the state of entity {self.name} must be a {wanted}, not a {given}")
+            expected = self._state_class.__name__
+            actual = type(state).__name__
+            raise CodecError(
+                f"the state of entity {self.name} must be a {expected}, not a {actual}"
+            )
         if not self.attributes.known.issuperset(getattr(state, "__dict__", ())):
             self.attributes.check_added(state)
         items: list[Any] = []
@@ -209,8 +220,10 @@ class EntityType:
         except CodecError as error:
             raise type(error)(f"the state of entity {self.name}, field {name}: {error}") from error
         for name, field in unknown.items():
-            items += () if name in extra else (name, *field)
-        if unset := self._hints.keys() - getattr(state, "__pydantic_fields_set__", self._hints):
+            if name not in extra:
+                items += name, *field
+        unset = self._hints.keys() - getattr(state, "__pydantic_fields_set__", self._hints)
+        if unset:
             items[:0] = items[0], _NOT_SET, " ".join(sorted(unset))
         data = pack(*items)
         if len(data) > max_bytes:
@@ -222,7 +235,8 @@ class EntityType:
     def _with_shared_paths(self, data: bytes, items: list[Any], fields: dict[str, Any]) -> bytes:
         contents = shared_objects.contents_of(list(fields.values()))
         self.attributes.note_contents(contents)
-        if shared := shared_objects.shared_paths(fields, contents):
+        shared = shared_objects.shared_paths(fields, contents)
+        if shared:
             with suppress(values.ValueTooLarge):
                 with_paths = pack(items[0], _SHARED, values.dump(shared), *items)
                 if len(with_paths) <= STATE_BYTES_MAX:
@@ -254,16 +268,17 @@ class EntityType:
         shared = notes.get(_SHARED)
         unset = set(notes.get(_NOT_SET, "").split())
         has_extra = getattr(self._state_class, "model_config", {}).get("extra") == "allow"
-        names = _new_names(old, fields, fields if has_extra else self._hints) if shared else {}
-        known: dict[str, Any] = {}
+        accepted = fields if has_extra else self._hints
+        names = _new_names(old, fields, accepted) if shared else {}
+        loaded: dict[str, Any] = {}
         for name in filter(fields.__contains__, self._hints):
             checksum, stored = fields.pop(name)
-            known[name] = self._loaded_field(load, name, checksum, stored)
+            loaded[name] = self._loaded_field(load, name, checksum, stored)
             if checksum == _NO_HINT:
                 unset.discard(name)
         if has_extra:
-            known |= _take_extra_fields(fields)
-        if shared and not _join_all(known, shared, names):
+            loaded |= _take_extra_fields(fields)
+        if shared and not _join_all(loaded, shared, names):
             if exact:
                 raise StateUnreadable(*entity, None, _COPIES)
             if not load.is_upgraded:  # an upgrade may have meant to separate them
@@ -271,7 +286,7 @@ class EntityType:
         if exact:
             for place in sorted(load.kept_places):
                 self.warn_once(_KEPT.format(place))
-        return Loaded(self._state_with(entity, known, unset), fields)
+        return Loaded(self._state_with(entity, loaded, unset), fields)
 
     def _loaded_field(self, load: _Load, name: str, checksum: float, stored: Any) -> Any:
         """Return the value of a field, in which validation has changed only what is new."""
@@ -293,16 +308,16 @@ class EntityType:
             if load.is_exact and restorer.has_doubt:
                 raise StateUnreadable(*entity, None, _TWICE.format(name))
         if name in old and type(stored) is bytes and checksum == _NO_HINT:
-            before = loaded_form(old[name][1], values.load_untyped)
+            before = loaded_form(old[name].stored, values.load_untyped)
             after = values.load_untyped(stored)
             validate = partial(self._validated, name)
             value = with_untouched(validate, value, before, after, load.kept_places)
         return value
 
-    def _state_with(self, entity: Name, known: dict[str, Any], unset: set[str]) -> Any:
-        extra = {name: known.pop(name) for name in [*known] if name not in self._hints}
+    def _state_with(self, entity: Name, loaded: dict[str, Any], unset: set[str]) -> Any:
+        extra = {name: loaded.pop(name) for name in [*loaded] if name not in self._hints}
         try:
-            state = record_of(self._state_class).with_fields(known)
+            state = record_of(self._state_class).with_fields(loaded)
         except Exception as error:
             raise StateUnreadable(*entity, None, _reason_of(error)) from error
         self.attributes.note_constructed(state)
@@ -316,9 +331,10 @@ class EntityType:
     ) -> Restorer:
         """Without the `leaves` of an upgrade that has changed the field, only its hint is new."""
         if leaves is None:
-            (leaves := StoredLeaves()).add(plain, (name,))
+            leaves = StoredLeaves()
+            leaves.add(plain, (name,))
             return Restorer(leaves)
-        alike = [each for each in old if abs(old[each][0]) in self._valid_for[name]]
+        alike = [other for other in old if abs(old[other].checksum) in self._valid_for[name]]
         may_reorder = any(map(_may_reorder, hints_within(self._hints[name])))
         return Restorer(leaves, alike, name, has_typed_dict(self._hints[name]), may_reorder)
 
@@ -340,16 +356,16 @@ class EntityType:
         entity = load.entity
         fields = load.old
         state: Any = {
-            name: loaded_form(each[1], values.load_untyped) for name, each in fields.items()
+            name: loaded_form(field.stored, values.load_untyped) for name, field in fields.items()
         }
         before = {name: stored_form(value) for name, value in state.items()}
-        given = dict(state)
+        arguments = dict(state)
         origins = Origins(load.kept_places)
         for name, (_, stored) in fields.items():
-            load.leaves.add(given[name], (name,))
+            load.leaves.add(arguments[name], (name,))
             with suppress(CodecError):  # a class is unknown here, or has changed
                 typed = loaded_form(stored, values.load_exact)
-                origins.add(given[name], loaded_form(stored, values.load_untyped), typed)
+                origins.add(arguments[name], loaded_form(stored, values.load_untyped), typed)
         for version in range(first, self.version):
             try:
                 state = self.cls.upgrade(state, version)
@@ -363,15 +379,13 @@ class EntityType:
         origins.note_result(state)
         for name, value in state.items():
             new = stored_form(value, any_class=True)
-            moved = [old for old in given if given[old] is value is not state.get(old, _UNSET)]
-            is_moved = len(moved) == 1 and given.get(name, _UNSET) is not value
-            old = moved[0] if is_moved else name
+            old = _stored_name_of(name, arguments, state)
             if old in before and type(new) is type(before[old]) and new == before[old]:
                 upgraded[name] = fields[old]
             else:
-                place = origins.origin_of(given.get(name))
+                place = origins.origin_of(arguments.get(name))
                 typed = origins.with_classes(value, tuple(self._classes.get(name, ())), place)
-                upgraded[name] = _NO_HINT, stored_form(typed, any_class=True)
+                upgraded[name] = StoredField(_NO_HINT, stored_form(typed, any_class=True))
         load.returned = state
         replaced = [field for field in fields.values() if field not in upgraded.values()]
         load.has_replaced_classes = any(_has_classes(stored) for _, stored in replaced)
@@ -388,39 +402,43 @@ class EntityType:
             if is_same and all(map(is_found_by_name, self._classes[name])):
                 return typed
             with suppress(Exception):  # of a validator, too
-                found = self._validated(name, typed)
+                validated = self._validated(name, typed)
+                if validated == typed:
+                    return with_dict_classes(validated, typed)
                 if (
-                    found == typed
-                    or lost_field(loaded_form(stored, values.load_untyped), plain_of(found)) is None
+                    lost_field(loaded_form(stored, values.load_untyped), plain_of(validated))
+                    is None
                 ):
-                    return with_dict_classes(found, typed)
+                    return with_dict_classes(validated, typed)
         except CodecError as error:  # a class is unknown here, or has changed
             failure = error
         try:
             plain = loaded_form(stored, values.load_untyped)
-            found = self._validated(name, loaded_form(stored, values.load_untyped))
-            lost = lost_field(plain, plain_of(found))
+            validated = self._validated(name, loaded_form(stored, values.load_untyped))
+            lost = lost_field(plain, plain_of(validated))
         except Exception as error:
             raise StateUnreadable(*entity, name, _reason_of(error)) from error
         if lost is not None:
             raise StateUnreadable(*entity, name + lost, "this code does not know the stored field")
-        if (alike := _guessed_classes(self._hints[name], found, stored)) is not None:
+        alike = _guessed_classes(self._hints[name], validated, stored)
+        if alike is not None:
             reason = failure or "a stored class is not valid for the type hint"
             raise StateUnreadable(*entity, name, f"{alike} have the same fields, and {reason}")
         if failure is not None and not is_upgraded:
             # The number of a removed member of an enum may be that of another one now.
             is_member = isinstance(failure, UnknownEnumMember)
-            if is_member or (is_same and _has_fewer_classes(found, stored)):
+            if is_member or (is_same and _has_fewer_classes(validated, stored)):
                 raise StateUnreadable(*entity, name, str(failure)) from failure
-        return with_dict_classes(found, plain)
+        return with_dict_classes(validated, plain)
 
-    def _check_classes_known(self, entity: Name, name: str, found: Any, stored: Any) -> None:
+    def _check_classes_known(self, entity: Name, name: str, validated: Any, stored: Any) -> None:
         """Raise if validation has had to choose a class for a dict that an upgrade has returned."""
-        for pair in _alike_classes(self._hints[name]):
-            made, given = _classes_in(found), _stored_classes(stored)
-            if sum(made[cls] - given[cls] for cls in pair) > 0:
+        for first, second in _alike_classes(self._hints[name]):
+            counts = _classes_in(validated)
+            counts.subtract(_stored_classes(stored))
+            if counts[first] + counts[second] > 0:
                 reason = (
-                    f"{pair[0].__name__} and {pair[1].__name__} have the same fields, and the"
+                    f"{first.__name__} and {second.__name__} have the same fields, and the"
                     " upgrade has returned a dict whose class is unknown: change the stored dict"
                     " in place and keep its class's wire name, or return an object"
                 )
@@ -440,7 +458,8 @@ def _contents_of(data: bytes) -> tuple[Fields, dict[str, Any]]:
     """Return the fields of a stored state, and the items before them by their format."""
     try:
         items = unpack(data)
-        fields = dict(zip(items[::3], zip(items[1::3], items[2::3], strict=True), strict=True))
+        triples = zip(items[::3], items[1::3], items[2::3], strict=True)
+        fields = {name: StoredField(checksum, stored) for name, checksum, stored in triples}
         return fields, dict(zip(items[1:6:3], items[2:6:3], strict=True))
     except ConfigError as error:
         raise CodecError(str(error)) from error
@@ -457,6 +476,16 @@ def _field_of(state: Any, name: str) -> Any:
     return getattr(state, name)
 
 
+def _stored_name_of(name: str, before: dict[str, Any], after: dict[str, Any]) -> str:
+    """Return the field from which an upgrade has moved a value, or else its present `name`."""
+    value = after[name]
+    if before.get(name, _UNSET) is value:
+        return name
+    sources = [old for old in before if before[old] is value]
+    left = [old for old in sources if after.get(old, _UNSET) is not value]
+    return left[0] if len(left) == 1 else name
+
+
 def _take_extra_fields(fields: Fields) -> dict[str, Any]:
     """Remove the stored fields that can be loaded, and return their values."""
     extra = {}
@@ -471,9 +500,11 @@ def _new_names(old: Fields, new: Fields, hints: dict[str, Any]) -> dict[str, str
     """Return the name that each stored field has after an upgrade, or None if that may have changed
     its value. Removed fields are left out.
     """
-    kept = {was: name for was in old for name in new if new[name] is old[was]}
-    names: dict[str, str | None] = {was: name for was, name in kept.items() if name in hints}
-    return names | dict.fromkeys(old.keys() - kept.keys() if len(kept) < len(new) else ())
+    unchanged = {was: name for was, name in product(old, new) if new[name] is old[was]}
+    names: dict[str, str | None] = {was: name for was, name in unchanged.items() if name in hints}
+    if len(unchanged) < len(new):
+        names |= dict.fromkeys(old.keys() - unchanged.keys())
+    return names
 
 
 def _join_all(fields: dict[str, Any], shared: bytes, names: dict[str, str | None]) -> bool:
@@ -482,8 +513,12 @@ def _join_all(fields: dict[str, Any], shared: bytes, names: dict[str, str | None
         objects = values.load(shared)
     except CodecError:  # the class of a key has changed
         return False
-    groups = [[(names[name], *rest) for name, *rest in each if name in names] for each in objects]
-    return False not in [shared_objects.join(fields, each) for each in groups if len(each) > 1]
+    are_joined = True
+    for stored_paths in objects:
+        paths = [(names[name], *rest) for name, *rest in stored_paths if name in names]
+        if len(paths) > 1:
+            are_joined &= shared_objects.join(fields, paths)
+    return are_joined
 
 
 def _has_fewer_classes(value: Any, stored: bytes) -> bool:
@@ -492,15 +527,15 @@ def _has_fewer_classes(value: Any, stored: bytes) -> bool:
     return values.classes_defined(data) < values.classes_defined(stored)
 
 
-def _guessed_classes(hint: Any, found: Any, stored: Any) -> str | None:
-    """Return the names of two classes of a union that have the same fields, if `found` has one of
+def _guessed_classes(hint: Any, validated: Any, stored: Any) -> str | None:
+    """Return the names of two classes of a union that have the same fields, if the value has one of
     them. It was validated without its stored classes, so that one may be the wrong one.
     """
     if not _has_classes(stored):
         return None
-    data = values.dump(found, any_class=True)
+    data = values.dump(validated, any_class=True)
     for first, cls in _alike_classes(hint):
-        if any(stored_name(each).encode() in data for each in (first, cls)):
+        if any(stored_name(candidate).encode() in data for candidate in (first, cls)):
             return f"{first.__name__} and {cls.__name__}"
     return None
 
@@ -512,14 +547,16 @@ def _has_classes(stored: Any) -> bool:
 def _classes_in(value: Any) -> Counter[type]:
     """Return the number of objects of each class in a value, at any depth."""
     parts = [value]
-    for each in parts:
-        if isinstance(each, list | tuple | set | frozenset | deque | dict):
-            parts += [*each, *each.values()] if isinstance(each, dict) else each
+    for part in parts:  # which grows
+        if isinstance(part, dict):
+            parts += [*part, *part.values()]
+        elif isinstance(part, list | tuple | set | frozenset | deque):
+            parts += part
         else:
-            cls: Any = type(each)
-            own = dataclasses.fields(cls) if dataclasses.is_dataclass(cls) else ()  # no ClassVar
-            fields = getattr(cls, "model_fields", None) or [field.name for field in own]
-            parts += parts_of(each, fields).values()
+            cls: Any = type(part)
+            declared = dataclasses.fields(cls) if dataclasses.is_dataclass(cls) else ()
+            fields = getattr(cls, "model_fields", None) or [field.name for field in declared]
+            parts += parts_of(part, fields).values()
     return Counter(map(type, parts))
 
 
@@ -529,16 +566,18 @@ def _stored_classes(stored: Any) -> Counter[type]:
     return Counter()
 
 
-def _lost_subclass(name: str, old: Fields, upgraded: Any, found: Any) -> str | None:
+def _lost_subclass(name: str, old: Fields, upgraded: Any, validated: Any) -> str | None:
     """Return a problem if an upgrade has removed objects of a class from a field, and validation
     has made others from dicts, of a base class with the same fields.
     """
-    classes = _classes_in(found)
-    bases = [each for each in classes if each in hinted_classes([each]) and each.__subclasses__()]
-    made = classes - _stored_classes(upgraded) if bases and name in old else ()
-    removed = _stored_classes(old[name][1]) - classes if made else ()
+    classes = _classes_in(validated)
+    bases = [cls for cls in classes if cls in hinted_classes([cls]) and cls.__subclasses__()]
+    if not bases or name not in old:
+        return None
+    added = classes - _stored_classes(upgraded)
+    removed = _stored_classes(old[name].stored) - classes
     for cls, base in product(removed, bases):
-        if base in made and issubclass(cls, base) and hints_by_field(cls) == hints_by_field(base):
+        if base in added and issubclass(cls, base) and hints_by_field(cls) == hints_by_field(base):
             return _BASE_CLASS.format(name, cls.__name__)
     return None
 
@@ -546,9 +585,9 @@ def _lost_subclass(name: str, old: Fields, upgraded: Any, found: Any) -> str | N
 def _alike_classes(hint: Any) -> Iterator[tuple[type, type]]:
     """Yield the pairs of classes in a union that have the same fields, at any depth of a hint."""
     classes = hinted_classes([hint])
-    for each in hints_within(hint):
+    for part in hints_within(hint):
         by_fields: dict[frozenset[tuple[str, str]], type] = {}
-        for cls in choices_of(each):
+        for cls in choices_of(part):
             if cls not in classes or issubclass(cls, Enum):
                 continue
             fields = frozenset((name, _text_of(h)) for name, h in hints_by_field(cls).items())
@@ -572,15 +611,20 @@ def _checksum(hint: Any) -> int:
     """
     classes = []
     for cls in hinted_classes([hint]):
-        fields = [f"{name}: {_text_of(each)}" for name, each in hints_by_field(cls).items()]
+        fields = [
+            f"{name}: {_text_of(field_hint)}" for name, field_hint in hints_by_field(cls).items()
+        ]
         classes.append(" ".join([cls.__name__, *fields, *getattr(cls, "__members__", ())]))
     return crc32(";".join([_text_of(hint), *sorted(classes)]).encode()) or 1
 
 
 def _may_reorder(hint: Any) -> bool:
     """Return whether a hint is that of a sequence with a validator of its own."""
-    first, *notes = get_args(hint) if get_origin(hint) is Annotated else (None,)
-    return get_origin(first) in (list, tuple, deque) and any(hasattr(n, "func") for n in notes)
+    if get_origin(hint) is not Annotated:
+        return False
+    annotated, *notes = get_args(hint)
+    is_sequence = get_origin(annotated) in (list, tuple, deque)
+    return is_sequence and any(hasattr(note, "func") for note in notes)
 
 
 def _text_of(hint: Any) -> str:
@@ -605,17 +649,19 @@ def _hints_of_state(where: str, hint: Any) -> dict[str, Any]:
         fields = dataclasses.fields(cls)
         hints = hints_by_field(cls)
         required = [
-            each.name
-            for each in fields
-            if each.init and each.default is each.default_factory is dataclasses.MISSING
+            field.name
+            for field in fields
+            if field.init and field.default is field.default_factory is dataclasses.MISSING
         ]
         arguments = dict(zip(getattr(cls, "__parameters__", ()), get_args(hint), strict=False))
-        found = {each.name: _applied(hints.get(each.name, Any), arguments) for each in fields}
-        found |= {each.name: Optional[found[each.name]] for each in fields if each.default is None}  # noqa: UP045
+        by_field = {}
+        for field in fields:
+            applied = _applied(hints.get(field.name, Any), arguments)
+            by_field[field.name] = Optional[applied] if field.default is None else applied  # noqa: UP045
     elif hasattr(cls, "model_fields"):
-        required = [name for name, each in cls.model_fields.items() if each.is_required()]
+        required = [name for name, info in cls.model_fields.items() if info.is_required()]
         cls.model_rebuild(raise_errors=False)  # for classes that are defined after it
-        found = hints_by_field(cls)
+        by_field = hints_by_field(cls)
     else:
         raise ConfigError(f"{where}: its state {cls!r} must be a dataclass or a pydantic model")
     if required:
@@ -624,7 +670,7 @@ def _hints_of_state(where: str, hint: Any) -> dict[str, Any]:
         cls()
     except Exception as error:
         raise ConfigError(f"{where}: {cls.__name__}() fails: {_reason_of(error)}") from error
-    return found
+    return by_field
 
 
 def _applied(hint: Any, arguments: dict[Any, Any]) -> Any:
@@ -632,24 +678,27 @@ def _applied(hint: Any, arguments: dict[Any, Any]) -> Any:
     if isinstance(hint, TypeVar):
         return arguments.get(hint, hint)
     variables = () if isinstance(hint, type) else getattr(hint, "__parameters__", ())
-    return hint[tuple(arguments.get(each, each) for each in variables)] if variables else hint
+    if not variables:
+        return hint
+    return hint[tuple(arguments.get(variable, variable) for variable in variables)]
 
 
 def _check_call(what: str, wanted: str, function: Any, count: int = 0) -> None:
     """Raise `ConfigError` unless a function can be called with `count` arguments."""
     try:
         needed = {} if isinstance(function, type) else needs_of(function)
-        seen = signature_of(function, follow_wrapped=False)
-        seen.bind(*[None] * count, **{n: None for n in needed if n in seen.parameters})
+        signature = signature_of(function, follow_wrapped=False)
+        resources = {name: None for name in needed if name in signature.parameters}
+        signature.bind(*[None] * count, **resources)
     except TypeError as error:
         raise ConfigError(f"{what} must take {wanted}: {error}") from None
 
 
 def _needs(where: str, hook: Callable[..., Any]) -> dict[str, Resource[Any]]:
     needed = needs_of(hook)
-    for each in needed.values():
-        if each.scope != "engine":
-            raise ConfigError(f'{where}.{hook.__name__} needs {each.name!r} with scope="call"')
+    for resource in needed.values():
+        if resource.scope != "engine":
+            raise ConfigError(f'{where}.{hook.__name__} needs {resource.name!r} with scope="call"')
     return needed
 
 
@@ -666,10 +715,10 @@ def allow_classes_of(cls: Any) -> None:
     for hint in (cls._state_class, *hints):
         values.allow_type(hint)
     classes, flows = _named_in(cls)
-    for each in (*hinted_classes(hints), *classes):
-        allow_reply(each)
-    for each in classes:
-        values.allow_type(each)
+    for named_class in (*hinted_classes(hints), *classes):
+        allow_reply(named_class)
+    for named_class in classes:
+        values.allow_type(named_class)
     for flow in flows:
         values.allow_flow(flow)
 
@@ -678,26 +727,32 @@ def _named_in(cls: type) -> tuple[list[Any], list[Flow[Any, Any]]]:
     """Return the classes and the flows that the methods of an entity use, also through the
     functions of their modules.
     """
-    own = [base for base in cls.__mro__ if base not in Entity.__mro__]
-    modules = {base.__module__ for base in own}
-    pending = [getattr(each, "__func__", each) for base in own for each in vars(base).values()]
-    found = dict[Any, None]()
-    flows = list[Flow[Any, Any]]()
-    for each in pending:
-        if issubclass(type(each), type):  # `isinstance` would load a lazy proxy
-            found[each] = None
-        elif issubclass(type(each), Flow):
-            flows.append(each)
-        elif type(each) is FunctionType and each.__module__ in modules and each not in found:
-            found[each] = None
-            used = [*names_in(each.__code__)]
-            reached = globals_named(used, each.__globals__)
-            for cell in each.__closure__ or ():
-                with suppress(ValueError):  # it is empty
-                    reached.append(cell.cell_contents)
-            imported = [vars(module) for module in reached if type(module) is ModuleType]
-            pending += [
-                *reached,
-                *(at for module in imported for at in globals_named(used, module)),
-            ]
-    return [each for each in found if isinstance(each, type)], flows
+    bases = [base for base in cls.__mro__ if base not in Entity.__mro__]
+    modules = {base.__module__ for base in bases}
+    pending: list[Any] = []
+    for base in bases:
+        pending += [getattr(member, "__func__", member) for member in vars(base).values()]
+    classes: dict[Any, None] = {}
+    flows: list[Flow[Any, Any]] = []
+    functions: set[FunctionType] = set()
+    for value in pending:  # which grows
+        if issubclass(type(value), type):  # `isinstance` would load a lazy proxy
+            classes[value] = None
+        elif issubclass(type(value), Flow):
+            flows.append(value)
+        elif type(value) is FunctionType and value.__module__ in modules and value not in functions:
+            functions.add(value)
+            pending += _used_by(value)
+    return list(classes), flows
+
+
+def _used_by(function: FunctionType) -> list[Any]:
+    """Return the globals and variables that a function uses, also as attributes of modules."""
+    names = list(names_in(function.__code__))
+    used = globals_named(names, function.__globals__)
+    for cell in function.__closure__ or ():
+        with suppress(ValueError):  # it is empty
+            used.append(cell.cell_contents)
+    for module in [value for value in used if type(value) is ModuleType]:
+        used += globals_named(names, vars(module))
+    return used

@@ -34,7 +34,7 @@ def _entries_of(value: Any) -> Iterable[tuple[Any, Any]]:
     if isinstance(value, dict):
         return value.items()
     if isinstance(value, _SETS):
-        return ((None, each) for each in value)
+        return ((None, member) for member in value)
     return enumerate(value) if isinstance(value, _SEQUENCES) else ()
 
 
@@ -43,11 +43,16 @@ def _has_field(value: Any, name: Any) -> bool:
     return name in attributes_of(value) or name in getattr(value, "__slots__", ())
 
 
+class _Leaf(NamedTuple):
+    value: Any  # which keeps its id
+    paths: set[Path]
+
+
 class StoredLeaves:
     """The leaves of a state without its classes, by identity."""
 
     def __init__(self) -> None:
-        self._by_id: dict[int, tuple[Any, set[Path]]] = {}
+        self._by_id: dict[int, _Leaf] = {}
 
     def add(self, value: Any, path: Path) -> None:
         """Note the leaves of a value."""
@@ -55,15 +60,18 @@ class StoredLeaves:
             for key, part in _entries_of(value):
                 self.add(part, (*path, key))
         elif type(value).__hash__ is not None:
-            self._by_id.setdefault(id(value), (value, set()))[1].add(path)
+            self._by_id.setdefault(id(value), _Leaf(value, set())).paths.add(path)
 
     def paths_of(self, value: Any) -> Collection[Path]:
         """Return where a value was stored."""
-        return self._by_id.get(id(value), (None, ()))[1]
+        leaf = self._by_id.get(id(value))
+        return () if leaf is None else leaf.paths
 
     def are_in(self, value: Any) -> bool:
         """Return whether a value is a stored leaf, or has one."""
-        return id(value) in self._by_id or any(self.are_in(each) for _, each in _entries_of(value))
+        if id(value) in self._by_id:
+            return True
+        return any(self.are_in(part) for _, part in _entries_of(value))
 
 
 class Forms(NamedTuple):
@@ -102,73 +110,81 @@ class Restorer:
 
     leaves: StoredLeaves
     alike: Collection[str] = ()  # the stored fields that had the hint of this one
-    own: str | None = None  # its name, if the fields of its classes count as unchanged
+    field: str | None = None  # its name, if the fields of its classes count as unchanged
     has_typed_dict: bool = False
     may_reorder: bool = False  # a validator, so that positions may be wrong
     has_doubt: bool = False  # another stored leaf may have changed
 
-    def restored(self, found: Any, forms: Forms, path: Path, named: tuple[int, ...] = ()) -> Any:
+    def restored(self, value: Any, forms: Forms, path: Path, named: tuple[int, ...] = ()) -> Any:
         """Return a validated value with the stored leaves. `named` are the steps of `path` that
         decide the hint, unlike a position in a list.
         """
-        given, cls, here = forms.given, type(found), (*named, len(path))
+        original = forms.given
+        cls = type(value)
+        here = (*named, len(path))
         if are_equal(forms.once, forms.twice):
-            return found
-        if isinstance(given, dict) and isinstance(found, dict):
+            return value
+        if isinstance(original, dict) and isinstance(value, dict):
             steps = here if self.has_typed_dict else named
-            for key in given.keys() & found.keys():
-                found[key] = self.restored(found[key], forms.part(key), (*path, key), steps)
-        elif isinstance(given, dict) and all(_has_field(found, key) for key in given):
-            for key in given:
-                kept = self.restored(getattr(found, key), forms.part(key), (*path, key), here)
-                object.__setattr__(found, key, kept)
-        elif cls in _SEQUENCES and isinstance(given, _SEQUENCES) and len(found) == len(given):
+            for key in original.keys() & value.keys():
+                value[key] = self.restored(value[key], forms.part(key), (*path, key), steps)
+        elif isinstance(original, dict) and all(_has_field(value, key) for key in original):
+            for key in original:
+                part = self.restored(getattr(value, key), forms.part(key), (*path, key), here)
+                object.__setattr__(value, key, part)
+        elif cls in _SEQUENCES and isinstance(original, _SEQUENCES) and len(value) == len(original):
             self.has_doubt |= self.may_reorder
             steps = here if cls is tuple else named
             parts = [
-                self.restored(each, forms.part(at), (*path, at), steps)
-                for at, each in enumerate(found)
+                self.restored(item, forms.part(index), (*path, index), steps)
+                for index, item in enumerate(value)
             ]
-            return deque(parts, found.maxlen) if cls is deque else cls(parts)
-        elif _classes_of(found) == _classes_of(given) and self._stays(given, path, named):
-            return given
+            return deque(parts, value.maxlen) if cls is deque else cls(parts)
+        elif _classes_of(value) == _classes_of(original) and self._stays(original, path, named):
+            return original
         else:
-            self.has_doubt |= self.leaves.are_in(given)
-        return found
+            self.has_doubt |= self.leaves.are_in(original)
+        return value
 
     def _stays(self, leaf: Any, path: Path, named: tuple[int, ...]) -> bool:
         if isinstance(leaf, _SETS):
-            return all(self._stays(each, (*path, None), named) for each in leaf)
+            return all(self._stays(member, (*path, None), named) for member in leaf)
         paths = self.leaves.paths_of(leaf)
         if _is_shared(leaf):
             paths = [path] if path in paths else []
-        return any(
-            (was[0] in self.alike or (was[0] == self.own and named))
-            and len(was) == len(path)
-            and all(was[at] == path[at] for at in named)
-            for was in paths
-        )
+        return any(self._has_same_hint(stored_at, path, named) for stored_at in paths)
+
+    def _has_same_hint(self, stored_at: Path, path: Path, named: tuple[int, ...]) -> bool:
+        stored_field = stored_at[0]
+        is_in_class = stored_field == self.field and bool(named)
+        if stored_field not in self.alike and not is_in_class:
+            return False
+        if len(stored_at) != len(path):
+            return False
+        return all(stored_at[depth] == path[depth] for depth in named)
 
 
 def _classes_of(value: Any) -> tuple[type, set[type]]:
-    return type(value), {type(each) for _, each in _entries_of(value)}
+    return type(value), {type(part) for _, part in _entries_of(value)}
 
 
-def _has_same_classes(stored: Any, found: Any) -> bool:
+def _has_same_classes(stored: Any, validated: Any) -> bool:
     """Return whether validation has converted no part of a value. It may have replaced some."""
-    if type(stored) is not type(found):
+    if type(stored) is not type(validated):
         return False
     if isinstance(stored, datetime | time):
-        return (stored.tzinfo is None) == (found.tzinfo is None)
-    if not (isinstance(stored, (dict, *_SEQUENCES, *_SETS)) and found):
+        return (stored.tzinfo is None) == (validated.tzinfo is None)
+    if not (isinstance(stored, (dict, *_SEQUENCES, *_SETS)) and validated):
         return True
-    if not {*map(type, stored)} <= {*map(type, found)}:
+    if not {*map(type, stored)} <= {*map(type, validated)}:
         return False
     if isinstance(stored, dict):
-        return all(_has_same_classes(stored[key], found[key]) for key in stored.keys() & found)
+        return all(
+            _has_same_classes(stored[key], validated[key]) for key in stored.keys() & validated
+        )
     if isinstance(stored, _SETS):
-        return not any(isinstance(each, tuple | frozenset) for each in stored)
-    return all(map(_has_same_classes, stored, found))
+        return not any(isinstance(member, tuple | frozenset) for member in stored)
+    return all(map(_has_same_classes, stored, validated))
 
 
 def _is_shared(leaf: Any) -> bool:
@@ -180,7 +196,8 @@ def _is_shared(leaf: Any) -> bool:
 
 def stored_form(value: Any, *, any_class: bool = False) -> Any:
     """Return a value as the row of a state has it."""
-    if type(value) in INLINE or (type(value) is int and value.bit_length() < 64):
+    is_small_integer = type(value) is int and value.bit_length() < 64
+    if is_small_integer or type(value) in INLINE:
         return value
     return values.dump(value, any_class=any_class)
 
@@ -196,7 +213,7 @@ def plain_of(value: Any) -> Any:
 
 
 def with_untouched(
-    validate: Callable[[Any], Any], found: Any, before: Any, after: Any, kept_places: set[str]
+    validate: Callable[[Any], Any], validated: Any, before: Any, after: Any, kept_places: set[str]
 ) -> Any:
     """Return a validated value in which the parts that an upgrade has left alone are as they were
     stored, unless validation derives them from what it has changed, as it does a sum. `before` and
@@ -205,57 +222,77 @@ def with_untouched(
     """
     once = twice = earlier = object()
     with suppress(Exception):  # of a validator; the upgrade may be what makes the value valid
-        if not are_equal(after, once := plain_of(found)):
-            twice = plain_of(validate(plain_of(found)))
+        once = plain_of(validated)
+        if not are_equal(after, once):
+            twice = plain_of(validate(plain_of(validated)))
             earlier = plain_of(validate(plain_of(before)))
     return _untouched_in(
-        found, Forms(before, earlier, object()), Forms(after, once, twice), "", kept_places
+        validated, Forms(before, earlier, object()), Forms(after, once, twice), "", kept_places
     )
 
 
 def _untouched_in(
-    found: Any, before: Forms, after: Forms, place: str, kept_places: set[str]
+    validated: Any, before: Forms, after: Forms, place: str, kept_places: set[str]
 ) -> Any:
     """`place` names the nearest field of a class around the value."""
-    old, new = before.given, after.given
+    old = before.given
+    new = after.given
     if isinstance(old, dict) and isinstance(new, dict):
         for key in old.keys() & new.keys():
             forms = before.part(key), after.part(key)
-            if isinstance(found, dict) and key in found:
-                found[key] = _untouched_in(found[key], *forms, place, kept_places)
-            elif _has_field(found, key):
-                object.__setattr__(found, key, _untouched_field(found, key, *forms, kept_places))
-        return found
-    if type(found) is type(old) is type(new) is list and len(found) == len(new):
-        items = {stored_form(plain_of(each), any_class=True) for each in found}
-        kept = (at for at, each in enumerate(new) if stored_form(each, any_class=True) in items)
-        if any(not are_equal(plain_of(found[at]), new[at]) for at in kept):  # a validator sorts
-            return found
-        for at, each in enumerate(found[: len(old)]):
-            found[at] = _untouched_in(each, before.part(at), after.part(at), place, kept_places)
-        return found
-    is_scalar = type(found) is type(old) and isinstance(found, _NUMBERS_AND_TEXTS)
-    is_untouched = is_scalar and are_equal(old, new)
-    if is_untouched and not _follows_change(found, before, after, place, kept_places):
-        return old
-    return found
+            if isinstance(validated, dict) and key in validated:
+                validated[key] = _untouched_in(validated[key], *forms, place, kept_places)
+            elif _has_field(validated, key):
+                object.__setattr__(
+                    validated, key, _untouched_field(validated, key, *forms, kept_places)
+                )
+        return validated
+    are_lists = type(validated) is type(old) is type(new) is list
+    if are_lists and len(validated) == len(new):
+        if _is_reordered(validated, new):
+            return validated
+        for index, item in enumerate(validated[: len(old)]):
+            validated[index] = _untouched_in(
+                item, before.part(index), after.part(index), place, kept_places
+            )
+        return validated
+    is_scalar = type(validated) is type(old) and isinstance(validated, _NUMBERS_AND_TEXTS)
+    if not (is_scalar and are_equal(old, new)):
+        return validated
+    return validated if _follows_change(validated, before, after, place, kept_places) else old
+
+
+def _is_reordered(validated: list[Any], unvalidated: list[Any]) -> bool:
+    """Return whether validation has moved an item of a list, as a validator that sorts does."""
+    plain_items = [plain_of(item) for item in validated]
+    remaining = {stored_form(item, any_class=True) for item in plain_items}
+    for item, in_its_place in zip(unvalidated, plain_items, strict=True):
+        if stored_form(item, any_class=True) in remaining and not are_equal(in_its_place, item):
+            return True
+    return False
 
 
 def _untouched_field(
     owner: Any, name: str, before: Forms, after: Forms, kept_places: set[str]
 ) -> Any:
     """Return a field of an object. Its hint may be new, so a conversion of its classes stays."""
-    found, old, place = getattr(owner, name), before.given, f"{type(owner).__name__}.{name}"
+    validated = getattr(owner, name)
+    old = before.given
+    place = f"{type(owner).__name__}.{name}"
     is_validated = type(after.once) is not object  # see `Forms.part`
     if is_validated and are_equal(old, after.given) and not are_equal(old, after.once):
-        if isinstance(found, Enum):
-            old = next((each for each in type(found) if are_equal(plain_of(each), old)), old)
+        if isinstance(validated, Enum):
+            old = next(
+                (member for member in type(validated) if are_equal(plain_of(member), old)), old
+            )
         takes_none, is_typed_dict = _kind_of_field(owner.__class__, name)
-        has_none = takes_none and (old is None or found is None)
-        if has_none or (_has_same_classes(old, found) and not is_typed_dict):
-            is_derived = _follows_change(plain_of(found), before, after, place, kept_places)
-            return found if is_derived else old
-    return _untouched_in(found, before, after, place, kept_places)
+        is_either_none = old is None or validated is None
+        has_valid_none = takes_none and is_either_none
+        is_unconverted = _has_same_classes(old, validated) and not is_typed_dict
+        if has_valid_none or is_unconverted:
+            is_derived = _follows_change(plain_of(validated), before, after, place, kept_places)
+            return validated if is_derived else old
+    return _untouched_in(validated, before, after, place, kept_places)
 
 
 @cache
@@ -267,18 +304,19 @@ def _kind_of_field(cls: Any, name: str) -> tuple[bool, bool]:
 
 def has_typed_dict(hint: Any) -> bool:
     """Return whether a hint has a `TypedDict`, at any depth."""
-    return any(hasattr(each, "__total__") for each in hints_within(hint))
+    return any(hasattr(part, "__total__") for part in hints_within(hint))
 
 
 def _follows_change(
-    found: Any, before: Forms, after: Forms, place: str, kept_places: set[str]
+    validated: Any, before: Forms, after: Forms, place: str, kept_places: set[str]
 ) -> bool:
     """Return whether validation derives an untouched value from what an upgrade has changed."""
-    if are_equal(found, before.given) or are_equal(before.once, after.once):
+    if are_equal(validated, before.given) or are_equal(before.once, after.once):
         return False
     is_stable = are_equal(after.once, after.twice)
     if is_stable and are_equal(before.once, before.given):
         return True
-    if place and (is_stable or not isinstance(found, str | bytes)):  # and not a salted hash
+    may_be_salted_hash = not is_stable and isinstance(validated, str | bytes)
+    if place and not may_be_salted_hash:
         kept_places.add(place)
     return False

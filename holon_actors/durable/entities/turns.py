@@ -187,7 +187,8 @@ class Turns:
             if loaded is None:
                 self._reload(instance)
             else:
-                instance.state, self._expected = loaded.state, self.state
+                instance.state = loaded.state
+                self._expected = self.state
             await self._hook(
                 instance, "started", await self._host.resources_of(self._kind, "started")
             )
@@ -195,7 +196,8 @@ class Turns:
             self._attributes = self._kind.attributes.values_in(instance.state)
         except BaseException as error:  # noqa: BLE001
             return self._error_of(error, "started")
-        self._instance, self._retired = instance, None
+        self._instance = instance
+        self._retired = None
         return None
 
     async def stop(self) -> None:
@@ -239,7 +241,8 @@ class Turns:
         calls = CommonResources((), self._host.common_resources.instances).function_calls()
         method = partial(getattr(instance, hook), **resources)
         try:
-            if isawaitable(result := self._call(calls, method)):
+            result = self._call(calls, method)
+            if isawaitable(result):
                 await result
         finally:
             effects.is_open = False
@@ -376,13 +379,15 @@ class Turns:
             return Handled(data, None, effects)
         # New code can load a state that exceeds the limit, which then must not grow.
         limit = max(len(self._expected), STATE_BYTES_MAX)
-        before, after = self.state, self._kind.dump(instance.state, self._unknown, max_bytes=limit)
+        before = self.state
+        after = self._kind.dump(instance.state, self._unknown, max_bytes=limit)
         if self._kind.attributes.exist:
             self._check_attributes(instance.state, after)
         if self._host.after_turn is not None:
             self._host.after_turn(self._kind, instance.state, partial(self._state_in, after))
         self.state = self._expected = after
-        return Handled(data, None if self.state == before else self.state, effects)
+        changed_state = None if after == before else after
+        return Handled(data, changed_state, effects)
 
     def _check_attributes(self, state: Any, data: bytes) -> None:
         attributes = self._kind.attributes
@@ -402,7 +407,8 @@ class Turns:
     def _retire(self, instance: Entity[Any]) -> None:
         """Keep an instance for its `stopped`, without the changes that are not stored."""
         if self._instance is instance:
-            self._instance, self._retired = None, instance
+            self._instance = None
+            self._retired = instance
         with suppress(Exception):  # the next `start` reports it
             self._reload(instance)
 
