@@ -57,6 +57,12 @@ class Order:
     first: Line | Point | None = None
 
 
+@dataclass(slots=True)
+class Keywords:
+    value: Any = field(kw_only=True)
+    name: str = ""
+
+
 @dataclass
 class Derived:
     sizes: list[list[int]]
@@ -82,6 +88,11 @@ class Item(BaseModel):
     secret: str = Field("", repr=False)
 
 
+class Price(BaseModel):
+    amount: float = 2.0
+    label: Any = 1
+
+
 class SpecialItem(Item):
     internal: int = 0
 
@@ -101,6 +112,7 @@ class Numbers(RootModel[list[int]]):
 class Envelope:
     content: Any
     hinted: Color | Level | Point | Frozen | Order | Derived | Appending | None = None
+    flat: Keywords | Price | None = None
     models: Basket | SpecialItem | Numbers | None = None
 
 
@@ -138,6 +150,24 @@ def line(rng):
     return result
 
 
+def records(rng):
+    """Return records that are mostly flat and of one class."""
+    makers = [
+        lambda value: Line("a", rng.choice([1, 2]), value),
+        lambda value: Frozen(value, "old"),
+        lambda value: Point(0.5, value),
+        lambda value: Keywords(value=value, name="k"),
+        lambda value: Price(amount=2.0, label=value),
+        lambda value: Item(sku="a", price=2, secret=""),
+        lambda value: Color.RED,
+    ]
+    make = rng.choice(makers)
+    result = [make(rng.choice([0.5, 1, True])) for _ in range(5)]
+    odd = [make(rng.choice(SCALARS + OTHERS)), rng.choice(makers)(1), line(rng), Price(), [1], 1]
+    result[rng.randrange(5)] = rng.choice([make(1), rng.choice(odd)])
+    return result
+
+
 def derived(rng):
     result = Derived([[1, rng.randrange(2)]], rng.choice([0, 0, 3]))
     if rng.random() < 0.3:
@@ -170,6 +200,8 @@ def generated(rng, depth=3):
         lambda: dict(zip(rng.sample([*KEYS, *KEYS, 1], 3), several(), strict=False)),
         lambda: {rng.choice([1, 2]), rng.choice([3, 2**70])},
         lambda: rows(rng),
+        lambda: records(rng),
+        lambda: tuple(records(rng)),
         lambda: line(rng),
         lambda: Point(rng.choice(SCALARS), inner()),
         lambda: Frozen(rng.choice(SCALARS), rng.choice(["new", "old", "other"])),

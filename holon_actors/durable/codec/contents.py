@@ -55,6 +55,7 @@ from holon_actors.util.user_errors import error_text
 from holon_actors.util.wire_names import stable_name
 
 _DEPTH_MAX = 128
+_BULK_MIN = 4  # A shorter list of dicts or records is faster one by one.
 _INLINE_BYTES_MAX = 256  # Longer bytes are replaced by their hash.
 _MESSAGE_CHARS_MAX = 10_000  # of an exception; fewer than a stored one keeps
 
@@ -62,7 +63,6 @@ _MESSAGE_CHARS_MAX = 10_000  # of an exception; fewer than a stored one keeps
 OWN_CONTENT = frozenset({type(None), bool, int, str})
 _SCALARS = OWN_CONTENT | {float}
 _ONLY_STR = frozenset({str})
-_ONLY_DICT = frozenset({dict})
 _ONLY_FLOAT = frozenset({float})
 
 
@@ -292,10 +292,9 @@ def _defaults_of(cls: Any) -> dict[str, Default | None]:
 
 def _record(reader: ContentReader, value: Any, depth_left: int) -> Any:
     cls: type = type(value)
-    defaults = _defaults_of(cls)
-    fields = map(getattr, repeat(value), defaults)
     contents = {}
-    for (name, default), field in zip(defaults.items(), fields, strict=True):
+    for name, default in _defaults_of(cls).items():
+        field = getattr(value, name)
         if default is not None and field is default.opaque:
             continue
         # Most fields are their own content, and a call for each would double the time.
@@ -303,6 +302,36 @@ def _record(reader: ContentReader, value: Any, depth_left: int) -> Any:
         content = field if is_own_content else _content(reader, field, depth_left)
         if default is None or not default.matches(reader, field, content):
             contents[name] = content
+    return contents
+
+
+def _flat_records(reader: ContentReader, cls: type, records: list[Any]) -> list[Any] | None:
+    """Return the contents of objects of one class, if these are records with only scalars.
+
+    It reads them column by column, which takes half the time of `_record` for each.
+    """
+    reducer = _reducer_for(cls)
+    if reducer not in (_record, _model) or reader.has_names or cls in reader.union_classes:
+        return None
+    if reducer is _model:
+        is_root_model = records[0].__pydantic_root_model__
+        if is_root_model or any(map(attrgetter("__pydantic_extra__"), records)):
+            return None
+    defaults = _defaults_of(cls)
+    columns = []
+    for name in defaults:
+        column = list(map(attrgetter(name), records))
+        if not _are_own_content(column):
+            return None
+        columns.append(column)
+    if not columns:
+        return None
+    contents = list(map(dict, map(zip, repeat(defaults), zip(*columns, strict=True))))
+    for name, default in defaults.items():
+        if default is not None:
+            for content in contents:
+                if default.matches(reader, content[name], content[name]):
+                    del content[name]
     return contents
 
 
@@ -336,25 +365,30 @@ def _sequence(reader: ContentReader, value: Any, depth_left: int) -> list[Any]:
     types = set(map(type, items))
     if types <= OWN_CONTENT or (types == _ONLY_FLOAT and not math.isnan(sum(items))):
         return items.copy()
-    if types == _ONLY_DICT and _are_rows(items):
-        return _sorted_rows(items)
+    if len(types) == 1 and len(items) >= _BULK_MIN:
+        (cls,) = types
+        contents = _rows(items) if cls is dict else _flat_records(reader, cls, items)
+        if contents is not None:
+            return contents
     return [
         item if type(item) in OWN_CONTENT else _content(reader, item, depth_left) for item in items
     ]
 
 
-def _are_rows(dicts: list[dict[Any, Any]]) -> bool:
-    """Return whether dicts have only strings as keys, and values that are their own content."""
-    cells = [*chain.from_iterable(map(dict.values, dicts))]
-    return (
-        _SCALARS.issuperset(map(type, cells))
-        and all(map(eq, cells, cells))  # Only NaN differs from itself.
-        and _ONLY_STR.issuperset(map(type, chain.from_iterable(dicts)))
-    )
+def _are_own_content(values: list[Any]) -> bool:
+    # Only NaN differs from itself.
+    return _SCALARS.issuperset(map(type, values)) and all(map(eq, values, values))
 
 
-def _sorted_rows(rows: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    """Return each row with its keys in order. No Python code runs for a row."""
+def _rows(rows: list[dict[Any, Any]]) -> list[dict[str, Any]] | None:
+    """Return the contents of dicts from strings to scalars, or None for any other dicts.
+
+    No Python code runs for a row.
+    """
+    if not _are_own_content([*chain.from_iterable(map(dict.values, rows))]):
+        return None
+    if not _ONLY_STR.issuperset(map(type, chain.from_iterable(rows))):
+        return None
     # Rows mostly have the same keys. `template | row` then has the order of the template and the
     # values of the row, and takes a fifth of the time of sorting.
     template = dict.fromkeys(sorted(rows[0]))

@@ -49,9 +49,7 @@ def _list(encoder: Encoder, value: list[Any], depth_left: int) -> list[Any]:
     encoder.descend(len(value), depth_left)
     if SIMPLE.issuperset(map(type, value)):
         return value
-    if type(value[0]) is dict and encoder.accepts_rows(value, depth_left):
-        return value
-    return _lower_all(encoder, value, depth_left)
+    return encoder.lower_in_bulk(value, depth_left) or _lower_all(encoder, value, depth_left)
 
 
 def _tuple(encoder: Encoder, value: tuple[Any, ...], depth_left: int) -> list[Any]:

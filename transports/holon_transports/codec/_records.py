@@ -4,6 +4,9 @@ A *record* is a dataclass, a pydantic model, a named tuple or an enum. It is sto
 its fields, followed by its *notes*: whatever else is needed to restore it, which is mostly nothing.
 A `Record` works out once how that is done for one class.
 
+A record is *flat* if it has no notes, and each field holds a leaf value that matches its hint. Most
+are, so they have short ways. A list of them is checked and built column by column.
+
 A restored value has the fields that were stored, whatever a validator or `__post_init__` would make
 of them a second time, and the derived attributes that are data. If the class has changed, a new
 field takes its default and a removed one is ignored. A new field without a default is a
@@ -19,7 +22,8 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 from copy import deepcopy
 from functools import lru_cache
-from operator import contains, is_
+from itertools import chain, repeat
+from operator import attrgetter, contains, is_
 from types import NoneType
 from typing import Any
 
@@ -36,6 +40,7 @@ from holon_transports.codec._attributes import (
 from holon_transports.codec._checks import ANYTHING, check_of
 from holon_transports.codec._hints import resolved_hints
 from holon_transports.codec._models import attribute_reader, is_model
+from holon_transports.codec._rows import SIMPLE
 from holon_transports.codec._shapes import has_generated_init, is_created_normally, is_plain
 from holon_transports.codec._trials import Trials
 from holon_transports.codec.registry import REGISTRY
@@ -68,11 +73,12 @@ class Record:
     Attributes:
         kind: The stored name of the kind of class.
         fields: The names of the stored fields, without `NOTES`.
-        is_flat: Whether the constructor only sets the fields, and each may hold a leaf value.
+        may_be_flat: Whether each field may hold a leaf value, and no code of the class runs when
+            a flat record is restored.
     """
 
     kind = ""
-    is_flat = False
+    may_be_flat = False
     _hidden_fields: HiddenFields | None = None
 
     def __init__(
@@ -83,6 +89,7 @@ class Record:
         self._field_names = frozenset(fields)
         self._required = frozenset(required)
         self._read_fields = attribute_reader(self.fields)
+        self._getters = [attrgetter(name) for name in fields]
         self._trials = Trials(self.fields, self.with_fields)
         self._checks = {name: check_of(hints[name]) for name in fields if name in hints}
         checks = [self._checks.get(name, ANYTHING) for name in fields]
@@ -90,6 +97,7 @@ class Record:
         self._matching_types = [check.exact_types for check in checks]
         # For each field and then the notes, the types that need neither decoding nor a check.
         self._flat_types = [*(check.leaves for check in checks), frozenset({NoneType})]
+        self._may_hold_leaves = all(self._flat_types)
 
     def read(self, value: Any) -> list[Any]:
         """Return the values of the fields, followed by the notes."""
@@ -115,6 +123,29 @@ class Record:
                 items.append({**notes, _NARROWED: narrowed})
         return items
 
+    def read_columns(self, values: list[Any]) -> list[list[Any]] | None:
+        """Return the values of each field, if all records are flat and need no lowering."""
+        if not self.may_be_flat or self._hidden_fields is not None:
+            return None
+        if not self._have_no_notes(values):
+            return None
+        columns = []
+        for getter, leaves in zip(self._getters, self._flat_types, strict=False):
+            column = list(map(getter, values))
+            if not (leaves & SIMPLE).issuperset(map(type, column)):
+                return None
+            columns.append(column)
+        return columns
+
+    def restore_columns(self, columns: list[Any]) -> list[Any] | None:
+        """Restore records from a column for each field and one of notes, if all are flat."""
+        if not self.may_be_flat or not self.fields or len(columns) != len(self._flat_types):
+            return None
+        for leaves, column in zip(self._flat_types, columns, strict=True):
+            if not leaves.issuperset(map(type, column)):
+                return None
+        return self._build_columns(columns[:-1])
+
     def restore(self, values: dict[str, Any], notes: dict[str, Any], *, checked: bool) -> Any:
         """Return a value with these fields. Raises `CodecError`, or what the class raises.
 
@@ -134,17 +165,17 @@ class Record:
                 raise CodecError(reason, message=class_name, field=field)
         return self._build(values, notes, checked)
 
-    def restore_flat(self, items: Any, *, checked: bool = False) -> Any:
+    def restore_flat(self, items: Any) -> Any:
         """Restore a value from unpacked `items`, which were stored with today's fields.
 
-        This is the short way for most records. It returns None unless all fields are leaves that
-        match their hints, and there are no notes.
+        Returns None unless it is flat.
         """
         if type(items) is not list or len(items) != len(self._flat_types):
             return None
         if not all(map(contains, self._flat_types, map(type, items))):
             return None
-        return self._build(dict(zip(self.fields, items)), {}, checked)  # noqa: B905 - drops the notes
+        values = dict(zip(self.fields, items, strict=False))  # This drops the notes.
+        return self._build(values, {}, checked=False)
 
     def with_fields(self, values: dict[str, Any]) -> Any:
         """Return a value with these fields, unchecked, and with defaults for the others."""
@@ -193,8 +224,16 @@ class Record:
         """Return a new dict with the notes that this kind of class needs. None of them is empty."""
         return {}
 
+    def _have_no_notes(self, values: list[Any]) -> bool:
+        """Return True if `_notes` is empty for all values, which takes no Python call for each."""
+        return True
+
     def _build(self, values: dict[str, Any], notes: dict[str, Any], checked: bool) -> Any:
         raise NotImplementedError
+
+    def _build_columns(self, columns: list[Any]) -> list[Any]:
+        rows = zip(*columns, strict=True)
+        return list(map(self.bare, map(dict, map(zip, repeat(self.fields), rows))))
 
 
 class _NamedTuple(Record):
@@ -203,6 +242,7 @@ class _NamedTuple(Record):
     def __init__(self, cls: Any) -> None:
         required = set(cls._fields) - cls._field_defaults.keys()
         super().__init__(cls, cls._fields, required, resolved_hints(cls)[0])
+        self.may_be_flat = self._may_hold_leaves
 
     def _build(self, values: dict[str, Any], notes: dict[str, Any], checked: bool) -> Any:
         values = self.cls._field_defaults | values
@@ -234,8 +274,21 @@ class _Dataclass(Record):
             and is_created_normally(cls)
             and self._field_names.issuperset(slots_of(cls))
         )
-        may_hold_leaves = all(check.leaves for check in self._checks.values())
-        self.is_flat = self._only_sets_fields and self._accepts_fields and may_hold_leaves
+        self.may_be_flat = self._only_sets_fields and self._accepts_fields and self._may_hold_leaves
+        # A field with `kw_only` cannot be passed by position, and an `InitVar` takes a position.
+        has_keywords = any(field.kw_only for field in self._declared)
+        self._takes_by_position = not (has_keywords or has_init_vars)
+
+    def _have_no_notes(self, values: list[Any]) -> bool:
+        if self._is_frozen_and_plain:
+            return True
+        attributes = map(getattr, values, repeat("__dict__"), repeat(()))
+        return self._field_names.issuperset(chain.from_iterable(attributes))
+
+    def _build_columns(self, columns: list[Any]) -> list[Any]:
+        if self._takes_by_position:
+            return list(map(self.cls, *columns))
+        return super()._build_columns(columns)
 
     def _notes(self, value: Any) -> dict[str, Any]:
         if self._is_frozen_and_plain:
@@ -385,6 +438,15 @@ class _Model(Record):
         self._has_private = bool(cls.__private_attributes__)
         self._has_post_init = bool(cls.__pydantic_post_init__)
         self._is_root_model = cls.__pydantic_root_model__
+        # A model with private attributes also has a `model_post_init`, which pydantic adds.
+        has_only_fields = not (self._has_post_init or self._allows_extra or self._excluded)
+        self.may_be_flat = has_only_fields and self._may_hold_leaves
+
+    def _have_no_notes(self, values: list[Any]) -> bool:
+        if any(map(attrgetter("__pydantic_extra__"), values)):
+            return False
+        fields_sets = map(attrgetter("__pydantic_fields_set__"), values)
+        return all(map(self._field_names.issubset, fields_sets))
 
     def for_validation(self, values: dict[str, Any]) -> dict[str, Any]:
         if self.cls.model_config.get("validate_by_alias") is False:

@@ -15,6 +15,9 @@ from holon_transports.codec._checks import LEAVES
 # The types that are packed as they are. Bytes are not, since large ones become separate buffers.
 SIMPLE = LEAVES - {bytes}
 
+# A shorter list of records is faster one by one.
+BULK_MIN = 3
+
 _ONLY_DICT = frozenset({dict})
 _ONLY_STR = frozenset({str})
 

@@ -17,7 +17,7 @@ from holon_actors.util.lazy_names import load_own_classes
 from holon_transports.codec._definitions import Definition, Maker
 from holon_transports.codec._extensions import EXTENSION, Extensions
 from holon_transports.codec._lifting import LIFTERS, Lifter
-from holon_transports.codec._marks import Code
+from holon_transports.codec._marks import MESSAGE_MARK, Code
 from holon_transports.codec._records import (
     KINDS,
     NOTES,
@@ -26,6 +26,7 @@ from holon_transports.codec._records import (
     record_of,
     without_class,
 )
+from holon_transports.codec._rows import BULK_MIN
 from holon_transports.codec._scripts import closest, same_named
 from holon_transports.codec._shapes import is_created_normally
 from holon_transports.codec._stored_encoder import STORED_LIMITS, stored_name
@@ -47,6 +48,7 @@ Classes = Literal[
     "text",  # None, and a description replaces any value that cannot be decoded.
 ]
 
+_ONLY_LIST = frozenset({list})
 _STRICT = ("all", "exact", "message")
 _CHECKING = ("checked", "given")
 _NO_SUCH_FIELD = "a field is stored that the class does not have"
@@ -146,12 +148,57 @@ class StoredDecoder(Decoder):
         self._extensions = extensions
         self._classes = classes
         self._audience = audience
+        self._unchanged: dict[int, Record | None] = {}  # by class id
         for definition in definitions:
             self._define(definition)
 
     def definition(self, class_id: int) -> Definition:
         """Return the definition of a class. Raises `CodecError` if there is none."""
         return self._defined(class_id)
+
+    def _lift_in_bulk(self, packed: list[Any]) -> list[Any] | None:
+        """Also restore a list of flat records of one class, column by column."""
+        first = packed[0]
+        if type(first) is not list:
+            return super()._lift_in_bulk(packed)
+        if len(packed) < BULK_MIN or len(first) < 2 or first[0] is not MESSAGE_MARK:
+            return None
+        class_id = first[1]
+        record = self._unchanged_record(class_id) if type(class_id) is int else None
+        if record is None or not record.may_be_flat:
+            return None
+        if not _ONLY_LIST.issuperset(map(type, packed)) or len(set(map(len, packed))) > 1:
+            return None
+        marks, class_ids, *columns = zip(*packed, strict=True)
+        if marks.count(MESSAGE_MARK) < len(packed) or class_ids.count(class_id) < len(packed):
+            return None
+        return record.restore_columns(columns)
+
+    def _unchanged_record(self, class_id: int) -> Record | None:
+        """Return the class with an id, if this decoder uses it and it has the stored fields."""
+        if self._generation != REGISTRY.generation:
+            self._renew()
+        if class_id not in self._unchanged:
+            try:
+                definition = self._defined(class_id)
+            except CodecError:
+                return None
+            record = self._record_or_none(definition) if definition.kind in KINDS else None
+            is_unchanged = record is not None and has_same_fields(definition, record)
+            self._unchanged[class_id] = record if is_unchanged else None
+        return self._unchanged[class_id]
+
+    def _renew(self) -> None:
+        self._unchanged.clear()
+        super()._renew()
+
+    def _record_or_none(self, definition: Definition) -> Record | None:
+        if self._classes in ("none", "text"):
+            return None
+        try:
+            return self._record(definition)
+        except CodecError:
+            return None
 
     def _maker(self, class_id: Any) -> Maker:
         definition = self._defined(class_id)
@@ -238,60 +285,33 @@ class _LenientDecoder(StoredDecoder):
     _lifters = LIFTERS | _LENIENT_LIFTERS
 
     def _record_maker(self, definition: Definition) -> Maker:
-        record = None
-        if self._classes not in ("none", "text"):
-            with suppress(CodecError):
-                record = self._record(definition)
-        if record is None or not has_same_fields(definition, record):
-            return lambda _, fields, depth_left: self._make(definition, record, fields, depth_left)
-        checked = self._classes == "checked"
+        record = self._record_or_none(definition)
+        may_be_flat = (
+            record is not None and record.may_be_flat and has_same_fields(definition, record)
+        )
 
         def make(_: Decoder, fields: Any, depth_left: int) -> Any:
-            try:
-                value = record.restore_flat(fields, checked=checked)
-            except Exception:  # noqa: BLE001 - the user's class may raise anything
-                return self._rejected(
-                    definition, record, *self._lift(definition, fields, depth_left)
-                )
-            if value is None:
-                return self._make(definition, record, fields, depth_left)
-            return value
+            if record is not None and may_be_flat:
+                value = record.restore_flat(fields)
+                if value is not None:
+                    return value
+            values = dict(zip(definition.fields, self.lift_all(fields, depth_left), strict=True))
+            notes = values.pop(NOTES) or {}
+            if record is not None:
+                kept = {name: values[name] for name in record.fields if name in values}
+                with suppress(Exception):  # The user's class may raise anything.
+                    return record.restore(kept, notes, checked=self._must_check(record, kept))
+                if self._classes in _CHECKING:  # The reader validates the dict next.
+                    values = record.for_validation(values)
+            return self._without_class(definition, values, notes)
 
         return make
-
-    def _make(
-        self, definition: Definition, record: Record | None, fields: Any, depth_left: int
-    ) -> Any:
-        values, notes = self._lift(definition, fields, depth_left)
-        if record is None:
-            return self._without_class(definition, values, notes)
-        kept = {name: values[name] for name in record.fields if name in values}
-        try:
-            return record.restore(kept, notes, checked=self._must_check(record, kept))
-        except Exception:  # noqa: BLE001 - the user's class may raise anything
-            return self._rejected(definition, record, values, notes)
-
-    def _lift(
-        self, definition: Definition, fields: Any, depth_left: int
-    ) -> tuple[dict[str, Any], dict[str, Any]]:
-        """Return the stored fields of a record by name, and its notes."""
-        values = dict(zip(definition.fields, self.lift_all(fields, depth_left), strict=True))
-        notes = values.pop(NOTES) or {}
-        return values, notes
 
     def _must_check(self, record: Record, values: dict[str, Any]) -> bool:
         if self._classes == "given":
             # A model has validated its fields, also one that does not look like its hint.
             return record.kind != "pydantic" and bool(record.misfits(values))
         return self._classes == "checked"
-
-    def _rejected(
-        self, definition: Definition, record: Record, values: dict[str, Any], notes: dict[str, Any]
-    ) -> Any:
-        """Return what stands for a record that its class does not accept."""
-        if self._classes in _CHECKING:  # The reader validates it next.
-            values = record.for_validation(values)
-        return self._without_class(definition, values, notes)
 
     def _without_class(
         self, definition: Definition, values: dict[str, Any], notes: dict[str, Any]

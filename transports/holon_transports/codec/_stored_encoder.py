@@ -11,6 +11,7 @@ import datetime as dt
 import sys
 from collections.abc import Iterable
 from functools import lru_cache
+from itertools import chain, repeat
 from typing import Any
 
 from holon_actors.util.wire_names import stable_name
@@ -18,11 +19,11 @@ from holon_transports.codec._extensions import Extensions, extension_for
 from holon_transports.codec._lowering import LOWERERS
 from holon_transports.codec._marks import PACKED_MESSAGE
 from holon_transports.codec._records import KINDS, NOTES, record_of
-from holon_transports.codec._rows import SIMPLE, are_rows, cells_of, keys_of
+from holon_transports.codec._rows import BULK_MIN, SIMPLE, are_rows, cells_of, keys_of
 from holon_transports.codec._scripts import script_name
 from holon_transports.codec._shapes import Field, Shape, is_serializable
 from holon_transports.codec.adapters import adapter_for
-from holon_transports.codec.encoder import Encoder
+from holon_transports.codec.encoder import Encoder, KnownClass
 from holon_transports.codec.limits import Limits
 from holon_transports.codec.registry import REGISTRY, REGISTRY_LOCK, wire_name
 from holon_transports.errors import CodecError
@@ -38,6 +39,7 @@ STORED_LIMITS = Limits(
 )
 
 _CONTAINERS = frozenset({list, tuple, set, frozenset, dict})
+_EARLIER_CLASSES_MAX = 64
 _TABLE_PACKAGES = ("pandas", "polars", "pyarrow")
 _TABLE_SHRINKS_MAX = 8  # A table may take this many times more memory than it has encoded bytes.
 
@@ -54,7 +56,7 @@ def stored_name(cls: type) -> str:
 
 
 class StoredEncoder(Encoder):
-    """Encodes one value, or several values of one class: see `prepare_for_next`."""
+    """Encodes values one after the other. Each is a session of its own."""
 
     def __init__(self, extensions: Extensions, any_class: bool, for_callers: bool) -> None:
         super().__init__(STORED_LIMITS, buffer_min=sys.maxsize)
@@ -63,40 +65,31 @@ class StoredEncoder(Encoder):
         self._for_callers = for_callers
         self._size_max = 0
         self._bytes_left = 0
-        self._earlier_definition = b""  # of an earlier value's class, which `pack` will not repeat
+        # The definitions of earlier values, by class and class id, so that they are made only once.
+        self._earlier_classes: dict[tuple[type, int], KnownClass] = {}
 
     def encode(self, value: object, size_max: int) -> bytes | None:
         """Return the bytes of a value, or None once they are certain to exceed `size_max`."""
+        self._known = {}
+        self._names_size = 0
         self._size_max = self._bytes_left = size_max
         try:
-            return self._earlier_definition + self.pack((), value)
+            return self.pack((), value)
         except CodecError:
             if self._bytes_left < 0:
                 return None
             raise
 
-    def prepare_for_next(self, cls: type) -> bool:
-        """After a value of `cls`, return whether the encoder can be used for another one.
-
-        The next value has to get the same bytes as from a new encoder. That holds if no class was
-        defined, or only `cls` itself, since any other class might not occur again.
-        """
-        if len(self._known) == bool(self._earlier_definition):  # No class is new.
-            return True
-        known = self._known.get(cls)
-        if known is None or len(self._known) > 1 or known.shape.kind not in KINDS:
-            return False
-
-        # For a known class, `pack` would skip `_lower_fields` if all fields are simple, and their
-        # size would not be counted.
-        def take(value: Any) -> list[Any]:
-            fields = known.read(value)
-            self._lower_fields(known.shape, fields, self._depth_max)
-            return fields
-
-        self._known[cls] = known._replace(take=take)
-        self._earlier_definition = known.definition
-        return True
+    def _define(self, cls: type, key: object) -> KnownClass | None:
+        class_id = len(self._known) + 1
+        known = self._earlier_classes.get((cls, class_id))
+        if known is not None:
+            self._add(key, known)
+            return known
+        known = super()._define(cls, key)
+        if known is not None and len(self._earlier_classes) < _EARLIER_CLASSES_MAX:
+            self._earlier_classes[cls, class_id] = known
+        return known
 
     def _pack_with_lists(self, header: tuple[Any, ...], value: object) -> bytes:
         self._bytes_left = self._size_max  # The walk starts again.
@@ -127,12 +120,33 @@ class StoredEncoder(Encoder):
             self._check_array(value)
         return super().lower(value, depth_left)
 
-    def accepts_rows(self, items: list[Any], depth_left: int) -> bool:
-        """Return whether `items` are rows. If so, count their size."""
-        if depth_left <= 1 or not are_rows(items, self._bytes_left):
-            return False
+    def lower_in_bulk(self, items: list[Any], depth_left: int) -> list[Any] | None:
+        """Count and lower a list of rows or of flat records. Returns None for any other."""
+        if depth_left <= 1:
+            return None
+        cls = type(items[0])
+        if cls is not dict:
+            return self._lower_flat_records(cls, items)
+        if not are_rows(items, self._bytes_left):
+            return None
         self._count(sum(map(len, keys_of(items))), cells_of(items))
-        return True
+        return items
+
+    def _lower_flat_records(self, cls: type, items: list[Any]) -> list[Any] | None:
+        if len(items) < BULK_MIN or cls in LOWERERS or not {cls}.issuperset(map(type, items)):
+            return None
+        known = self._find(cls)
+        if known is None or known.shape.kind not in KINDS:
+            return None
+        if len(items) * len(known.shape.fields) > self._bytes_left:
+            return None  # A walk gives up without building the columns.
+        columns = record_of(cls).read_columns(items)
+        if columns is None:
+            return None
+        self._count(len(items) * len(columns), chain.from_iterable(columns))
+        marks = [PACKED_MESSAGE] * len(items)
+        lowered = zip(marks, repeat(known.class_id), *columns, repeat(None), strict=False)
+        return list(map(list, lowered))
 
     def content(self, data: bytes | memoryview) -> bytes | int:
         """Count the size of binary data, and return it as bytes."""

@@ -170,16 +170,23 @@ class Decoder:
         raise CodecError(f"expected a value, got {kind.__name__}")
 
     def lift_all(self, packed: list[Any], depth_left: int) -> list[Any]:
-        """Replace the elements of a container by their values, and return the container."""
+        """Return the values of the elements of a container. `packed` cannot be used again."""
         self._descend(len(packed), depth_left)
         if LEAVES.issuperset(map(type, packed)):
             return packed
-        if type(packed[0]) is dict and depth_left > 1 and are_rows(packed, self.limits.items_max):
-            return packed
+        values = self._lift_in_bulk(packed) if depth_left > 1 else None
+        if values is not None:
+            return values
         for index, item in enumerate(packed):
             if type(item) not in LEAVES:
                 packed[index] = self.lift(item, depth_left - 1)
         return packed
+
+    def _lift_in_bulk(self, packed: list[Any]) -> list[Any] | None:
+        """Return the values of a list that is not empty, or None if it needs a walk."""
+        if type(packed[0]) is dict and are_rows(packed, self.limits.items_max):
+            return packed
+        return None
 
     def _lift_dict(self, packed: dict[Any, Any], depth_left: int) -> dict[Any, Any]:
         self._descend(len(packed), depth_left)

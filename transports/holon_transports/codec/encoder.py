@@ -39,7 +39,7 @@ _PACKER_SIZE = 4096
 _PACKER_KEPT_MAX = 4 * 1024 * 1024
 
 
-class _Known(NamedTuple):
+class KnownClass(NamedTuple):
     """A message class that this session has defined."""
 
     class_id: int
@@ -71,7 +71,7 @@ class Encoder:
         self.role: Role | None = None
         self._reference = reference
         self._lowerers = dict(LOWERERS)
-        self._known: dict[object, _Known] = {}  # by class, with the role if there is one
+        self._known: dict[object, KnownClass] = {}  # by class, with the role if there is one
         self._run_kinds: dict[type, RunKind | None] = {}
         self._names_size = 0  # characters of all defined names
         self._new_definitions: dict[object, bytes] = {}  # for the value being packed
@@ -241,9 +241,11 @@ class Encoder:
         if size > self.limits.items_max:
             raise CodecError(f"{size} elements: items_max is {self.limits.items_max}")
 
-    def accepts_rows(self, items: list[Any], depth_left: int) -> bool:
-        """Return whether `items` are rows within the limits, and so need no lowering."""
-        return depth_left > 1 and are_rows(items, self.limits.items_max)
+    def lower_in_bulk(self, items: list[Any], depth_left: int) -> list[Any] | None:
+        """Lower a list that is not empty as a whole, or return None if that is not possible."""
+        if type(items[0]) is dict and depth_left > 1 and are_rows(items, self.limits.items_max):
+            return items
+        return None
 
     def content(self, data: bytes | memoryview) -> bytes | int:
         """Return the bytes themselves, or the index of a large buffer, which is sent separately."""
@@ -270,7 +272,7 @@ class Encoder:
 
     def _lower_message(self, value: Any, depth_left: int) -> Any:
         cls = type(value)
-        known = self._known.get(cls if self.role is None else (cls, self.role)) or self._find(cls)
+        known = self._find(cls)
         if known is None:
             return lowerer_for(cls, self._reference)(self, value, depth_left)
         fields = known.read(value)
@@ -297,12 +299,12 @@ class Encoder:
             finally:
                 self.role = outer_role
 
-    def _find(self, cls: type) -> _Known | None:
+    def _find(self, cls: type) -> KnownClass | None:
         """Return the entry of a message class, which is defined if it is new, or else None."""
         key = cls if self.role is None else (cls, self.role)
-        known = self._known.get(key)
-        if known is not None:
-            return known
+        return self._known.get(key) or self._define(cls, key)
+
+    def _define(self, cls: type, key: object) -> KnownClass | None:
         lowerer = self._lowerers.get(cls)
         if lowerer not in (None, Encoder._lower_message) or self._is_reference(cls):
             return None
@@ -313,11 +315,14 @@ class Encoder:
         take = None if kind is None else kind.take
         class_id = len(self._known) + 1
         parts = [sent_name(shape), shape.kind, [*shape.field_names], [*shape.optional_indexes]]
-        definition = self._new_definitions[key] = self._packer.pack({class_id: parts})
-        known = _Known(class_id, shape.read, shape, definition, take)
-        self._known[key] = known
-        self._names_size += shape.names_size
+        known = KnownClass(class_id, shape.read, shape, self._packer.pack({class_id: parts}), take)
+        self._add(key, known)
         return known
+
+    def _add(self, key: object, known: KnownClass) -> None:
+        self._known[key] = known
+        self._new_definitions[key] = known.definition
+        self._names_size += known.shape.names_size
 
     def _shape_and_kind(self, cls: type) -> tuple[Shape | None, RunKind | None]:
         """Return how a class is sent in the current role, and how its values are added to a run."""

@@ -63,7 +63,7 @@ _SCALAR_BYTES_MAX = len(CLASSLESS) + 9
 # An encoder or a decoder that is in use is not here, which makes them safe for threads and for
 # nested calls. One is kept only while it holds little memory.
 _IDLE_MAX = 128
-_KEPT_BYTES_MAX = 4096
+_KEPT_BYTES_MAX = 8192
 _idle_encoders: dict[object, StoredEncoder] = {}
 _idle_decoders: dict[object, StoredDecoder] = {}
 _idle_unframers: list[Unframer] = []
@@ -103,7 +103,7 @@ def encode(
     data = encoder.encode(value, size_max)
     if data is None or len(data) > size_max:
         return None
-    if len(data) <= _KEPT_BYTES_MAX and encoder.prepare_for_next(type(value)):
+    if len(data) <= _KEPT_BYTES_MAX:
         _keep(_idle_encoders, key, encoder)
     return data
 
@@ -165,7 +165,7 @@ def _is_flat(decoder: StoredDecoder, cls: type) -> bool:
     if definition.kind != "dataclass" or not hasattr(cls, "__dataclass_fields__"):
         return False
     record = record_of(cls)
-    return record.is_flat and has_same_fields(definition, record)
+    return record.may_be_flat and has_same_fields(definition, record)
 
 
 def _flat_value(record: Record, packed_fields: bytes) -> Any:
