@@ -15,7 +15,7 @@ import requests
 from pydantic_core import PydanticCustomError
 
 from holon_actors import NotFound
-from holon_actors.durable.codec.values import (
+from holon_actors.durable.codec.stored_errors import (
     dump_error,
     error_text,
     error_traceback,

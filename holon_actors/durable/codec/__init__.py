@@ -10,14 +10,16 @@ from holon_actors.durable.codec.digests import (
 )
 from holon_actors.durable.codec.histories import Histories
 from holon_actors.durable.codec.output_values import OutputCodec
-from holon_actors.durable.codec.unions import choices_of, hints_by_field, hints_within
-from holon_actors.durable.codec.values import (
-    ValueTooLarge,
+from holon_actors.durable.codec.stored_errors import (
     dump_error,
-    encode_input,
     error_text,
     error_traceback,
     load_error,
+)
+from holon_actors.durable.codec.unions import choices_of, hints_by_field, hints_within
+from holon_actors.durable.codec.values import (
+    ValueTooLarge,
+    encode_input,
     plain_form,
 )
 

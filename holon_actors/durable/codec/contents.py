@@ -198,7 +198,7 @@ class Default:
         if content != expected:
             return False
         # Values such as 1 and True are equal, but differ in their bytes.
-        if type(content) is type(expected) and (type(content) is str or content in ([], {})):
+        if type(content) is str or content in ([], {}):
             return True
         return packed(content) == packed(expected)
 
@@ -251,8 +251,9 @@ def _is_constant(factory: Any) -> bool:
     if isinstance(factory, partial):
         return _is_constant(factory.func)
     if type(factory) is not FunctionType:
-        is_copy_method = getattr(factory, "__name__", "") == "copy"
-        return factory in _CONSTANT_CLASSES or (is_copy_method and _is_container(factory.__self__))
+        if getattr(factory, "__name__", "") == "copy":
+            return _is_container(factory.__self__)
+        return factory in _CONSTANT_CLASSES
     if factory.__closure__:
         return False
     namespace = vars(builtins) | factory.__globals__
@@ -326,7 +327,8 @@ def _flat_records(reader: ContentReader, cls: type, records: list[Any]) -> list[
         columns.append(column)
     if not columns:
         return None
-    contents = list(map(dict, map(zip, repeat(defaults), zip(*columns, strict=True))))
+    rows = zip(*columns, strict=True)
+    contents = list(map(dict, map(zip, repeat(defaults), rows)))
     for name, default in defaults.items():
         if default is not None:
             for content in contents:
@@ -363,7 +365,9 @@ def _counted_attributes(value: Any) -> tuple[str, ...] | None:
 def _sequence(reader: ContentReader, value: Any, depth_left: int) -> list[Any]:
     items = value if type(value) is list else list(value)
     types = set(map(type, items))
-    if types <= OWN_CONTENT or (types == _ONLY_FLOAT and not math.isnan(sum(items))):
+    if types <= OWN_CONTENT:
+        return items.copy()
+    if types == _ONLY_FLOAT and not math.isnan(sum(items)):  # One NaN would make the sum NaN.
         return items.copy()
     if len(types) == 1 and len(items) >= _BULK_MIN:
         (cls,) = types
@@ -482,7 +486,9 @@ def _error_message(error: BaseException) -> bytes:
 def _other(reader: ContentReader, value: Any, depth_left: int) -> Any:
     if isroutine(value):
         return _named(reader, value, depth_left)
-    if reader.has_names and hasattr(value, "__dict__") and not isinstance(value, Iterator | Random):
+    # The attributes of an iterator or a random generator do not show its state.
+    has_attributes = hasattr(value, "__dict__") and not isinstance(value, Iterator | Random)
+    if reader.has_names and has_attributes:
         public = {name: item for name, item in vars(value).items() if not name.startswith("_")}
         return _mapping(reader, public, depth_left)
     name = f"{type(value).__module__}.{type(value).__qualname__}".removeprefix("builtins.")
@@ -524,7 +530,8 @@ def _numpy_scalar(reader: ContentReader, value: Any, depth_left: int) -> Any:
 def _column(reader: ContentReader, value: Any, depth_left: int) -> Any:
     """Return the content of a column, which does not depend on its chunks or its memory layout."""
     dtype = getattr(value, "dtype", None)
-    if type(dtype).__module__.startswith("numpy") and getattr(dtype, "kind", "O") != "O":
+    is_numpy = type(dtype).__module__.startswith("numpy")
+    if is_numpy and getattr(dtype, "kind", "O") != "O":
         return _array(reader, value.to_numpy(), depth_left)
     method = next(name for name in ("to_pylist", "to_list", "tolist") if hasattr(value, name))
     return digest_of(_sequence(reader, getattr(value, method)(), depth_left))

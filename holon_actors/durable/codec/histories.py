@@ -4,7 +4,9 @@ A digest covers all items of a list, and reducing them takes far longer than has
 Those bytes are used again only if every object within the items is still the same one, in the same
 place. An item that could change unnoticed, such as one with an array, is reduced each time.
 
-The bytes have to be hashed each time: they start with the length of the list.
+Such a list is a *history*. Its items are kept in *blocks* of neighbours, each with their bytes and
+a *snapshot* of the objects within them. The bytes have to be hashed each time, since they start
+with the length of the list.
 """
 
 from __future__ import annotations
@@ -21,7 +23,9 @@ from typing import Any, NamedTuple
 from uuid import UUID
 
 ITEMS_MIN = 16  # a shorter list is reduced each time
-_SAMPLE_AT = 8  # a list is recognized by this item: the first ones may be new in each call
+# A list is recognized by the item at this index. The first ones, such as a system prompt, may be
+# new objects in each call.
+_SAMPLE_AT = 8
 _LISTS_MAX = 64
 _DEPTH_MAX = 32
 
@@ -31,7 +35,7 @@ _IMMUTABLE = frozenset(
 )
 _COLLECTIONS = frozenset({list, tuple, set, frozenset, dict})
 
-Piece = tuple[bytes | bytearray, int]  # the first bytes of a buffer, and their number
+Piece = tuple[bytes | bytearray, int]  # a buffer, and how many of its first bytes count
 Read = Callable[[Iterable[Any]], Iterable[Any]]  # returns the parts of several objects
 
 
@@ -39,7 +43,7 @@ class ItemReader(NamedTuple):
     """How a digest reads the items of a list."""
 
     packed: Callable[[list[Any]], bytes]  # the packed contents of items, without a header
-    attributes: Callable[[Any], tuple[str, ...] | None]  # that count; None if it is no record
+    attributes: Callable[[Any], tuple[str, ...] | None]  # those that count, or None for no record
 
 
 class Histories:
@@ -65,7 +69,7 @@ class _History:
     """One list: blocks of its first items, and the items that followed them in the last call."""
 
     def __init__(self, sample: Any, size: int) -> None:
-        self._sample = sample  # so that no other object gets its id
+        self._sample = sample  # It is kept alive, so that no other object gets its id.
         self._first_size = size
         self._blocks: list[_Block] = []
         self._tail: list[Any] = []
@@ -73,18 +77,22 @@ class _History:
     def pieces_of(self, items: list[Any], reader: ItemReader) -> list[Piece] | None:
         if len(items) <= self._first_size:
             return None
-        known, self._blocks = self._blocks, []  # after an error, none of them is used again
+        # If reading an item raises an error, none of the earlier blocks is used again.
+        earlier_blocks = self._blocks
+        self._blocks = []
         blocks: list[_Block] = []
         start = 0
-        for block in known:
-            own = items[start : start + block.size]
-            blocks += _renewed(block, own, reader)
-            start += len(own)
+        for block in earlier_blocks:
+            in_its_place = items[start : start + block.size]
+            blocks += _renewed(block, in_its_place, reader)
+            start += len(in_its_place)
 
-        # An item is kept from its second call on, as the last ones may be new in each call.
-        repeated = max(compress(count(1), map(is_, items[start:], self._tail)), default=0)
-        _extend(blocks, items[start : start + repeated], reader)
-        self._blocks, self._tail = blocks, items[start + repeated :]
+        # An item joins a block only in its second call, as the last ones may be new in each call.
+        is_repeated = map(is_, items[start:], self._tail)
+        repeated_count = max(compress(count(1), is_repeated), default=0)
+        _extend(blocks, items[start : start + repeated_count], reader)
+        self._blocks = blocks
+        self._tail = items[start + repeated_count :]
 
         pieces: list[Piece] = []
         start = 0
@@ -116,8 +124,10 @@ def _renewed(block: _Block, items: list[Any], reader: ItemReader) -> list[_Block
     """
     if block.snapshot is not None and block.snapshot.matches(items):
         return [block]
-    if block.snapshot is None or len(items) <= 1:
-        return [_Block(None, len(items))] if items else []
+    if not items:
+        return []
+    if block.snapshot is None or len(items) == 1:
+        return [_Block(None, len(items))]
     middle = len(items) // 2
     first: list[_Block] = []
     second: list[_Block] = []
@@ -127,17 +137,17 @@ def _renewed(block: _Block, items: list[Any], reader: ItemReader) -> list[_Block
 
 
 def _extend(blocks: list[_Block], items: list[Any], reader: ItemReader) -> None:
+    """Add items to the last block. Those with a snapshot and those without never share one."""
     for item in items:
-        last = blocks[-1] if blocks else None
-        snapshot = _Snapshot() if last is None or last.snapshot is None else last.snapshot
-        kept = snapshot if snapshot.add(item, reader) else None
-        if last is None or last.snapshot is not kept:
-            last = _Block(kept)
-            blocks.append(last)
-        if kept is not None:
-            last.packed += reader.packed([item])
-            kept.items.append(item)
-        last.size += 1
+        last_snapshot = blocks[-1].snapshot if blocks else None
+        candidate = last_snapshot or _Snapshot()
+        snapshot = candidate if candidate.add(item, reader) else None
+        if not blocks or snapshot is not last_snapshot:
+            blocks.append(_Block(snapshot))
+        if snapshot is not None:
+            blocks[-1].packed += reader.packed([item])
+            snapshot.items.append(item)
+        blocks[-1].size += 1
 
 
 class _Snapshot:
@@ -175,21 +185,24 @@ class _Snapshot:
             parts = self._note(chain.from_iterable, value)
             if cls is dict:
                 parts += self._note(_values, value)
-        elif (names := reader.attributes(value)) is not None:
+        else:
+            names = reader.attributes(value)
+            if names is None:
+                return cls in _IMMUTABLE or issubclass(cls, Enum | PurePath)
             self._note(_classes, value)
             parts = self._note(_attributes(names), value) if names else []
-        else:
-            return cls in _IMMUTABLE or issubclass(cls, Enum | PurePath)
-        return depth_left > 0 and all(
-            self.add(part, reader, depth_left - 1) for part in parts if type(part) not in _IMMUTABLE
-        )
+        if depth_left <= 0:
+            return False
+        mutable_parts = (part for part in parts if type(part) not in _IMMUTABLE)
+        return all(self.add(part, reader, depth_left - 1) for part in mutable_parts)
 
     def _note(self, read: Read, value: Any) -> list[Any]:
-        found = [*read([value])]
+        """Remember the parts that `read` finds in a value, and return them."""
+        new_parts = [*read([value])]
         objects, parts = self._parts.setdefault(read, ([], []))
         objects.append(value)
-        parts += found
-        return found
+        parts += new_parts
+        return new_parts
 
 
 def _values(dicts: Iterable[Any]) -> Iterator[Any]:

@@ -13,7 +13,7 @@ _ADVICE = "put the data in a file or an object store, and pass its name"
 
 
 class OutputCodec:
-    """The checks of reported values. It is a class so that a worker process can get it by name."""
+    """Encodes and limits a job's output. It is a class, so a worker process can get it by name."""
 
     @staticmethod
     def dump(value: object, function: str) -> bytes:
@@ -23,8 +23,10 @@ class OutputCodec:
         """
         with suppress(ValueTooLarge):
             data = dump_for_callers(value, any_class=True)
-            own = data if len(data) <= _VALUE_BYTES_MAX else dump(value, any_class=True)
-            if len(own) <= _VALUE_BYTES_MAX:  # the copies for callers do not count
+            if len(data) <= _VALUE_BYTES_MAX:
+                return data
+            # The copies of fields that are stored for callers do not count for the limit.
+            if len(dump(value, any_class=True)) <= _VALUE_BYTES_MAX:
                 return data
         raise ValueTooLarge(f"the value for flows.{function} is larger than 64 KB: {_ADVICE}")
 

@@ -1,8 +1,12 @@
-"""Finds the unions in type hints, where the fields of a value do not tell its class."""
+"""Finds the unions in type hints.
+
+A digest counts an object by its fields, and not by its class. That is not enough for a parameter
+such as `Deposit | Withdrawal`, whose classes may have the same fields. So a job's input gets one
+more digest, in which the names of such classes count.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from contextlib import suppress
 from types import UnionType
 from typing import Annotated, Any, Union, get_args, get_origin
@@ -16,13 +20,16 @@ from holon_actors.typed_values.hints import resolved_hints
 
 
 def hints_by_field(cls: Any) -> dict[str, Any]:
-    """Return the hints of the fields of a class, with the constraints of a model's."""
+    """Return the hints of the fields of a class. Those of a model include their constraints."""
     if not hasattr(cls, "model_fields"):
         return resolved_hints(cls)
-    return {
-        name: Annotated[(each.annotation, *each.metadata)] if each.metadata else each.annotation
-        for name, each in cls.model_fields.items()
-    }
+    hints: dict[str, Any] = {}
+    for name, field in cls.model_fields.items():
+        if field.metadata:
+            hints[name] = Annotated[(field.annotation, *field.metadata)]
+        else:
+            hints[name] = field.annotation
+    return hints
 
 
 def choices_of(hint: Any) -> tuple[Any, ...]:
@@ -32,29 +39,39 @@ def choices_of(hint: Any) -> tuple[Any, ...]:
 
 def hints_within(hint: Any) -> list[Any]:
     """Return a hint and all its parts, also those in the fields of its classes."""
-    classes = hinted_classes([hint])
-    found = [hint, *(each for cls in classes for each in hints_by_field(cls).values())]
-    for each in found:
-        found += get_args(each)
-    return found
+    hints = [hint]
+    for cls in hinted_classes([hint]):
+        hints += hints_by_field(cls).values()
+    for part in hints:  # The loop also visits what it appends.
+        hints += get_args(part)
+    return hints
 
 
 def classes_in_unions(flow: Flow[Any, Any]) -> frozenset[type]:
     """Return the classes that share a union in the parameters of a flow. It is computed once."""
-    found: frozenset[type] | None = flow.__dict__.get("_classes_in_unions")
-    if found is None:
-        found = frozenset()
-        with suppress(Exception):  # a hint that cannot be resolved is not checked either
-            found = frozenset(_classes_in_unions(flow))
-        flow.__dict__["_classes_in_unions"] = found
-    return found
+    classes: frozenset[type] | None = flow.__dict__.get("_classes_in_unions")
+    if classes is None:
+        classes = frozenset()
+        with suppress(Exception):  # A hint that cannot be resolved is not validated either.
+            classes = _classes_in_unions(_parameter_hints(flow))
+        flow.__dict__["_classes_in_unions"] = classes
+    return classes
 
 
-def _classes_in_unions(flow: Flow[Any, Any]) -> Iterator[type]:
-    bodies = [each.body for each in stages_of(flow) if isinstance(each.body, FunctionBody)]
-    named = (each for body in bodies for each in body.contract.hints.items())
-    hints = [hint for name, hint in named if name != "return"]
-    classes = hinted_classes(hints)
-    for part in (each for hint in hints for each in hints_within(hint)):
-        choices = [cls for cls in choices_of(part) if cls in classes]
-        yield from choices if len(choices) > 1 else ()
+def _parameter_hints(flow: Flow[Any, Any]) -> list[Any]:
+    hints = []
+    for stage in stages_of(flow):
+        if isinstance(stage.body, FunctionBody):
+            hints += [hint for name, hint in stage.body.contract.hints.items() if name != "return"]
+    return hints
+
+
+def _classes_in_unions(hints: list[Any]) -> frozenset[type]:
+    user_classes = hinted_classes(hints)
+    classes: set[type] = set()
+    for hint in hints:
+        for part in hints_within(hint):
+            choices = [cls for cls in choices_of(part) if cls in user_classes]
+            if len(choices) > 1:
+                classes.update(choices)
+    return frozenset(classes)

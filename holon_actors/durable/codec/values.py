@@ -1,19 +1,20 @@
 """Converts the inputs, results and events of durable jobs to the bytes in a store, and back.
 
-The first byte is the format number, the second has flags, and the rest is written by the codec
-(`holon_transports.codec.stored`). Stored bytes never cause an import of the user's modules.
+A stored value has a header of two bytes, the number of the format and some flags. The rest is
+written by `holon_transports.codec.stored`. Stored bytes never cause an import of a user's module.
+
+There is a `load_...` function for each kind of reader. They differ in what happens if the class of
+a stored object is unknown here, or has changed.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from contextlib import suppress
 from functools import lru_cache
-from textwrap import indent
 from typing import Any, NamedTuple
 
 from holon_transports import CodecError
-from holon_transports.codec import dumps, loads
 from holon_transports.codec.django_values import without_django_values
 from holon_transports.codec.registry import allowed_classes
 from holon_transports.codec.stored import (
@@ -28,13 +29,20 @@ from holon_transports.codec.stored import (
     is_classless,
 )
 
-from holon_actors.actors.remote.error_records import ErrorRecord, record_of, restored
 from holon_actors.durable.codec.copies import is_copy
 from holon_actors.durable.codec.digests import (
     input_digest,
     is_digested_whole,
     union_digest,
     value_digest,
+)
+from holon_actors.durable.codec.packing import DIGEST_SIZE
+from holon_actors.durable.codec.stored_errors import (
+    FORMAT,
+    check_format,
+    dump_error,
+    error_text,
+    load_error,
 )
 from holon_actors.durable.codec.unions import classes_in_unions
 from holon_actors.flows import Err, Flow, FlowInputError
@@ -65,90 +73,17 @@ from holon_actors.typed_values.to_json import dump_json, in_order, plain
 from holon_actors.util.hidden_fields import Audience
 from holon_actors.util.wire_names import wire_named
 
-# The first byte of every stored value and exception.
-FORMAT = 1
-
-_LINKS = {
-    "cause": "The above exception was the direct cause of the following exception:",
-    "context": "During handling of the above exception, another exception occurred:",
-}
-
 VALUE_BYTES_MAX = 16 * 1024 * 1024
 
 _HEADER_SIZE = 2
-_VALIDATED = 1  # a job's input that the flow's hints have accepted
-_EXACT_JSON = 2  # the value is a JSON string with more digits than a float has, or with bytes
-# The caller has passed no input. The value is a call without arguments, for earlier releases.
-_NO_INPUT = 4
+_FLAGS_AT = 1  # the position of the flags in the header
+# The flags:
+_VALIDATED = 1  # The value is a job's input, which the flow's hints have accepted.
+_EXACT_JSON = 2  # The value is JSON text, because it has more digits than a float, or has bytes.
+_NO_INPUT = 4  # The caller has passed no input. For earlier releases, the value is an empty call.
 
-_INPUT_TYPES = "_stored_input_types"
-
-
-# Converts exceptions to the bytes in a store, and back. Their form is that of `error_records`.
-
-
-def check_format(data: bytes) -> None:
-    """Raise `CodecError` unless this release can read the stored bytes."""
-    if len(data) < 2 or data[0] == 0:
-        raise CodecError("the bytes are not a stored value")
-    if data[0] > FORMAT:
-        raise CodecError(
-            f"the value is stored in format {data[0]}, and this release reads format {FORMAT}:"
-            " upgrade to a newer Holon"
-        )
-
-
-def dump_error(error: BaseException) -> bytes:
-    """Return the bytes of any exception. Details beyond about 1 MB are left out."""
-    return _bytes_of(record_of(error))
-
-
-def load_error(data: bytes) -> Exception:
-    """Return a stored exception, with its traceback as a note.
-
-    If its class is not loaded, or is not an `Exception`, it gets a class of the same name that is
-    derived from the nearest base that is. Raises `CodecError` for bytes of another format.
-    """
-    return restored(_record_in(data))
-
-
-def error_text(data: bytes) -> str:
-    """Return the class and message of a stored exception, such as "ValueError: no such order"."""
-    return _headline(_record_in(data))
-
-
-def error_traceback(data: bytes) -> str:
-    """Return the traceback of a stored exception, with its notes, causes and members."""
-    return "".join(_lines(_record_in(data)))
-
-
-def _bytes_of(record: ErrorRecord) -> bytes:
-    return bytes((FORMAT,)) + dumps(record)
-
-
-def _record_in(data: bytes) -> ErrorRecord:
-    check_format(data)
-    record = loads(data[1:])
-    if type(record) is not dict or not {"classes", "text"} <= record.keys():
-        raise CodecError("the bytes are not a stored exception")
-    return record
-
-
-def _headline(record: ErrorRecord) -> str:
-    name = record["classes"][0][1].rpartition(".")[2]
-    return f"{name}: {record['text']}" if record["text"] else str(name)
-
-
-def _lines(record: ErrorRecord) -> Iterator[str]:
-    for link, sentence in _LINKS.items():
-        if link in record:
-            yield from _lines(record[link])
-            yield f"\n{sentence}\n\n"
-    if "frames" in record:
-        yield f"Traceback (most recent call last):\n{record['frames']}"
-    yield from (f"{line}\n" for line in (_headline(record), *record.get("notes", ())))
-    for number, member in enumerate(record.get("members", ()), 1):
-        yield f"  +---- {number} ----\n{indent(''.join(_lines(member)), '  | ')}"
+# This prefix marks the last digest of an input as the result of `union_digest`.
+_OF_UNIONS = b"unions/1"
 
 
 @wire_named("holon.ValueTooLarge")
@@ -173,15 +108,16 @@ def _classes_in(hint: Any) -> list[type]:
 
 
 def _cached(make: Callable[[Any], Any], hint: Any) -> Any:
+    """Return `make(hint)`, which runs only once for a hint that can be hashed."""
     try:
         hash(hint)
     except TypeError:
         return make(hint)
-    return _made(make, hint)
+    return _call_once(make, hint)
 
 
 @lru_cache(1024)
-def _made(make: Callable[[Any], Any], hint: Any) -> Any:
+def _call_once(make: Callable[[Any], Any], hint: Any) -> Any:
     return make(hint)
 
 
@@ -196,26 +132,53 @@ def _arguments_of(call: CallArguments) -> list[Any]:
     return [list(call.args), dict(call.kwargs)]
 
 
+def _call_from(parts: list[Any]) -> CallArguments:
+    args, kwargs = parts
+    return CallArguments(tuple(args), kwargs)
+
+
 def _plain_arguments(parts: list[Any]) -> Any:
     return without_flow(CallArguments(*parts)) if any(parts) else {}
 
 
-# The class, its stored name, what is stored of a value, the value of that, and its plain form.
-_OWN_TYPES: tuple[tuple[Any, ...], ...] = (
-    (Err, "Err", _error_of, lambda e: Err(load_error(e)), lambda e: {"error": error_text(e)}),
-    (BaseException, "error", dump_error, load_error, error_text),
-    (
-        CallArguments,
-        "arguments",
-        _arguments_of,
-        lambda parts: CallArguments(tuple(parts[0]), parts[1]),
-        _plain_arguments,
+class _OwnType(NamedTuple):
+    """One of Holon's classes, and how it is stored."""
+
+    cls: type
+    stored_name: str
+    to_stored: Callable[[Any], Any]
+    from_stored: Callable[[Any], Any]
+    plain_from_stored: Callable[[Any], Any]  # for display
+
+
+_OWN_TYPES = (
+    _OwnType(
+        Err,
+        "Err",
+        to_stored=_error_of,
+        from_stored=lambda data: Err(load_error(data)),
+        plain_from_stored=lambda data: {"error": error_text(data)},
     ),
-    (NamedInput, "named", dict, NamedInput, dict),
-    (ExternalInput, "external", lambda given: given.value, ExternalInput, lambda value: value),
+    _OwnType(BaseException, "error", dump_error, load_error, error_text),
+    _OwnType(CallArguments, "arguments", _arguments_of, _call_from, _plain_arguments),
+    _OwnType(NamedInput, "named", dict, NamedInput, dict),
+    _OwnType(
+        ExternalInput,
+        "external",
+        to_stored=lambda external: external.value,
+        from_stored=ExternalInput,
+        plain_from_stored=lambda value: value,
+    ),
 )
-_TYPED = Extensions(*(extension(*row[:4]) for row in _OWN_TYPES))
-_PLAIN = Extensions(*(extension(row[0], row[1], row[2], row[4]) for row in _OWN_TYPES))
+_TYPED = Extensions(
+    *(extension(own.cls, own.stored_name, own.to_stored, own.from_stored) for own in _OWN_TYPES)
+)
+_PLAIN = Extensions(
+    *(
+        extension(own.cls, own.stored_name, own.to_stored, own.plain_from_stored)
+        for own in _OWN_TYPES
+    )
+)
 
 
 def dump(value: object, *, any_class: bool = False) -> bytes:
@@ -245,7 +208,8 @@ def dump_input(value: object, *, validated: bool) -> bytes:
     """
     flags = _VALIDATED if validated else 0
     if value is NO_INPUT:
-        value, flags = CallArguments((), {}), flags | _NO_INPUT
+        value = CallArguments((), {})
+        flags |= _NO_INPUT
     elif type(value) is Args:
         value = CallArguments(value.args, value.kwargs)
     return _dump(value, flags, any_class=not validated)
@@ -253,7 +217,7 @@ def dump_input(value: object, *, validated: bool) -> bytes:
 
 def is_validated(data: bytes) -> bool:
     """Return whether a job's input was stored after its flow had validated it."""
-    return len(data) >= _HEADER_SIZE and bool(data[1] & _VALIDATED)
+    return len(data) >= _HEADER_SIZE and bool(data[_FLAGS_AT] & _VALIDATED)
 
 
 def _dump(value: object, flags: int, any_class: bool, *, for_callers: bool = False) -> bytes:
@@ -275,19 +239,23 @@ def _dump(value: object, flags: int, any_class: bool, *, for_callers: bool = Fal
 def _as_exact_json(value: object) -> str | None:
     """Return the text of a value that `exact_value` has read, or None for any other value."""
     with suppress(TypeError, ValueError, RecursionError):
-        if is_exact(value) and exact_value(text := exact_json(value)) == value:
-            return text
+        if is_exact(value):
+            text = exact_json(value)
+            if exact_value(text) == value:
+                return text
     return None
 
 
 def _load(
     data: bytes, classes: Classes, *, exact: bool = False, audience: Audience | None = None
 ) -> Any:
+    """Return a stored value. With `exact`, JSON keeps the marks that validation understands."""
     check_format(data)
-    if data[1] & _NO_INPUT:
+    if data[_FLAGS_AT] & _NO_INPUT:
         return None
-    value = decode(data[_HEADER_SIZE:], _PLAIN if classes == "text" else _TYPED, classes, audience)
-    if not data[1] & _EXACT_JSON:
+    extensions = _PLAIN if classes == "text" else _TYPED
+    value = decode(data[_HEADER_SIZE:], extensions, classes, audience)
+    if not data[_FLAGS_AT] & _EXACT_JSON:
         return value
     return exact_value(value) if exact else without_marks(exact_value(value))
 
@@ -372,9 +340,9 @@ def plain_of_dumped(value: object, data: bytes) -> Any:
     A value of built-in types reads back as it is, and is not decoded. The plain form of any other
     class is defined by its stored fields, and not by its own conversion to JSON.
     """
-    if not data[1] & _EXACT_JSON and is_classless(data[_HEADER_SIZE : _HEADER_SIZE + 2]):
-        return _walk(value)
-    return load_plain(data)
+    if data[_FLAGS_AT] & _EXACT_JSON or has_classes(data):
+        return load_plain(data)
+    return _walk(value)
 
 
 def _json_other(value: Any) -> Any:
@@ -384,7 +352,7 @@ def _json_other(value: Any) -> Any:
         return str(value)
     try:
         return plain(value)
-    except Exception:  # noqa: BLE001  # of a library, too
+    except Exception:  # noqa: BLE001 - a library's value may raise anything
         return repr(value)[:200]
 
 
@@ -414,7 +382,7 @@ def load_as(data: bytes, hint: Any) -> Any:
     validator.check_scalars(data)
     try:
         return validator.convert(value)
-    except ValueError:  # the sender may have had another class with the same fields
+    except ValueError:  # The sender may have had another class with the same fields.
         return validator.convert(_load(data, "none", exact=True))
 
 
@@ -429,12 +397,15 @@ class _Validator:
     def convert(self, value: Any) -> Any:
         """Return the value as the hint has it. Raises `ValueError`."""
         try:
-            schema = None if self._adapter is None else self._adapter.core_schema
-            fitted = MISFIT if schema is None else Fitting().fit(schema, value)
-            return self._check(without_marks(value) if fitted is MISFIT else fitted)
+            fitted = MISFIT
+            if self._adapter is not None:
+                fitted = Fitting().fit(self._adapter.core_schema, value)
+            if fitted is MISFIT:
+                fitted = without_marks(value)
+            return self._check(fitted)
         except ValueError as error:
             raise ValueError(invalid_input("", "", error).reason) from error
-        except Exception as error:  # of a validator or a constructor
+        except Exception as error:  # A validator or a constructor may raise anything.
             raise ValueError(f"{type(error).__name__}: {error}"[:200]) from error
 
     def check_scalars(self, data: bytes) -> None:
@@ -443,21 +414,29 @@ class _Validator:
             return
         try:
             self._adapter.validate_json(dump_json(load_plain(data)), strict=True)
-        except Exception as error:  # `convert` reports all other problems
-            details: Any = getattr(error, "errors", None)
-            for each in filter(_is_wrong_scalar, details() if callable(details) else ()):
-                where = "".join(f"[{step!r}]" for step in each["loc"])
-                reason = f"{where} {each['msg']}".lstrip()
+        except Exception as error:  # `convert` reports all other problems.
+            list_problems: Any = getattr(error, "errors", None)
+            problems = list_problems() if callable(list_problems) else ()
+            for problem in filter(_is_wrong_scalar, problems):
+                where = "".join(f"[{step!r}]" for step in problem["loc"])
+                reason = f"{where} {problem['msg']}".lstrip()
                 if self._has_secrets:
                     raise ValueError(reason) from None
-                raise ValueError(f"{reason}, got {each['input']!r:.80}") from error
+                raise ValueError(f"{reason}, got {problem['input']!r:.80}") from error
 
 
-def _is_wrong_scalar(detail: dict[str, Any]) -> bool:
-    if "[key]" in detail["loc"]:  # JSON has only strings as keys
+# By pydantic's type of error: the types that its lax mode would convert, and `load_as` must not.
+_WRONG_SCALARS = {
+    "bool_type": (str, int, float),
+    "int_type": (str, bool),
+    "float_type": (str, bool),
+}
+
+
+def _is_wrong_scalar(problem: dict[str, Any]) -> bool:
+    if "[key]" in problem["loc"]:  # JSON has only strings as keys.
         return False
-    wrong = {"bool_type": (str, int, float), "int_type": (str, bool), "float_type": (str, bool)}
-    return type(detail["input"]) in wrong.get(detail["type"], ())
+    return type(problem["input"]) in _WRONG_SCALARS.get(problem["type"], ())
 
 
 def load_input(data: bytes, flow: Flow[Any, Any]) -> Any:
@@ -469,14 +448,14 @@ def load_input(data: bytes, flow: Flow[Any, Any]) -> Any:
     """
     allow_flow(flow)
     check_format(data)
-    if data[1] & _NO_INPUT:
+    if data[_FLAGS_AT] & _NO_INPUT:
         return coerce_input(flow, NO_INPUT)
-    if not data[1] & _VALIDATED:
+    if not data[_FLAGS_AT] & _VALIDATED:
         return _validated(data, flow)
     try:
         return load(data)
     except CodecError:
-        with suppress(FlowInputError):  # the submitter may have had other classes
+        with suppress(FlowInputError):  # The submitter may have had other classes.
             return _validated(data, flow)
         raise
 
@@ -497,94 +476,109 @@ def load_as_given(data: bytes) -> Any:
 
 
 def _validated(data: bytes, flow: Flow[Any, Any]) -> Any:
+    """Validate a stored input: with its classes, or else as plain data."""
     with suppress(FlowInputError):
         return _coerced(flow, _load(data, "given", exact=True))
     return _coerced(flow, _load(data, "none", exact=True))
 
 
 def _coerced(flow: Flow[Any, Any], value: Any) -> Any:
-    if type(value) is ExternalInput and type(value.value) is NamedInput:  # of `holon submit NAME`
+    # `holon submit NAME` stores its arguments as texts.
+    if type(value) is ExternalInput and type(value.value) is NamedInput:
         return coerce_input(flow, read_named_texts(flow, value.value).value)
     if type(value) in (CallArguments, NamedInput, ExternalInput):
         return coerce_input(flow, value)
-    types = flow.__dict__.get(_INPUT_TYPES)
+    types = flow.__dict__.get("_stored_input_types")
     if types is None:
-        types = flow.__dict__[_INPUT_TYPES] = InputTypes(flow)
+        types = flow.__dict__["_stored_input_types"] = InputTypes(flow)
     try:
-        fitted = types.fit(value if types.exact else without_marks(value)).value
+        if not types.exact:
+            value = without_marks(value)
+        fitted = types.fit(value).value
     except ContentError as error:
         raise FlowInputError(flow.label, None, str(error)) from error
     return coerce_input(flow, fitted)
 
 
-# Converts the input of a job to its stored bytes and digests. Every new job passes through here.
-#
-# Two submits are the same if they share a digest. A flow's job has that of its validated input, and
-# that of the input as it was given: validation may add what differs each time, and a job that is
-# submitted by name is not validated yet.
-
-
-_OF_UNIONS = b"unions/1"  # followed by the two digests of `union_digest`
-
-
 class EncodedInput(NamedTuple):
-    """The input of a job, as it is stored."""
+    """The input of a job, as it is stored.
+
+    Attributes:
+        digests: Two submits are the same if they share one of these. The first is that of the
+            validated input. That of the input as it was given follows, since validation may add
+            what differs each time, and a job that is submitted by name is not validated yet.
+        classes: The names of its classes, if these may tell it from an input with the same fields.
+    """
 
     data: bytes
     digests: list[bytes]
-    classes: list[str] | None = None  # their names, if these may tell it from another input
+    classes: list[str] | None = None
 
 
 def encode_input(
     flow: Flow[Any, Any] | None, given: Any, *, is_valid: bool = False
 ) -> EncodedInput:
-    """Validate an input unless it `is_valid`, and encode it. Without a flow, the engine that claims
-    the job validates it.
+    """Validate the input of a new job unless it `is_valid`, and encode it.
 
-    Raises `FlowInputError` and `CodecError`.
+    Without a flow, the engine that claims the job validates it. Raises `FlowInputError` and
+    `CodecError`.
     """
-    given = given if is_valid else without_django_values(given)
+    if not is_valid:
+        given = without_django_values(given)
     if flow is None:
-        data = dump_input(given, validated=False)
-        plain = without_flow(given)
-        digest = value_digest(plain if plain is None else plain_of_dumped(plain, data))
-        return EncodedInput(data, [digest], class_names(data[_HEADER_SIZE:]) or None)
+        return _encode_unvalidated(given)
     allow_flow(flow)
     valid = given if is_valid else coerce_input(flow, given)
     data = dump_input(valid, validated=True)
+    digests = _input_digests(flow, given, valid)
+    union_classes = None if is_valid else classes_in_unions(flow)
+    if not union_classes:
+        return EncodedInput(data, digests)
+    digests.append(_OF_UNIONS + union_digest(flow, valid, union_classes))
+    return EncodedInput(data, digests, class_names(data[_HEADER_SIZE:]) or None)
+
+
+def _encode_unvalidated(given: Any) -> EncodedInput:
+    data = dump_input(given, validated=False)
+    value = without_flow(given)
+    if value is not None:
+        value = plain_of_dumped(value, data)
+    return EncodedInput(data, [value_digest(value)], class_names(data[_HEADER_SIZE:]) or None)
+
+
+def _input_digests(flow: Flow[Any, Any], given: Any, valid: Any) -> list[bytes]:
+    """Return the digest of a validated input, and the differing ones of the input as given."""
     digests = [input_digest(flow, valid)]
     if isinstance(given, ExternalInput):
         given = given.value
-    forms = (
-        [given]
-        if type(given) not in (Args, NoInput)
-        else [without_flow(given), plain_form(flow, given)]
-    )
+    given_forms = [given]
+    if type(given) in (Args, NoInput):
+        given_forms = [without_flow(given), plain_form(flow, given)]
     digested = [valid] if is_digested_whole(flow, valid) else []
-    for form in forms:
+    for form in given_forms:
         if any(is_copy(form, other) for other in digested):
             continue
         digested.append(form)
-        with suppress(CodecError):  # such as an iterator that validation has turned into a list
-            as_given = value_digest(form)
-            if as_given not in digests:
-                digests.append(as_given)
-    if not is_valid and (classes := classes_in_unions(flow)):
-        digests.append(_OF_UNIONS + union_digest(flow, valid, classes))
-        return EncodedInput(data, digests, class_names(data[_HEADER_SIZE:]) or None)
-    return EncodedInput(data, digests)
+        with suppress(CodecError):  # such as for an iterator, which validation has made a list
+            digest = value_digest(form)
+            if digest not in digests:
+                digests.append(digest)
+    return digests
 
 
 def content_digests(digests: list[bytes]) -> list[bytes]:
-    """Return those digests of an input that do not have its classes."""
-    return [each for each in digests if not each.startswith(_OF_UNIONS)]
+    """Return those digests of an input in which its classes do not count."""
+    return [digest for digest in digests if not digest.startswith(_OF_UNIONS)]
 
 
 def differ_in_classes(first: list[bytes], second: list[bytes]) -> bool:
     """Return whether two inputs have the same fields, but other choices of the same unions."""
-    if first[:1] != second[:1] or not (first and first[-1].startswith(_OF_UNIONS)):
+    have_same_fields = bool(first) and first[:1] == second[:1]
+    if not have_same_fields or not first[-1].startswith(_OF_UNIONS):
         return False
-    return first[-1][:-16] == second[-1][:-16] and first[-1] != second[-1]
+    # A union's digest identifies the classes of the unions, and then the input with its classes.
+    have_same_unions = first[-1][:-DIGEST_SIZE] == second[-1][:-DIGEST_SIZE]
+    return have_same_unions and first[-1] != second[-1]
 
 
 def plain_form(flow: Flow[Any, Any] | None, given: Any) -> Any:

@@ -3,6 +3,13 @@ cause an import only of the libraries in `adapters`.
 
 A value arrives with the type that was sent, or decoding fails. `Encoder` and `Decoder` are the two
 ends of a session; `dumps` and `loads` do the same for a single value that is stored.
+
+Where to find what:
+
+- The packed form: `_marks`. To it: `encoder` and `_lowering`. From it: `decoder` and `_lifting`.
+- Which classes are allowed: `registry`. Those of Python and of libraries: `adapters`.
+- The user's classes as messages: `_shapes` and `_definitions`. As a flow's values: `_states`.
+- Values in a store, which outlive the code that wrote them: `stored` and `_records`.
 """
 
 from holon_transports.codec._scripts import in_same_file, script_name

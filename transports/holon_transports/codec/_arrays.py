@@ -37,7 +37,8 @@ def is_simple(dtype: Any) -> bool:
 
 def simple_dtype(text: Any) -> Any:
     """Return the simple dtype with a received name."""
-    return _numpy_and_dtype(text)[1]
+    _, dtype = _numpy_and_dtype(text)
+    return dtype
 
 
 def _dtype_text(dtype: Any) -> str:
@@ -65,7 +66,8 @@ def lower_scalar(encoder: Encoder, value: Any, depth_left: int) -> list[Any]:
     return [PACKED[Code.SCALAR], _dtype_text(value.dtype), value.tobytes()]
 
 
-@cache  # not `sys.modules`, which has a module while another thread still imports it
+# `sys.modules` would not do, since it has a module while another thread is still importing it.
+@cache
 def _numpy() -> Any:
     return imported("numpy", "receiving a numpy value")
 
@@ -82,7 +84,8 @@ def lift_array(text: Any, order: Any, shape: Any, content: Buffer) -> Any:
     numpy, dtype = _numpy_and_dtype(text)
     if order not in ("C", "F") or type(shape) is not list:
         raise CodecError("a numpy array without an order and a shape")
-    if len(shape) > _AXES_MAX or not all(type(size) is int and size >= 0 for size in shape):
+    are_sizes = (type(size) is int and size >= 0 for size in shape)
+    if len(shape) > _AXES_MAX or not all(are_sizes):
         raise CodecError(f"{shape[:8]} is not the shape of an array")
     if math.prod(shape) * dtype.itemsize != len(content):
         raise CodecError(

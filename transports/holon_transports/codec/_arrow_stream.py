@@ -30,51 +30,74 @@ _EXTENSIONS = frozenset(
 )
 _EXTENSION_KEY = "ARROW:extension:name"
 _CONTINUATION = 0xFFFFFFFF
-_SCHEMA, _DICTIONARY, _BATCH = 1, 2, 3  # kinds of messages
+
+# The kinds of messages.
+_SCHEMA = 1
+_DICTIONARY = 2
+_BATCH = 3
+
+# The numbers of the fields, each named after its table and itself.
+_MESSAGE_KIND = 1
+_MESSAGE_HEADER = 2
+_MESSAGE_BODY_SIZE = 3
+_DICTIONARY_DATA = 1
+_BATCH_COMPRESSION = 3
+_SCHEMA_FIELDS = 1
+_FIELD_NAME = 0
+_FIELD_CHILDREN = 5
+_FIELD_METADATA = 6
+_PAIR_KEY = 0
+_PAIR_VALUE = 1
 
 
 class _Table(NamedTuple):
     """A table of FlatBuffers. Its methods take the number of a field."""
 
     data: memoryview
-    at: int
+    start: int
 
-    def _read(self, form: str, at: int) -> int:
-        if at < 0:
+    def _read(self, form: str, start: int) -> int:
+        if start < 0:
             raise ValueError("a negative offset")
-        return int(struct.unpack_from(form, self.data, at)[0])
+        return int(struct.unpack_from(form, self.data, start)[0])
 
-    def _place(self, field: int) -> int | None:
-        offsets = self.at - self._read("<i", self.at)
-        if 4 + 2 * field >= self._read("<H", offsets):
+    def _position(self, field: int) -> int | None:
+        """Return where a field is, or None if the table lacks it."""
+        # A table starts with the distance to its vtable. That has its own size, the size of the
+        # table, and then the offset of each field, all as 16-bit integers.
+        vtable = self.start - self._read("<i", self.start)
+        entry = 4 + 2 * field
+        if entry >= self._read("<H", vtable):
             return None
-        offset = self._read("<H", offsets + 4 + 2 * field)
-        return self.at + offset if offset else None
+        offset = self._read("<H", vtable + entry)
+        return self.start + offset if offset else None
 
     def _target(self, field: int) -> int | None:
-        place = self._place(field)
-        return None if place is None else place + self._read("<I", place)
+        """Return where the table, vector or string is that a field points to, or None."""
+        position = self._position(field)
+        return None if position is None else position + self._read("<I", position)
 
     def number(self, field: int, form: str) -> int:
-        place = self._place(field)
-        return 0 if place is None else self._read(form, place)
+        position = self._position(field)
+        return 0 if position is None else self._read(form, position)
 
     def table(self, field: int) -> _Table | None:
-        at = self._target(field)
-        return None if at is None else _Table(self.data, at)
+        start = self._target(field)
+        return None if start is None else _Table(self.data, start)
 
     def tables(self, field: int) -> Iterator[_Table]:
-        at = self._target(field)
-        if at is not None:
-            for place in range(at + 4, at + 4 + 4 * self._read("<I", at), 4):
-                yield _Table(self.data, place + self._read("<I", place))
+        start = self._target(field)
+        if start is not None:  # A vector has its length, and then a 32-bit offset for each table.
+            for position in range(start + 4, start + 4 + 4 * self._read("<I", start), 4):
+                yield _Table(self.data, position + self._read("<I", position))
 
     def text(self, field: int) -> str:
         """Return a string, or the start of a long one."""
-        at = self._target(field)
-        if at is None:
+        start = self._target(field)
+        if start is None:
             return ""
-        return str(self.data[at + 4 : at + 4 + min(200, self._read("<I", at))], "utf-8", "replace")
+        size = min(200, self._read("<I", start))
+        return str(self.data[start + 4 : start + 4 + size], "utf-8", "replace")
 
 
 def check_stream(stream: Buffer) -> None:
@@ -86,8 +109,9 @@ def check_stream(stream: Buffer) -> None:
             if kind == _SCHEMA:
                 _check_schema(header)
                 continue
-            batch = header.table(1) if kind == _DICTIONARY else header
-            if kind not in (_DICTIONARY, _BATCH) or batch is None or batch.table(3) is not None:
+            batch = header.table(_DICTIONARY_DATA) if kind == _DICTIONARY else header
+            has_table = kind in (_DICTIONARY, _BATCH)
+            if not has_table or batch is None or batch.table(_BATCH_COMPRESSION) is not None:
                 raise CodecError("an Arrow stream that is compressed, or contains no table")
     except CodecError:
         raise
@@ -96,36 +120,44 @@ def check_stream(stream: Buffer) -> None:
 
 
 def _messages(stream: memoryview) -> Iterator[tuple[int, _Table]]:
-    at = 0
+    """Yield the kind and the header of each message."""
+    start = 0
     while True:
-        marker, size = struct.unpack_from("<II", stream, at)
+        marker, size = struct.unpack_from("<II", stream, start)
         if marker != _CONTINUATION:
             raise ValueError("a message without its marker")
         if not size:
             return
-        data = stream[at + 8 : at + 8 + size]
+        data = stream[start + 8 : start + 8 + size]
         message = _Table(data, struct.unpack_from("<I", data)[0])
-        header, body_size = message.table(2), message.number(3, "<q")
-        at += 8 + size + body_size
-        if header is None or body_size < 0 or at > len(stream):
+        header = message.table(_MESSAGE_HEADER)
+        body_size = message.number(_MESSAGE_BODY_SIZE, "<q")
+        start += 8 + size + body_size
+        if header is None or body_size < 0 or start > len(stream):
             raise ValueError("an incomplete message")
-        yield message.number(1, "<B"), header
+        yield message.number(_MESSAGE_KIND, "<B"), header
 
 
 def _check_schema(schema: _Table) -> None:
-    left = len(schema.data)  # tables may share their children, so the steps have to be limited
-    for column in schema.tables(1):
+    # Tables may share their children, so a small schema could otherwise take very long to check.
+    steps_left = len(schema.data)
+    for column in schema.tables(_SCHEMA_FIELDS):
         fields = [column]
         while fields:
             field = fields.pop()
-            children, pairs = list(field.tables(5)), list(field.tables(6))
-            left -= 1 + len(children) + len(pairs)
-            if left < 0:
+            children = list(field.tables(_FIELD_CHILDREN))
+            metadata = list(field.tables(_FIELD_METADATA))
+            steps_left -= 1 + len(children) + len(metadata)
+            if steps_left < 0:
                 raise ValueError("a schema that repeats itself")
             fields += children
-            for pair in pairs:
-                if pair.text(0) == _EXTENSION_KEY and pair.text(1) not in _EXTENSIONS:
+            for pair in metadata:
+                if pair.text(_PAIR_KEY) != _EXTENSION_KEY:
+                    continue
+                extension = pair.text(_PAIR_VALUE)
+                if extension not in _EXTENSIONS:
+                    name = column.text(_FIELD_NAME)
                     raise CodecError(
-                        f"column {column.text(0)!r} has the extension type {pair.text(1)!r}, which"
+                        f"column {name!r} has the extension type {extension!r}, which"
                         " could run code when it is read: cast the column to its storage type"
                     )

@@ -75,5 +75,6 @@ def slots_of(cls: type) -> tuple[str, ...]:
     """Return the names of the slots of a class and of its bases."""
     names: list[str] = []
     for base in cls.__mro__:
-        names += [name for name, slot in vars(base).items() if type(slot) is MemberDescriptorType]
+        members = vars(base).items()
+        names += [name for name, member in members if type(member) is MemberDescriptorType]
     return tuple(names)

@@ -58,16 +58,21 @@ def definition_of(packed: Any, expected_id: int, limits: Limits) -> Definition:
     if type(parts) is not list or len(parts) != 4:
         raise CodecError("a definition that does not have four parts")
     name, kind, fields, optional = parts
-    if type(fields) is not list or type(optional) is not list or len(fields) > limits.fields_max:
+    are_lists = type(fields) is list and type(optional) is list
+    if not are_lists or len(fields) > limits.fields_max:
         raise CodecError("a definition with malformed fields")
-    for text in (name, kind, *fields):
-        if type(text) is not str or len(text) > limits.name_max or not text.isprintable():
-            raise CodecError("a definition with a malformed name")
+    if not all(_is_name(text, limits) for text in (name, kind, *fields)):
+        raise CodecError("a definition with a malformed name")
     if len(set(fields)) < len(fields):
         raise CodecError("a field that is defined twice", message=name)
-    if any(type(index) is not int or not 0 <= index < len(fields) for index in optional):
-        raise CodecError("a definition with malformed fields", message=name)
+    for index in optional:
+        if type(index) is not int or not 0 <= index < len(fields):
+            raise CodecError("a definition with malformed fields", message=name)
     return Definition(name, kind, tuple(fields), frozenset(fields[index] for index in optional))
+
+
+def _is_name(text: Any, limits: Limits) -> bool:
+    return type(text) is str and len(text) <= limits.name_max and text.isprintable()
 
 
 def maker_of(definition: Definition, role: Role | None = None) -> Maker:
@@ -128,10 +133,10 @@ def _check_fields(definition: Definition, shape: Shape) -> None:
     for field in definition.fields:
         if field not in shape.field_names and field not in definition.optional:
             raise CodecError("removed here, or renamed", message=definition.name, field=field)
-    for own in shape.fields:
-        if own.name not in definition.fields and not own.optional:
+    for declared in shape.fields:
+        if declared.name not in definition.fields and not declared.optional:
             raise CodecError(
-                "missing, and without a default", message=definition.name, field=own.name
+                "missing, and without a default", message=definition.name, field=declared.name
             )
 
 

@@ -6,7 +6,6 @@ An *extension* replaces each value of a class by one other value, which the code
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from functools import lru_cache
 from typing import Any
 
 from holon_transports.codec._shapes import Field, Shape
@@ -34,11 +33,9 @@ class Extensions:
     def __init__(self, *shapes: Shape) -> None:
         self.by_name: Mapping[str, Shape] = {shape.name: shape for shape in shapes}
 
-
-@lru_cache(1024)
-def extension_for(cls: type, extensions: Extensions) -> Shape | None:
-    """Return the first of the extensions that covers a class, or None."""
-    for shape in extensions.by_name.values():
-        if issubclass(cls, shape.cls):
-            return shape
-    return None
+    def shape_for(self, cls: type) -> Shape | None:
+        """Return the first shape that covers a class, or None."""
+        for shape in self.by_name.values():
+            if issubclass(cls, shape.cls):
+                return shape
+        return None

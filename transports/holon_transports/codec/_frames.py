@@ -48,13 +48,13 @@ class Unframer:
             raise CodecError(f"not msgpack: {type(error).__name__}: {error}"[:200]) from error
 
     def _objects(self, frame: Buffer, size: int) -> list[Any]:
-        if size <= _UNCHECKED_MAX:  # too short for an array beyond the limit
+        if size <= _UNCHECKED_MAX:  # The frame is too short to hold a longer array.
             return self._unpacked(frame, size)
         try:
             return self._unpacked(frame, size)
         except CodecError:
             raise
-        except ValueError:
+        except ValueError:  # An array may be longer than `_UNCHECKED_MAX`.
             self._check_complete(frame, size)
         # The longest array that is allowed: a dict as an array of its keys and values.
         longest = 2 * self._limits.items_max + self._limits.fields_max
@@ -65,7 +65,7 @@ class Unframer:
         try:
             return _unpack_all(unpacker, frame)
         except BaseException:
-            # The old one is left in the middle of an object.
+            # The old unpacker is left in the middle of an object.
             self._unpacker = self._new_unpacker(_UNCHECKED_MAX)
             raise
 

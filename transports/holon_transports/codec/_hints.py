@@ -29,13 +29,15 @@ def resolved_hints(cls: type) -> tuple[dict[str, Any], bool]:
 
 
 def _one_by_one(cls: type) -> dict[str, Any]:
+    """Resolve each hint by itself, so that one that fails does not affect the others."""
     hints: dict[str, Any] = {}
     for base in reversed(cls.__mro__):
-        names = dict(vars(sys.modules.get(base.__module__, types)))
+        # If the module is gone, `types` stands in for it.
+        module_names = dict(vars(sys.modules.get(base.__module__, types)))
         for name, annotation in annotations_of(base).items():
             holder = types.SimpleNamespace(__annotations__={name: annotation})
             try:
-                hints[name] = typing.get_type_hints(holder, names, dict(vars(base)))[name]
+                hints[name] = typing.get_type_hints(holder, module_names, dict(vars(base)))[name]
             except Exception:  # noqa: BLE001  # as above
                 hints[name] = Any
     return hints
@@ -68,53 +70,55 @@ def field_hints(cls: Any) -> list[Any]:
     """Return the hints of the fields of a dataclass, model, named tuple or `TypedDict`, and the
     arguments of its generic bases.
     """
-    found = []
+    generic_hints = []
     names: Iterable[str]
     if dataclasses.is_dataclass(cls):
         names = [field.name for field in dataclasses.fields(cls)]
     elif is_model(cls):
         names = cls.model_fields
-        found = [field.annotation for field in cls.model_fields.values()]  # with type arguments
+        # Unlike the annotations of the class, these have its type arguments filled in.
+        generic_hints = [field.annotation for field in cls.model_fields.values()]
     elif issubclass(cls, tuple):
         names = getattr(cls, "_fields", ())
     elif is_typed_dict(cls):
         names = annotations_of(cls)
     else:
         return []
-    hints = resolved_hints(cls)[0]
-    found += [typing.get_args(base) for base in getattr(cls, "__orig_bases__", ())]
-    return [*found, *(hints.get(name) for name in names)]
+    hints, _ = resolved_hints(cls)
+    generic_hints += [typing.get_args(base) for base in getattr(cls, "__orig_bases__", ())]
+    return [*generic_hints, *(hints.get(name) for name in names)]
 
 
 def reached_classes(hint: Any) -> Iterator[type]:
     """Yield the classes named in a hint, also within `list[...]`, `X | None` and the like."""
-    seen: list[Any] = []  # a list of hints, since a type alias may contain itself
-    todo = [hint]
-    while todo:
-        part = todo.pop()
-        if any(part is known for known in seen):
+    visited: list[Any] = []  # A type alias may contain itself, and a hint need not be hashable.
+    pending = [hint]
+    while pending:
+        part = pending.pop()
+        if any(part is earlier for earlier in visited):
             continue
-        seen.append(part)
+        visited.append(part)
         origin = typing.get_origin(part)
         if origin is None and isinstance(part, type):
             yield part
         if origin is typing.Literal:
-            todo.extend(type(value) for value in typing.get_args(part))
+            pending.extend(type(value) for value in typing.get_args(part))
         elif origin is typing.Annotated:
-            todo.append(typing.get_args(part)[0])
+            pending.append(typing.get_args(part)[0])
         elif origin is not None:
-            todo.extend((origin, *typing.get_args(part)))
+            pending.extend((origin, *typing.get_args(part)))
         elif isinstance(part, list | tuple):  # the arguments of Callable
-            todo.extend(part)
+            pending.extend(part)
         else:
-            todo.extend(_aliased(part))
+            pending.extend(_aliased(part))
 
 
 def _aliased(part: Any) -> Iterator[Any]:
+    """Yield the hints that a `NewType`, a type variable or an alias stands for."""
     if isinstance(part, typing.NewType):
         yield part.__supertype__
     elif isinstance(part, typing.TypeVar):
-        with suppress(NameError):  # they are lazy in `class Box[T: Item]`
+        with suppress(NameError):  # In `class Box[T: Item]`, they are evaluated only now.
             yield from part.__constraints__
             if part.__bound__ is not None:
                 yield part.__bound__

@@ -5,7 +5,7 @@ variable-width strings, masked arrays, and dtypes.
 from __future__ import annotations
 
 import math
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 
@@ -15,6 +15,16 @@ from holon_transports.errors import CodecError
 
 _OBJECTS = "object"
 _STRINGS = "string"
+_RECORD_KEYS = ("names", "offsets", "titles", "itemsize", "aligned")
+_STRING_KEYS = ("na_object", "coerce")
+
+
+class _RecordField(NamedTuple):
+    """An entry of `dtype.fields`."""
+
+    dtype: Any
+    offset: int
+    title: Any = None
 
 
 def object_array(items: list[Any]) -> Any:
@@ -23,7 +33,11 @@ def object_array(items: list[Any]) -> Any:
 
 
 def _described(dtype: Any) -> Any:
-    """Return a dtype whose values are plain bytes as simple values."""
+    """Describe a dtype with values that the codec can send. It must not contain objects.
+
+    The description is a string for a simple dtype, a tuple for a subarray, an integer for raw
+    bytes, and a dict for a record.
+    """
     if is_simple(dtype):
         return dtype.str
     if dtype.hasobject or dtype.metadata or dtype.kind != "V":
@@ -32,12 +46,12 @@ def _described(dtype: Any) -> Any:
         return _described(dtype.base), dtype.shape
     if dtype.names is None:
         return dtype.itemsize
-    fields = [dtype.fields[name] for name in dtype.names]
+    fields = [_RecordField(*dtype.fields[name]) for name in dtype.names]
     return {
         "names": list(dtype.names),
-        "formats": [_described(field[0]) for field in fields],
-        "offsets": [field[1] for field in fields],
-        "titles": [field[2] if len(field) > 2 else None for field in fields],
+        "formats": [_described(field.dtype) for field in fields],
+        "offsets": [field.offset for field in fields],
+        "titles": [field.title for field in fields],
         "itemsize": dtype.itemsize,
         "aligned": dtype.isalignedstruct,
     }
@@ -48,14 +62,13 @@ def _dtype_of(described: Any) -> Any:
     if type(described) is int:
         return np.dtype(f"V{described}")
     if type(described) is tuple:
-        return np.dtype((_dtype_of(described[0]), tuple(map(int, described[1]))))
+        base, shape = described
+        return np.dtype((_dtype_of(base), tuple(map(int, shape))))
     if type(described) is dict:
         parts: Any = {key: described[key] for key in _RECORD_KEYS}
-        return np.dtype(parts | {"formats": [_dtype_of(each) for each in described["formats"]]})
+        parts["formats"] = list(map(_dtype_of, described["formats"]))
+        return np.dtype(parts)
     return simple_dtype(described)
-
-
-_RECORD_KEYS = ("names", "offsets", "titles", "itemsize", "aligned")
 
 
 def _read_special(special: SpecialArray) -> list[Any]:
@@ -63,32 +76,31 @@ def _read_special(special: SpecialArray) -> list[Any]:
 
 
 def _read_array(value: Any) -> list[Any]:
-    dtype, shape = value.dtype, list(value.shape)
+    dtype = value.dtype
+    shape = list(value.shape)
     if dtype.kind == "O" and not dtype.metadata:
         return [_OBJECTS, shape, value.reshape(-1).tolist()]
     if dtype.kind == "T":
         options = {key: getattr(dtype, key) for key in _STRING_KEYS if hasattr(dtype, key)}
         return [[_STRINGS, options], shape, value.reshape(-1).tolist()]
     described = _described(dtype)
-    # The gaps between fields may contain fields that this view of an array does not have.
+    # The gaps between the fields of a view may hold other fields of the array. A copy has zeros.
     records = np.zeros(shape, dtype)
     records[...] = value
     return [described, shape, memoryview(records.reshape(-1).view("u1").data)]
 
 
-_STRING_KEYS = ("na_object", "coerce")
-
-
 def _array(dtype: Any, shape: list[int], content: list[Any] | bytes) -> Any:
     if not isinstance(content, list):
-        made = _dtype_of(dtype)
-        if not made.itemsize or math.prod(shape) * made.itemsize != len(content):
+        record_dtype = _dtype_of(dtype)
+        if not record_dtype.itemsize or math.prod(shape) * record_dtype.itemsize != len(content):
             raise CodecError(f"{len(content)} bytes do not make an array of the shape {shape[:8]}")
-        return np.frombuffer(bytearray(content), made).reshape(shape)
+        return np.frombuffer(bytearray(content), record_dtype).reshape(shape)
     items = object_array(content).reshape(shape)
     if dtype == _OBJECTS:
         return items
-    return items.astype(np.dtypes.StringDType(**dtype[1]))
+    _, options = dtype
+    return items.astype(np.dtypes.StringDType(**options))
 
 
 def _read_records(value: Any) -> list[Any]:
@@ -109,7 +121,7 @@ def _record(array: np.ndarray) -> Any:
 
 def _read_masked(value: Any) -> list[Any]:
     mask = None if value.mask is np.ma.nomask else np.asarray(value.mask)
-    # The property would store its default in the sender's array.
+    # The property `fill_value` would store its default in the sender's array.
     return [value.data, mask, value._fill_value, bool(value.hardmask)]
 
 
@@ -123,7 +135,9 @@ def _masked_constant() -> Any:
 
 
 def _read_dtype(value: Any) -> list[Any]:
-    return [_OBJECTS if value.kind == "O" else _described(value)]
+    if value.kind == "O":
+        return [_OBJECTS]
+    return [_described(value)]
 
 
 def _dtype(described: Any) -> Any:

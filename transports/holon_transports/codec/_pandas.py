@@ -53,7 +53,8 @@ def _arrow() -> Any:
 def _columns_of(table: Any) -> Iterator[tuple[str, Any]]:
     """Yield the columns of a DataFrame or Series, each with the words for it in an error."""
     if isinstance(table, pd.Series):
-        yield "a Series" if table.name is None else f"column {table.name!r}", table
+        description = "a Series" if table.name is None else f"column {table.name!r}"
+        yield description, table
     else:
         for name, column in table.items():
             yield f"column {name!r}", column
@@ -61,8 +62,10 @@ def _columns_of(table: Any) -> Iterator[tuple[str, Any]]:
 
 def check_columns(table: Any) -> None:
     """Raise `CodecError` if a column of a DataFrame or Series cannot be sent."""
-    for what, column in _columns_of(table):
-        _arrow().converted(what, column if column.dtype == object else column.iloc[:0])
+    for description, column in _columns_of(table):
+        # Only for objects do the values matter. For any other column, the dtype is enough.
+        sample = column if column.dtype == object else column.iloc[:0]
+        _arrow().converted(description, sample)
 
 
 def _only_column(layouts: list[Any], stream: bytes) -> Any:
@@ -85,9 +88,13 @@ def _frame(
     duplicate_labels: bool,
 ) -> Any:
     arrays = map(_with_fixed_dtype, _arrow().read_columns(layouts, stream))
+    # Without columns, only the index gives the frame its length.
+    initial_index = None if layouts else index
     # The copy also joins the columns of each dtype, without which pandas warns of fragmentation.
-    frame = pd.DataFrame(dict(enumerate(arrays)), index=None if layouts else index, copy=True)
-    frame.index, frame.columns, frame.attrs = index, columns, attrs
+    frame = pd.DataFrame(dict(enumerate(arrays)), index=initial_index, copy=True)
+    frame.index = index
+    frame.columns = columns
+    frame.attrs = attrs
     frame.flags.allows_duplicate_labels = duplicate_labels
     return frame
 
@@ -113,12 +120,13 @@ def _series(
 
 
 def _read_index(index: Any) -> list[Any]:
+    """Return the arguments of `_index`. Objects are sent as labels, and anything else as Arrow."""
     if index.dtype == object:
         return [index.name, None, index.tolist(), [], b""]
     has_frequency = isinstance(index, pd.DatetimeIndex | pd.TimedeltaIndex)
     frequency = lower_frequency(index.freq) if has_frequency else None
-    what = "the index" if index.name is None else f"the index {index.name!r}"
-    return [index.name, frequency, None, *_arrow().write_columns([(what, index)])]
+    description = "the index" if index.name is None else f"the index {index.name!r}"
+    return [index.name, frequency, None, *_arrow().write_columns([(description, index)])]
 
 
 def _index(
@@ -157,8 +165,10 @@ def _categories(categories: pd.Index | None, ordered: bool | None) -> Any:
 
 
 def _timestamp(moment: np.datetime64, zone: Any) -> Any:
-    made = pd.Timestamp(moment)
-    return made if zone is None else made.tz_localize("UTC").tz_convert(lift_zone(zone))
+    timestamp = pd.Timestamp(moment)
+    if zone is None:
+        return timestamp
+    return timestamp.tz_localize("UTC").tz_convert(lift_zone(zone))
 
 
 def _timedelta(duration: np.timedelta64) -> Any:

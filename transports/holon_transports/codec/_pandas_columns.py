@@ -23,6 +23,7 @@ from holon_transports.errors import CodecError
 
 Converted = tuple[list[Any], Any]  # layout, and Arrow array
 
+# The classes of pandas for numbers with missing values, by the kind of their numpy dtype.
 _MASKED = {"b": pd.arrays.BooleanArray, "f": pd.arrays.FloatingArray}
 _MASKED |= dict.fromkeys("iu", pd.arrays.IntegerArray)
 
@@ -31,25 +32,27 @@ def write_columns(columns: Iterable[tuple[str, Any]]) -> list[Any]:
     """Return the layouts and the stream of columns of one length. Each is a Series or an Index,
     with the words for it in an error. Raises `CodecError`.
     """
-    layouts, arrays, names = [], [], []
-    for what, column in columns:
-        layout, array = converted(what, column)
+    layouts = []
+    arrays = []
+    names = []
+    for description, column in columns:
+        layout, array = converted(description, column)
         layouts.append(layout)
         arrays.append(array)
-        names.append(what.removeprefix("column ").strip("'"))
+        # The names of the stream appear only in the errors of `check_stream`.
+        names.append(description.removeprefix("column ").strip("'"))
     if not arrays:
         return [layouts, b""]
     return [layouts, stream_of(pa.record_batch(arrays, names=names))]
 
 
-def converted(what: str, column: Any) -> Converted:
+def converted(description: str, column: Any) -> Converted:
     """Return the layout and the Arrow array of a column. Raises `CodecError`."""
     try:
         return _to_arrow(column)
     except (CodecError, pa.ArrowException, UnicodeError) as error:
-        raise CodecError(
-            f"{what} cannot be serialized: {error!s:.300}; convert it, for example with astype()"
-        ) from error
+        advice = "convert it, for example with astype()"
+        raise CodecError(f"{description} cannot be serialized: {error!s:.300}; {advice}") from error
 
 
 def _to_arrow(column: Any) -> Converted:
@@ -72,7 +75,8 @@ def _numpy_to_arrow(values: Any) -> Converted:
         return ["object", layout], array
     if values.dtype.kind in "mM":
         return ["time", values.dtype.str], pa.array(values.view("i8"))
-    if values.dtype.kind not in "biuf" or values.dtype.itemsize > 8 or not values.dtype.isnative:
+    is_number = values.dtype.kind in "biuf" and values.dtype.itemsize <= 8
+    if not (is_number and values.dtype.isnative):
         raise CodecError(f"Arrow cannot hold its dtype, {values.dtype}")
     return ["number"], pa.array(values)
 
@@ -98,7 +102,8 @@ def _zoned_to_arrow(values: Any) -> Converted:
 
 
 def _intervals_to_arrow(values: Any) -> Converted:
-    (layout, left), (_, right) = _to_arrow(values.left), _to_arrow(values.right)
+    layout, left = _to_arrow(values.left)
+    _, right = _to_arrow(values.right)
     bounds = pa.StructArray.from_arrays([left, right], ["left", "right"])
     return ["interval", layout, values.closed], bounds
 
@@ -127,13 +132,15 @@ def _from_arrow(layout: list[Any], array: Any) -> Any:
 
 def _numbers(array: Any) -> Any:
     is_number = pa.types.is_integer(array.type) or pa.types.is_floating(array.type)
-    if array.null_count or not (is_number or pa.types.is_boolean(array.type)):
+    is_accepted = is_number or pa.types.is_boolean(array.type)
+    if array.null_count or not is_accepted:
         raise CodecError(f"expected a column of numbers without nulls, got one of {array.type}")
     return array.to_numpy(zero_copy_only=False)
 
 
 def _masked(array: Any) -> Any:
-    data = _numbers(array.fill_null(False if pa.types.is_boolean(array.type) else 0))
+    filler = False if pa.types.is_boolean(array.type) else 0
+    data = _numbers(array.fill_null(filler))
     return _MASKED[data.dtype.kind](data, _numbers(array.is_null()))
 
 

@@ -2,12 +2,13 @@
 
 Arrow's own conversion guesses: it makes floats of integers, arrays of lists, and None of NaN. Here
 all values of a column must have one class, apart from missing values. A *layout* records which
-class that is, and which missing value each null was.
+class that is, which missing value each null was, and for sequences the layout of their items.
 """
 
 from __future__ import annotations
 
 import datetime as dt
+import math
 from collections.abc import Callable
 from decimal import Decimal
 from itertools import accumulate, chain, pairwise
@@ -70,7 +71,7 @@ def to_arrow(values: list[Any], depth: int = 0) -> tuple[list[Any], Any]:
     if len(classes) > 1:
         names = ", ".join(sorted(cls.__name__ for cls in classes))
         raise CodecError(f"it mixes values of the types {names}, and an Arrow column has one type")
-    cls = classes.pop() if classes else bool
+    cls = classes.pop() if classes else bool  # Any class will do if all values are missing.
     if cls in (list, tuple, np.ndarray):
         inner, array = _sequences_to_arrow(cls, values, depth)
         return [cls.__name__, missing, inner], array
@@ -82,20 +83,27 @@ def to_arrow(values: list[Any], depth: int = 0) -> tuple[list[Any], Any]:
 
 def _is_missing(value: Any) -> bool:
     cls = type(value)
-    return cls in _MISSING_CODES and (cls is not float or value != value)
+    if cls is float:
+        return math.isnan(value)
+    return cls in _MISSING_CODES
 
 
 def _leaves_to_arrow(leaf: _Leaf, values: list[Any]) -> Any:
-    if leaf.cls in (dt.datetime, dt.time) and any(
-        value is not None and value.tzinfo is not None for value in values
-    ):
-        raise CodecError(f"it contains {leaf.cls.__name__} objects with time zones of their own")
+    if leaf.cls in (dt.datetime, dt.time):
+        zones = (value.tzinfo for value in values if value is not None)
+        if any(zone is not None for zone in zones):
+            name = leaf.cls.__name__
+            raise CodecError(f"it contains {name} objects with time zones of their own")
     if leaf.write is not None:
-        values = [None if value is None else leaf.write(value) for value in values]
+        values = _convert_present(leaf.write, values)
     try:
         return pa.array(values, leaf.arrow_type)
     except OverflowError:
         raise CodecError("it contains a value that does not fit into 64 bits") from None
+
+
+def _convert_present(convert: Callable[[Any], Any], values: list[Any]) -> list[Any]:
+    return [None if value is None else convert(value) for value in values]
 
 
 def _sequences_to_arrow(cls: type, values: list[Any], depth: int) -> tuple[Any, Any]:
@@ -104,18 +112,24 @@ def _sequences_to_arrow(cls: type, values: list[Any], depth: int) -> tuple[Any, 
     present = [value for value in values if value is not None]
     inner: Any
     if cls is np.ndarray and _dtype_of_all(present).kind != "O":
-        inner, flat = None, pa.array(np.concatenate(present))
+        inner = None  # The Arrow type is enough to restore arrays of numbers.
+        flat = pa.array(np.concatenate(present))
     else:
         inner, flat = to_arrow(list(chain.from_iterable(present)), depth + 1)
-    sizes = (0 if value is None else len(value) for value in values)
+    sizes = map(_size_of, values)
     offsets = pa.array(accumulate(sizes, initial=0), pa.int64())
     nulls = pa.array([value is None for value in values], pa.bool_())
     return inner, pa.LargeListArray.from_arrays(offsets, flat, mask=nulls)
 
 
+def _size_of(sequence: Any) -> int:
+    return 0 if sequence is None else len(sequence)
+
+
 def _dtype_of_all(arrays: list[Any]) -> Any:
     dtype = arrays[0].dtype
-    if dtype.kind not in "biufO" or any(each.ndim != 1 or each.dtype != dtype for each in arrays):
+    are_alike = all(array.ndim == 1 and array.dtype == dtype for array in arrays)
+    if dtype.kind not in "biufO" or not are_alike:
         raise CodecError("its arrays must have one dimension, and one numeric or object dtype")
     return dtype
 
@@ -131,15 +145,16 @@ def from_arrow(layout: list[Any], array: Any) -> list[Any]:
         leaf = _LEAVES[name]
         if array.type != leaf.arrow_type:
             raise CodecError(f"a column of {name} that has the Arrow type {array.type}")
-        values = (
-            array.to_numpy(zero_copy_only=False).tolist() if name == "str" else array.to_pylist()
-        )
+        if name == "str":
+            values = array.to_numpy(zero_copy_only=False).tolist()
+        else:
+            values = array.to_pylist()
         if leaf.read is not None:
-            values = [None if value is None else leaf.read(value) for value in values]
+            values = _convert_present(leaf.read, values)
     if missing:
         nulls = np.flatnonzero(array.is_null().to_numpy(zero_copy_only=False))
-        for at, code in zip(nulls.tolist(), missing, strict=True):
-            values[at] = _MISSING[code]
+        for index, code in zip(nulls.tolist(), missing, strict=True):
+            values[index] = _MISSING[code]
     return values
 
 

@@ -11,6 +11,7 @@ from holon_transports.codec.adapters import adapter
 from holon_transports.errors import CodecError
 
 _ALIGNMENT = 8  # bytes, as Arrow's format requires
+# For each type of views, the type with the same values that stores offsets.
 _WITH_OFFSETS = {pa.string_view().id: pa.large_string(), pa.binary_view().id: pa.large_binary()}
 
 
@@ -28,9 +29,11 @@ def stream_of(table: Any) -> memoryview:
 
 def _compacted(table: Any) -> Any:
     """Copy the columns of string views, whose slices are written with the strings of all rows."""
-    if _WITH_OFFSETS.keys().isdisjoint(each.id for each in table.schema.types):
+    if _WITH_OFFSETS.keys().isdisjoint(arrow_type.id for arrow_type in table.schema.types):
         return table
-    fields = [each.with_type(_WITH_OFFSETS.get(each.type.id, each.type)) for each in table.schema]
+    fields = [
+        field.with_type(_WITH_OFFSETS.get(field.type.id, field.type)) for field in table.schema
+    ]
     try:
         return table.cast(pa.schema(fields)).cast(table.schema)
     except pa.ArrowNotImplementedError:  # before pyarrow 18
@@ -62,7 +65,7 @@ def _read(stream: bytes) -> tuple[Any, list[Any]]:
 
 def batch_of(stream: bytes) -> Any:
     """Return the only record batch of a stream. Raises `CodecError`."""
-    batches = _read(stream)[1]
+    _, batches = _read(stream)
     if len(batches) != 1:
         raise CodecError(f"expected one Arrow record batch, got {len(batches)}")
     return batches[0]
@@ -102,7 +105,8 @@ def _read_schema(value: Any) -> list[Any]:
 
 
 def _schema(stream: bytes) -> Any:
-    return _read(stream)[0]
+    schema, _ = _read(stream)
+    return schema
 
 
 def _read_type(value: Any) -> list[Any]:

@@ -16,8 +16,14 @@ def _url(cls: Any, text: str) -> Any:
     return cls(text)
 
 
+def _url_classes() -> dict[str, type]:
+    names = [name for name in networks.__all__ if name.endswith(("Url", "Dsn"))]
+    exported = {name: getattr(networks, name) for name in names}
+    # In older versions of pydantic, some of these names are annotated types, and not classes.
+    return {name: cls for name, cls in exported.items() if isinstance(cls, type)}
+
+
 ADAPTERS = tuple(
     adapter(cls, f"pydantic.{name}", lambda value: [str(value)], partial(_url, cls))
-    for name in networks.__all__
-    if name.endswith(("Url", "Dsn")) and isinstance(cls := getattr(networks, name), type)
+    for name, cls in _url_classes().items()
 )

@@ -269,12 +269,11 @@ class _Dataclass(Record):
         self._trials = Trials(self.fields, self.with_fields, has_init_vars=has_init_vars)
         # Other attributes of a frozen dataclass can only be caches, so they are never stored.
         self._is_frozen_and_plain = is_plain(cls)
-        self._only_sets_fields = self._is_frozen_and_plain or (
-            not may_derive(cls)
-            and is_created_normally(cls)
-            and self._field_names.issuperset(slots_of(cls))
-        )
-        self.may_be_flat = self._only_sets_fields and self._accepts_fields and self._may_hold_leaves
+        has_other_slots = not self._field_names.issuperset(slots_of(cls))
+        is_ordinary = is_created_normally(cls) and not may_derive(cls) and not has_other_slots
+        self._only_sets_fields = self._is_frozen_and_plain or is_ordinary
+        self._is_rebuilt_from_fields = self._only_sets_fields and self._accepts_fields
+        self.may_be_flat = self._is_rebuilt_from_fields and self._may_hold_leaves
         # A field with `kw_only` cannot be passed by position, and an `InitVar` takes a position.
         has_keywords = any(field.kw_only for field in self._declared)
         self._takes_by_position = not (has_keywords or has_init_vars)
@@ -313,8 +312,8 @@ class _Dataclass(Record):
         return objects
 
     def _build(self, values: dict[str, Any], notes: dict[str, Any], checked: bool) -> Any:
-        has_only_fields = self._is_frozen_and_plain or (self._only_sets_fields and not notes)
-        if has_only_fields and self._accepts_fields and self._field_names.issubset(values):
+        has_only_fields = self._is_frozen_and_plain or not notes
+        if self._is_rebuilt_from_fields and has_only_fields and self._field_names.issubset(values):
             return self.cls(**values)
 
         # The constructor runs for the attributes that it derives. It may also change the fields,
@@ -326,8 +325,10 @@ class _Dataclass(Record):
         }
         instance = self._construct(values, copies_deeply=_DERIVED in notes, checked=checked)
         for name, field in values.items():
-            has_changed = name in copies and not _has_same_items(copies[name], field)
-            object.__setattr__(instance, name, copies[name] if has_changed else field)
+            if name in copies and not _has_same_items(copies[name], field):
+                object.__setattr__(instance, name, copies[name])
+            else:
+                object.__setattr__(instance, name, field)
         for name, attribute in notes.get(_PRIVATE, {}).items():
             if name in self._private:
                 object.__setattr__(instance, name, attribute)
@@ -389,9 +390,10 @@ def _has_same_items(before: Any, after: Any) -> bool:
     """Return whether a list, dict or set still holds the objects that its copy `before` holds."""
     if type(before) is set:
         return bool(before == after)
-    if len(before) != len(after) or not all(map(is_, before, after)):
-        return False
-    return type(before) is list or all(map(is_, before.values(), after.values()))
+    if type(before) is dict:
+        before = [*before, *before.values()]
+        after = [*after, *after.values()]
+    return len(before) == len(after) and all(map(is_, before, after))
 
 
 def _default_factory(field: dataclasses.Field[Any]) -> Callable[[], Any] | None:
@@ -463,16 +465,19 @@ class _Model(Record):
         object.__setattr__(model, "__pydantic_fields_set__", set(values))
         # A root model has None for both of these in its class.
         if not self._is_root_model:
-            object.__setattr__(model, "__pydantic_extra__", {} if self._allows_extra else None)
+            extra: Any = {} if self._allows_extra else None
+            object.__setattr__(model, "__pydantic_extra__", extra)
         if self._has_private or not self._is_root_model:
-            object.__setattr__(model, "__pydantic_private__", {} if self._has_private else None)
+            private: Any = {} if self._has_private else None
+            object.__setattr__(model, "__pydantic_private__", private)
         return model
 
     def _notes(self, value: Any) -> dict[str, Any]:
         fields_set = value.__pydantic_fields_set__
         extra = value.__pydantic_extra__
         private = getattr(value, "__pydantic_private__", None)
-        if fields_set == self._field_names and not (self._excluded or extra or private):
+        has_more_than_fields = self._excluded or extra or private
+        if fields_set == self._field_names and not has_more_than_fields:
             return {}
         notes = {
             _UNSET: [name for name in self.fields if name not in fields_set],
@@ -557,6 +562,8 @@ def without_class(
         return values["value"]
     if kind == _NamedTuple.kind:
         return tuple(values.values())
+    if not notes and "root" not in values:
+        return values
 
     if audience and _NOT_SHOWN in notes:
         hidden = Hidden(*notes[_NOT_SHOWN])
@@ -566,6 +573,6 @@ def without_class(
         hidden = Hidden()
     if audience == "caller":
         values = values | notes.get(_NARROWED, {})
-    shown = hidden.shown(values | notes.get(_EXTRA, {}), audience or "caller")
-    is_root_model = kind == _Model.kind and list(shown) == ["root"] and len(values) == 1
-    return shown["root"] if is_root_model else shown
+    visible = hidden.shown(values | notes.get(_EXTRA, {}), audience or "caller")
+    is_root_model = kind == _Model.kind and list(visible) == ["root"] and len(values) == 1
+    return visible["root"] if is_root_model else visible

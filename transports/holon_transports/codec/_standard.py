@@ -1,4 +1,7 @@
-"""Adapters for classes of Python's standard library."""
+"""Adapters for classes of Python's standard library.
+
+Each has a function that reads the fields of a value, and one that builds the value from them.
+"""
 
 from __future__ import annotations
 
@@ -50,7 +53,7 @@ _ADDRESSES = (
     ipaddress.IPv6Interface,
     ipaddress.IPv6Network,
 )
-_ANY_NAME = "surrogatepass"  # the name of a file need not be valid Unicode
+_PATH_ERRORS = "surrogatepass"  # The name of a file need not be valid Unicode.
 
 
 def _items(value: Any) -> list[Any]:
@@ -63,8 +66,10 @@ def _mapping(cls: Any, items: dict[Any, Any]) -> Any:
 
 def _read_defaultdict(value: defaultdict[Any, Any]) -> list[Any]:
     factory = value.default_factory
-    name = getattr(factory, "__name__", None)
-    if factory is not None and _FACTORIES.get(name or "") is not factory:
+    if factory is None:
+        return [None, dict(value)]
+    name = getattr(factory, "__name__", "")
+    if _FACTORIES.get(name) is not factory:
         raise CodecError(
             f"a defaultdict with the factory {name or factory} cannot be serialized, as functions"
             " are not sent: convert it with dict()"
@@ -73,7 +78,8 @@ def _read_defaultdict(value: defaultdict[Any, Any]) -> list[Any]:
 
 
 def _defaultdict(factory: str | None, items: dict[Any, Any]) -> Any:
-    return defaultdict(None if factory is None else _FACTORIES[factory], items)
+    default_factory = None if factory is None else _FACTORIES[factory]
+    return defaultdict(default_factory, items)
 
 
 def _chain_map(maps: list[Any]) -> Any:
@@ -109,22 +115,22 @@ def _read_array(value: array.array[Any]) -> list[Any]:
 
 
 def _array(typecode: str, itemsize: int, byteorder: str, content: bytes) -> Any:
-    made = array.array(typecode)
-    if made.itemsize != itemsize:
+    result = array.array(typecode)
+    if result.itemsize != itemsize:
         raise CodecError(f"an array of {typecode!r} has items of another size on this machine")
-    made.frombytes(content)
+    result.frombytes(content)
     if byteorder != sys.byteorder:
-        made.byteswap()
-    return made
+        result.byteswap()
+    return result
 
 
 def _read_path(value: pathlib.PurePath) -> list[Any]:
-    return [str(value).encode(errors=_ANY_NAME)]
+    return [str(value).encode(errors=_PATH_ERRORS)]
 
 
 def _path(cls: Any, text: bytes) -> Any:
     try:
-        return cls(str(text, "utf-8", _ANY_NAME))
+        return cls(str(text, "utf-8", _PATH_ERRORS))
     except NotImplementedError:
         raise CodecError(
             f"a {cls.__name__} cannot exist on this system: send a Pure{cls.__name__} or a string"
@@ -162,7 +168,9 @@ ADAPTERS = (
     adapter(zoneinfo.ZoneInfo, "zoneinfo.ZoneInfo", _read_zone, _zone),
     *(adapter(cls, f"pathlib.{cls.__name__}", _read_path, partial(_path, cls)) for cls in _PATHS),
     *(
-        adapter(cls, f"ipaddress.{cls.__name__}", lambda v: [str(v)], partial(_address, cls))
+        adapter(
+            cls, f"ipaddress.{cls.__name__}", lambda value: [str(value)], partial(_address, cls)
+        )
         for cls in _ADDRESSES
     ),
 )

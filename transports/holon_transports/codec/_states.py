@@ -59,9 +59,9 @@ def received_shape(name: str, *, is_result: bool) -> Shape | None:
     """
     registries = (REGISTRY, _SENT) if is_result else (REGISTRY,)
     without_arguments = name.partition("[")[0]
-    for wanted in (name, without_arguments):
+    for candidate in (name, without_arguments):
         for registry in registries:
-            cls = registry.find(wanted)
+            cls = registry.find(candidate)
             if cls is not None:
                 own_name = registry.name_of(cls) or cls.__qualname__
                 return _state_shape(cls, own_name, registry.is_whole(own_name))

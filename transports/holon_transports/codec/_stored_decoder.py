@@ -69,13 +69,13 @@ def decoder_for(
 def subclasses(classes: Iterable[type]) -> Iterator[type]:
     """Yield classes and all their loaded subclasses, each once. Siblings come oldest first."""
     pending = list(classes)
-    seen = set(map(id, pending))
+    seen_ids = set(map(id, pending))
     for cls in pending:
         yield cls
         direct: list[type] = type.__subclasses__(cls)
         for subclass in direct:
-            if id(subclass) not in seen:
-                seen.add(id(subclass))
+            if id(subclass) not in seen_ids:
+                seen_ids.add(id(subclass))
                 pending.append(subclass)
 
 
@@ -158,21 +158,14 @@ class StoredDecoder(Decoder):
 
     def _lift_in_bulk(self, packed: list[Any]) -> list[Any] | None:
         """Also restore a list of flat records of one class, column by column."""
-        first = packed[0]
-        if type(first) is not list:
+        class_id = _class_id_of(packed[0])
+        if class_id is None:
             return super()._lift_in_bulk(packed)
-        if len(packed) < BULK_MIN or len(first) < 2 or first[0] is not MESSAGE_MARK:
-            return None
-        class_id = first[1]
-        record = self._unchanged_record(class_id) if type(class_id) is int else None
+        record = self._unchanged_record(class_id) if len(packed) >= BULK_MIN else None
         if record is None or not record.may_be_flat:
             return None
-        if not _ONLY_LIST.issuperset(map(type, packed)) or len(set(map(len, packed))) > 1:
-            return None
-        marks, class_ids, *columns = zip(*packed, strict=True)
-        if marks.count(MESSAGE_MARK) < len(packed) or class_ids.count(class_id) < len(packed):
-            return None
-        return record.restore_columns(columns)
+        columns = _columns_of(packed, class_id)
+        return None if columns is None else record.restore_columns(columns)
 
     def _unchanged_record(self, class_id: int) -> Record | None:
         """Return the class with an id, if this decoder uses it and it has the stored fields."""
@@ -239,20 +232,44 @@ class StoredDecoder(Decoder):
         record = self._record(definition)
         is_unchanged = has_same_fields(definition, record)
         # A removed field is not decoded, since its class may be gone too.
-        kept = [(at, name) for at, name in enumerate(definition.fields) if name in record.fields]
+        positions = {
+            name: index for index, name in enumerate(definition.fields) if name in record.fields
+        }
 
         def make(decoder: Decoder, fields: Any, depth_left: int) -> Any:
             if is_unchanged:
                 value = record.restore_flat(fields)
                 if value is not None:
                     return value
-            values = {name: decoder.lift(fields[at], depth_left - 1) for at, name in kept}
+            values = {}
+            for name, index in positions.items():
+                values[name] = decoder.lift(fields[index], depth_left - 1)
             notes = decoder.lift(fields[-1], depth_left - 1) or {}
             if self._classes == "exact" and not record.has_place_for(notes):
                 raise CodecError(_NO_SUCH_FIELD, message=definition.name)
             return record.restore(values, notes, checked=False)
 
         return make
+
+
+def _class_id_of(packed: Any) -> int | None:
+    """Return the class id of an unpacked record, or None for any other object."""
+    match packed:
+        case [mark, int(class_id), *_] if mark is MESSAGE_MARK:
+            return class_id
+    return None
+
+
+def _columns_of(records: list[Any], class_id: int) -> list[Any] | None:
+    """Return the columns of unpacked records, or None unless all have this class and one length."""
+    if not _ONLY_LIST.issuperset(map(type, records)):
+        return None
+    try:
+        marks, class_ids, *columns = zip(*records, strict=True)
+    except ValueError:
+        return None
+    are_alike = marks.count(MESSAGE_MARK) == class_ids.count(class_id) == len(records)
+    return columns if are_alike else None
 
 
 def _lift_set_or_list(cls: type, decoder: Decoder, parts: list[Any], depth_left: int) -> Any:
@@ -298,9 +315,11 @@ class _LenientDecoder(StoredDecoder):
             values = dict(zip(definition.fields, self.lift_all(fields, depth_left), strict=True))
             notes = values.pop(NOTES) or {}
             if record is not None:
-                kept = {name: values[name] for name in record.fields if name in values}
+                declared = {name: values[name] for name in record.fields if name in values}
                 with suppress(Exception):  # The user's class may raise anything.
-                    return record.restore(kept, notes, checked=self._must_check(record, kept))
+                    return record.restore(
+                        declared, notes, checked=self._must_check(record, declared)
+                    )
                 if self._classes in _CHECKING:  # The reader validates the dict next.
                     values = record.for_validation(values)
             return self._without_class(definition, values, notes)

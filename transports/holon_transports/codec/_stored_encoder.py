@@ -15,7 +15,7 @@ from itertools import chain, repeat
 from typing import Any
 
 from holon_actors.util.wire_names import stable_name
-from holon_transports.codec._extensions import Extensions, extension_for
+from holon_transports.codec._extensions import Extensions
 from holon_transports.codec._lowering import LOWERERS
 from holon_transports.codec._marks import PACKED_MESSAGE
 from holon_transports.codec._records import KINDS, NOTES, record_of
@@ -23,7 +23,7 @@ from holon_transports.codec._rows import BULK_MIN, SIMPLE, are_rows, cells_of, k
 from holon_transports.codec._scripts import script_name
 from holon_transports.codec._shapes import Field, Shape, is_serializable
 from holon_transports.codec.adapters import adapter_for
-from holon_transports.codec.encoder import Encoder, KnownClass
+from holon_transports.codec.encoder import DefinedClass, Encoder
 from holon_transports.codec.limits import Limits
 from holon_transports.codec.registry import REGISTRY, REGISTRY_LOCK, wire_name
 from holon_transports.errors import CodecError
@@ -66,11 +66,11 @@ class StoredEncoder(Encoder):
         self._size_max = 0
         self._bytes_left = 0
         # The definitions of earlier values, by class and class id, so that they are made only once.
-        self._earlier_classes: dict[tuple[type, int], KnownClass] = {}
+        self._earlier_classes: dict[tuple[type, int], DefinedClass] = {}
 
     def encode(self, value: object, size_max: int) -> bytes | None:
         """Return the bytes of a value, or None once they are certain to exceed `size_max`."""
-        self._known = {}
+        self._defined_classes = {}
         self._names_size = 0
         self._size_max = self._bytes_left = size_max
         try:
@@ -80,16 +80,16 @@ class StoredEncoder(Encoder):
                 return None
             raise
 
-    def _define(self, cls: type, key: object) -> KnownClass | None:
-        class_id = len(self._known) + 1
-        known = self._earlier_classes.get((cls, class_id))
-        if known is not None:
-            self._add(key, known)
-            return known
-        known = super()._define(cls, key)
-        if known is not None and len(self._earlier_classes) < _EARLIER_CLASSES_MAX:
-            self._earlier_classes[cls, class_id] = known
-        return known
+    def _define(self, cls: type, key: object) -> DefinedClass | None:
+        class_id = len(self._defined_classes) + 1
+        defined = self._earlier_classes.get((cls, class_id))
+        if defined is not None:
+            self._add(key, defined)
+            return defined
+        defined = super()._define(cls, key)
+        if defined is not None and len(self._earlier_classes) < _EARLIER_CLASSES_MAX:
+            self._earlier_classes[cls, class_id] = defined
+        return defined
 
     def _pack_with_lists(self, header: tuple[Any, ...], value: object) -> bytes:
         self._bytes_left = self._size_max  # The walk starts again.
@@ -109,11 +109,11 @@ class StoredEncoder(Encoder):
             if cls is dict:
                 self._count(0, value.values())
             return LOWERERS[cls](self, value, depth_left)
-        known = self._known.get(cls)
-        if known is not None and known.shape.kind in KINDS:
-            fields = known.read(value)
-            self._lower_fields(known.shape, fields, depth_left)
-            return [PACKED_MESSAGE, known.class_id, *fields]
+        defined = self._defined_classes.get(cls)
+        if defined is not None and defined.shape.kind in KINDS:
+            fields = defined.read(value)
+            self._lower_fields(defined.shape, fields, depth_left)
+            return [PACKED_MESSAGE, defined.class_id, *fields]
         if cls is dt.datetime:
             value = _with_standard_zone(value)
         elif cls not in LOWERERS:
@@ -135,17 +135,17 @@ class StoredEncoder(Encoder):
     def _lower_flat_records(self, cls: type, items: list[Any]) -> list[Any] | None:
         if len(items) < BULK_MIN or cls in LOWERERS or not {cls}.issuperset(map(type, items)):
             return None
-        known = self._find(cls)
-        if known is None or known.shape.kind not in KINDS:
+        defined = self._find(cls)
+        if defined is None or defined.shape.kind not in KINDS:
             return None
-        if len(items) * len(known.shape.fields) > self._bytes_left:
+        if len(items) * len(defined.shape.fields) > self._bytes_left:
             return None  # A walk gives up without building the columns.
         columns = record_of(cls).read_columns(items)
         if columns is None:
             return None
         self._count(len(items) * len(columns), chain.from_iterable(columns))
         marks = [PACKED_MESSAGE] * len(items)
-        lowered = zip(marks, repeat(known.class_id), *columns, repeat(None), strict=False)
+        lowered = zip(marks, repeat(defined.class_id), *columns, repeat(None), strict=False)
         return list(map(list, lowered))
 
     def content(self, data: bytes | memoryview) -> bytes | int:
@@ -179,7 +179,7 @@ class StoredEncoder(Encoder):
         super()._lower_fields(shape, fields, depth_left)
 
     def _shape_and_kind(self, cls: type) -> tuple[Shape | None, None]:
-        shape = extension_for(cls, self._extensions) or adapter_for(cls)
+        shape = self._extensions.shape_for(cls) or adapter_for(cls)
         if shape is not None or not is_serializable(cls):
             return shape, None
         if not (self._any_class or _is_allowed(cls, REGISTRY.generation)):

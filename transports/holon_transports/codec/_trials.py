@@ -76,14 +76,15 @@ class Trials:
         """Return those `attributes` that are not data, and that the constructor would get wrong."""
         # Without an `InitVar`, only enums count. Any other object is taken for a cache, which a
         # load may create again.
-        objects = {
-            name: attribute
-            for name, attribute in attributes.items()
-            if (self._has_init_vars or isinstance(attribute, enum.Enum)) and not is_data(attribute)
-        }
+        objects = {}
+        for name, attribute in attributes.items():
+            counts = self._has_init_vars or isinstance(attribute, enum.Enum)
+            if counts and not is_data(attribute):
+                objects[name] = attribute
         if not objects:
             return {}
-        return {name: objects[name] for name in self._remembered(self._try_objects, value, objects)}
+        wrong_names = self._remembered(self._try_objects, value, objects)
+        return {name: objects[name] for name in wrong_names}
 
     def _try_objects(self, value: Any, objects: dict[str, Any]) -> list[str]:
         differing = self._differing(value, objects)
@@ -117,13 +118,13 @@ class Trials:
             return {}
         first_copy = self._copy_of(value)
         second_copy = self._copy_of(value)
-        given = {}
+        result = {}
         for name, attribute in attributes.items():
             derived = getattr(first_copy, name, _ABSENT)
             is_generated = not _is_alike(derived, getattr(second_copy, name, _ABSENT))
             if not is_generated and not _is_alike(derived, attribute):
-                given[name] = attribute
-        return given
+                result[name] = attribute
+        return result
 
     def _copy_of(self, value: Any) -> Any:
         """Return what a load would make of `value`, or `value` itself if that is not safe."""
@@ -184,7 +185,8 @@ def _is_alike(one: Any, other: Any, depth_left: int = DATA_DEPTH_MAX) -> bool:
         return _is_alike(attributes_of(one, ()), attributes_of(other, ()), depth_left)
     try:
         equal = one == other
-        # An array is compared item by item.
-        return bool(equal.all() if hasattr(equal, "all") else equal)
+        if hasattr(equal, "all"):  # An array is compared item by item.
+            equal = equal.all()
+        return bool(equal)
     except Exception:  # noqa: BLE001 - a user's `__eq__` may raise anything
         return True

@@ -33,7 +33,8 @@ def lower_zone(zone: dt.tzinfo | None) -> Any:
         return [microseconds, *name] if name else microseconds
     if type(zone) is zoneinfo.ZoneInfo and _KEY.fullmatch(zone.key or ""):
         return zone.key
-    if type(zone).__module__.startswith("pydantic_core."):  # of checked input; a fixed offset
+    # Pydantic gives a validated time a zone of its own class, which is a fixed offset.
+    if type(zone).__module__.startswith("pydantic_core."):
         return lower_zone(dt.timezone(zone.utcoffset(None) or dt.timedelta()))
     raise CodecError(
         f"a time zone of {type(zone).__module__}.{type(zone).__qualname__}: use zoneinfo.ZoneInfo"
@@ -57,7 +58,8 @@ def lift_zone(zone: Any) -> dt.tzinfo | None:
 def _named(key: str) -> zoneinfo.ZoneInfo:
     if not _KEY.fullmatch(key):
         raise ValueError(f"{key[:64]!r} is not a time zone")
-    if not (any(Path(root, key).is_file() for root in zoneinfo.TZPATH) or key in _packaged()):
+    is_in_system = any(Path(root, key).is_file() for root in zoneinfo.TZPATH)
+    if not is_in_system and key not in _packaged():
         raise ValueError(f"the time zone {key!r} is not known here")
     try:
         return zoneinfo.ZoneInfo(key)

@@ -75,8 +75,11 @@ def adapter(
     checked before it is called. `read` returns their values in a new list.
     """
     parameters = inspect.signature(build).parameters.values()
-    fields = tuple(Field(each.name, each.default is not each.empty) for each in parameters)
-    hints = typing.get_type_hints(getattr(build, "func", build))
+    fields = tuple(
+        Field(parameter.name, optional=parameter.default is not parameter.empty)
+        for parameter in parameters
+    )
+    hints = typing.get_type_hints(getattr(build, "func", build))  # `build` may be a `partial`.
     return Shape(
         cls,
         name,

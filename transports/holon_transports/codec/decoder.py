@@ -110,10 +110,10 @@ class Decoder:
         """
         if self._generation != REGISTRY.generation:
             self._renew()
-        known = self._runs.get(class_id) if type(class_id) is int else None
-        if known is None:
-            known = self._runs[class_id] = self._prepare_run(class_id)
-        width, build = known
+        prepared = self._runs.get(class_id) if type(class_id) is int else None
+        if prepared is None:
+            prepared = self._runs[class_id] = self._prepare_run(class_id)
+        width, build = prepared
         if type(fields) is not list or len(fields) % (width or 1):
             raise CodecError("a run with an incomplete message")
         if len(fields) > FIELDS_MAX:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import copy
 import dataclasses
 import sys
+from operator import is_
 from typing import Any
 
 from holon_transports.codec._checks import LEAVES
@@ -59,7 +60,7 @@ def without_django_values(value: Any) -> Any:
         return value
     try:
         return _converted(value)
-    except RecursionError:  # the encoder reports it
+    except RecursionError:  # The encoder reports that the value is too deep.
         return value
 
 
@@ -72,21 +73,24 @@ def _converted(value: Any) -> Any:
         items = _changed(value)
         return value if items is None else cls(items)
     if cls is dict:
-        keys, items = _changed(value), _changed(value.values())
+        keys = _changed(value)
+        items = _changed(value.values())
         if keys is None and items is None:
             return value
         return dict(zip(keys or value, items or value.values(), strict=True))
     if is_django_string(cls):
         return plain_string(value)
-    reject_model(value.__class__)  # for `request.user`, that is not its type
+    # A lazy object such as `request.user` has the class of its model, but another type.
+    reject_model(value.__class__)
     return _with_converted_fields(value) if dataclasses.is_dataclass(cls) else value
 
 
 def _changed(items: Any) -> list[Any] | None:
+    """Return the converted items, or None if none of them changes."""
     if LEAVES.issuperset(map(type, items)):
         return None
     converted = [_converted(item) for item in items]
-    return None if all(new is old for new, old in zip(converted, items, strict=True)) else converted
+    return None if all(map(is_, converted, items)) else converted
 
 
 def _with_converted_fields(value: Any) -> Any:

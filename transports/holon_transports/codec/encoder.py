@@ -39,7 +39,7 @@ _PACKER_SIZE = 4096
 _PACKER_KEPT_MAX = 4 * 1024 * 1024
 
 
-class KnownClass(NamedTuple):
+class DefinedClass(NamedTuple):
     """A message class that this session has defined."""
 
     class_id: int
@@ -71,7 +71,9 @@ class Encoder:
         self.role: Role | None = None
         self._reference = reference
         self._lowerers = dict(LOWERERS)
-        self._known: dict[object, KnownClass] = {}  # by class, with the role if there is one
+        self._defined_classes: dict[
+            object, DefinedClass
+        ] = {}  # by class, with the role if there is one
         self._run_kinds: dict[type, RunKind | None] = {}
         self._names_size = 0  # characters of all defined names
         self._new_definitions: dict[object, bytes] = {}  # for the value being packed
@@ -93,12 +95,12 @@ class Encoder:
     @property
     def classes(self) -> int:
         """The number of classes defined so far."""
-        return len(self._known)
+        return len(self._defined_classes)
 
     @property
     def definitions(self) -> bytes:
         """The packed definitions of these classes, in the order in which they were sent."""
-        return b"".join(known.definition for known in self._known.values())
+        return b"".join(defined.definition for defined in self._defined_classes.values())
 
     def pack(self, header: tuple[Any, ...], value: object) -> bytes:
         """Pack a message as `[*header, class id, payload]`, after the definitions that it needs.
@@ -108,12 +110,12 @@ class Encoder:
         """
         first_buffer = self._first_buffer = len(self.buffers)
         try:
-            known = self._known.get(type(value))
-            if known is None:
+            defined = self._defined_classes.get(type(value))
+            if defined is None:
                 packed: bytes = self._packer.pack([*header, *self._class_and_payload(value)])
             else:
                 # Most messages come this way, so it has no call that could be avoided.
-                class_id, read, shape, _, take = known
+                class_id, read, shape, _, take = defined
                 fields = None if take is None else take(value)
                 if fields is None:
                     fields = read(value)
@@ -182,8 +184,8 @@ class Encoder:
         does, and then packs none of them.
         """
         try:
-            known = self._known.get(cls) or self._find(cls)
-            class_id = 0 if known is None else known.class_id
+            defined = self._defined_classes.get(cls) or self._find(cls)
+            class_id = 0 if defined is None else defined.class_id
             packed: bytes = self._packer.pack([*header, class_id, fields])
             if self._new_definitions:
                 packed = b"".join((*self._new_definitions.values(), packed))
@@ -207,7 +209,7 @@ class Encoder:
         del self.buffers[first_buffer:]
         self._renew_packer()
         for key in self._new_definitions:
-            self._names_size -= self._known.pop(key).shape.names_size
+            self._names_size -= self._defined_classes.pop(key).shape.names_size
         self._new_definitions.clear()
 
     def _class_and_payload(self, value: object) -> tuple[int, Any]:
@@ -215,12 +217,12 @@ class Encoder:
         cls = type(value)
         if cls in SIMPLE:
             return 0, value
-        known = self._find(cls)
-        if known is None:
+        defined = self._find(cls)
+        if defined is None:
             return 0, self.lower(value, self._depth_max)
-        fields = known.read(value)
-        self._lower_fields(known.shape, fields, self._depth_max)
-        return known.class_id, fields
+        fields = defined.read(value)
+        self._lower_fields(defined.shape, fields, self._depth_max)
+        return defined.class_id, fields
 
     # The following methods are called by `_lowering`.
 
@@ -272,12 +274,12 @@ class Encoder:
 
     def _lower_message(self, value: Any, depth_left: int) -> Any:
         cls = type(value)
-        known = self._find(cls)
-        if known is None:
+        defined = self._find(cls)
+        if defined is None:
             return lowerer_for(cls, self._reference)(self, value, depth_left)
-        fields = known.read(value)
-        self._lower_fields(known.shape, fields, depth_left)
-        return [PACKED_MESSAGE, known.class_id, *fields]
+        fields = defined.read(value)
+        self._lower_fields(defined.shape, fields, depth_left)
+        return [PACKED_MESSAGE, defined.class_id, *fields]
 
     def _lower_fields(self, shape: Shape, fields: list[Any], depth_left: int) -> None:
         """Replace the fields of a message by their lowered forms."""
@@ -299,12 +301,12 @@ class Encoder:
             finally:
                 self.role = outer_role
 
-    def _find(self, cls: type) -> KnownClass | None:
-        """Return the entry of a message class, which is defined if it is new, or else None."""
+    def _find(self, cls: type) -> DefinedClass | None:
+        """Return a message class of this session, and define it if it is new. None for others."""
         key = cls if self.role is None else (cls, self.role)
-        return self._known.get(key) or self._define(cls, key)
+        return self._defined_classes.get(key) or self._define(cls, key)
 
-    def _define(self, cls: type, key: object) -> KnownClass | None:
+    def _define(self, cls: type, key: object) -> DefinedClass | None:
         lowerer = self._lowerers.get(cls)
         if lowerer not in (None, Encoder._lower_message) or self._is_reference(cls):
             return None
@@ -313,16 +315,18 @@ class Encoder:
             return None
         self._check_definition(shape)
         take = None if kind is None else kind.take
-        class_id = len(self._known) + 1
+        class_id = len(self._defined_classes) + 1
         parts = [sent_name(shape), shape.kind, [*shape.field_names], [*shape.optional_indexes]]
-        known = KnownClass(class_id, shape.read, shape, self._packer.pack({class_id: parts}), take)
-        self._add(key, known)
-        return known
+        defined = DefinedClass(
+            class_id, shape.read, shape, self._packer.pack({class_id: parts}), take
+        )
+        self._add(key, defined)
+        return defined
 
-    def _add(self, key: object, known: KnownClass) -> None:
-        self._known[key] = known
-        self._new_definitions[key] = known.definition
-        self._names_size += known.shape.names_size
+    def _add(self, key: object, defined: DefinedClass) -> None:
+        self._defined_classes[key] = defined
+        self._new_definitions[key] = defined.definition
+        self._names_size += defined.shape.names_size
 
     def _shape_and_kind(self, cls: type) -> tuple[Shape | None, RunKind | None]:
         """Return how a class is sent in the current role, and how its values are added to a run."""
@@ -345,7 +349,7 @@ class Encoder:
         invalid_names = [
             name for name in shape.names if len(name) > limits.name_max or not name.isprintable()
         ]
-        if len(self._known) >= limits.definitions_max:
+        if len(self._defined_classes) >= limits.definitions_max:
             reason = f"more than {limits.definitions_max} message classes in one session"
         elif len(shape.fields) > limits.fields_max:
             reason = f"{len(shape.fields)} fields: fields_max is {limits.fields_max}"

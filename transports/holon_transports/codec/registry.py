@@ -2,9 +2,8 @@
 
 Rules: a class is allowed because it was registered in this process, or because the type hint of a
 flow, or of a field of an allowed class, names it. Received bytes never cause a lookup by module or
-an import.
-Registering a class again under the same module and name (a notebook cell, a reloaded test) replaces
-it.
+an import. Registering a class again under the same module and name (a notebook cell, a reloaded
+test) replaces it.
 
 A class is sent under its wire name, and is found under three kinds of names: its wire name, its
 aliases, and its module and qualified name. Older versions of a program have sent and stored the
@@ -47,6 +46,7 @@ def _name_for(cls: type) -> str:
 
 
 def _origin(cls: type) -> tuple[str, str]:
+    """Return what two versions of one class have in common."""
     # Compare by file, since a module can be loaded twice: as a script, and by its name.
     module = sys.modules.get(cls.__module__)
     return getattr(module, "__file__", None) or cls.__module__, cls.__qualname__
@@ -58,7 +58,7 @@ class Registry:
     def __init__(self) -> None:
         self._by_name: dict[str, type] = {}
         self._aliases: dict[str, type] = {}
-        self._places: dict[str, type] = {}  # by module and qualified name, if that is not the name
+        self._places: dict[str, type] = {}  # by module and qualified name
         self._hinted: dict[tuple[str, str], type] = {}  # named by flows; by module and name
         self._only_hinted: set[str] = set()  # wire names of those that nothing else has allowed
         self._shapes: dict[type, Shape] = {}
@@ -78,8 +78,10 @@ class Registry:
                 " a named tuple"
             )
         name = name or _name_for(cls)
-        others = _checked(cls.__dict__.get("__wire_aliases__", ()) if aliases is None else aliases)
-        for wanted in (name, *others):
+        if aliases is None:
+            aliases = cls.__dict__.get("__wire_aliases__", ())
+        aliases = _checked(aliases)
+        for wanted in (name, *aliases):
             present = self._by_name.get(wanted) or self._aliases.get(wanted)
             if present is not None and _origin(present) != _origin(cls):
                 raise ConfigError(
@@ -87,9 +89,9 @@ class Registry:
                     " of them another name"
                 )
         cls.__wire_name__ = name  # type: ignore[attr-defined]  # read through wire_name()
-        cls.__wire_aliases__ = others  # type: ignore[attr-defined]
-        for alias in others:
-            self._by_name.pop(alias, None)  # an earlier version of the class
+        cls.__wire_aliases__ = aliases  # type: ignore[attr-defined]
+        for alias in aliases:
+            self._by_name.pop(alias, None)  # An earlier version of the class may have had it.
             self._aliases[alias] = cls
         self._aliases.pop(name, None)
         self._only_hinted.discard(name)
@@ -110,7 +112,7 @@ class Registry:
             if self._named(name) is not None:
                 return
             self._only_hinted.add(name)
-        self._name(name, cls)
+        self._set_name(name, cls)
 
     def add_hints(self, hints: Iterable[Any]) -> None:
         """Allow the `allowed_classes` of some hints."""
@@ -133,24 +135,29 @@ class Registry:
         self._unresolved = [cls for cls in self._unresolved if not is_outdated(cls)]
         self.generation += 1
 
-    def _name(self, name: str, cls: type) -> None:
+    def _set_name(self, name: str, cls: type) -> None:
         self._shapes.pop(self._by_name.get(name, cls), None)
         self._by_name[name] = cls
         for place in (stable_name(cls), *former_names(cls)):
             self._places[place] = cls
 
     def _put(self, name: str, cls: type) -> None:
-        self._name(name, cls)
+        """Allow a class, and later also those that its hints name."""
+        self._set_name(name, cls)
         self._unexplored.append(cls)
-        self._unexplored += self._unresolved
+        self._unexplored += self._unresolved  # The new class may be the one that they name.
         self._unresolved.clear()
         self.generation += 1
 
     def find(self, name: str) -> type | None:
         """Return the class that has a name, of any of the three kinds, or None."""
-        found = self._named(name) or self._places.get(name)
-        found = found or next(filter(None, map(self._places.get, other_spellings(name))), None)
-        return found or closest(name, list(self._hinted.values()))
+        cls = self._named(name) or self._places.get(name)
+        if cls is not None:
+            return cls
+        for spelling in other_spellings(name):
+            if spelling in self._places:
+                return self._places[spelling]
+        return closest(name, list(self._hinted.values()))
 
     def _named(self, name: str) -> type | None:
         if name not in self._by_name:
@@ -176,7 +183,9 @@ class Registry:
         if present is None:
             name = script_name(cls) or name
             present = self._by_name.get(name)
-        return name if present is not None and _origin(present) == _origin(cls) else None
+        if present is None or _origin(present) != _origin(cls):
+            return None
+        return name
 
     def shape(self, cls: type) -> Shape:
         """Return the shape of an allowed class. Raises `CodecError` if its values cannot be read
@@ -230,25 +239,26 @@ def hinted_classes(hints: Iterable[Any]) -> list[type]:
     """Return the user's classes that can be messages, and that hints name directly or through the
     fields of such classes.
     """
-    found: dict[type, None] = {}
+    classes: dict[type, None] = {}  # a set that keeps its order
     pending = list(hints)
     while pending:
         for cls in reached_classes(pending.pop()):
-            if cls not in found and not cls.__module__.startswith("holon_actors."):
-                found[cls] = None
+            if cls not in classes and not cls.__module__.startswith("holon_actors."):
+                classes[cls] = None
                 pending += field_hints(cls)
-    return list(filter(is_serializable, found))
+    return list(filter(is_serializable, classes))
 
 
 def allowed_classes(hints: Iterable[Any]) -> list[type]:
     """Return the classes that hints allow: their `hinted_classes`, and the model `Page` for
     `Page[Item]`, as type checkers accept that.
     """
-    found: list[type] = []
+    classes: list[type] = []
     for hint in hints:
-        with suppress(Exception):  # a lazy alias may raise anything
-            found += hinted_classes([hint])
-    return list(dict.fromkeys([*found, *filter(None, map(generic_origin, found))]))
+        with suppress(Exception):  # A lazy alias may raise anything.
+            classes += hinted_classes([hint])
+    origins = filter(None, map(generic_origin, classes))
+    return list(dict.fromkeys([*classes, *origins]))
 
 
 def _checked(aliases: Iterable[Any]) -> tuple[str, ...]:

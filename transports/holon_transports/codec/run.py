@@ -1,4 +1,4 @@
-"""Packs many messages of one class as one item: `[*header, class id, fields of all messages]`.
+"""Packs a *run*, many messages of one class, as one item: `[*header, class id, all their fields]`.
 
 Most messages hold a few small immutable values, and many are sent in a row. `tell` reads the fields
 of such a message, which makes a copy, and the fields of many messages are packed together later. A
@@ -77,8 +77,9 @@ def kind_of_values(cls: type) -> RunKind | None:
 
 @lru_cache  # every link asks for its classes, and compiling takes a millisecond
 def _generated(sources: tuple[str, ...], accepted: tuple[frozenset[type], ...]) -> RunKind:
-    """Generate the functions as one would write them by hand: a loop over the fields takes three
-    times as long.
+    """Generate the functions without a loop over the fields, which takes three times as long.
+
+    `sources` are the expressions that read the fields, and `accepted` the types that each may have.
     """
     values = [f"f{index}" for index in range(len(sources))]
     reads = [f"{value} = {source}" for value, source in zip(values, sources, strict=True)]
@@ -102,6 +103,7 @@ def _generated(sources: tuple[str, ...], accepted: tuple[frozenset[type], ...]) 
 
 
 def _checked(reads: list[str], tests: list[str], otherwise: str) -> list[str]:
+    """Return lines of code that read and test the fields, and return `otherwise` on a failure."""
     return [
         " try:",
         *(f"  {read}" for read in (reads or ["pass"])),

@@ -58,6 +58,7 @@ __all__ = [
 
 # The first bytes of small integers, nil, booleans, floats and other integers in MessagePack.
 _SCALAR_CODES = frozenset({*range(0x80), *range(0xE0, 0x100), 0xC0, 0xC2, 0xC3, *range(0xCB, 0xD4)})
+_SCALAR_STARTS = frozenset(CLASSLESS + bytes([code]) for code in _SCALAR_CODES)
 _SCALAR_BYTES_MAX = len(CLASSLESS) + 9
 
 # An encoder or a decoder that is in use is not here, which makes them safe for threads and for
@@ -121,7 +122,7 @@ def decode(
 
     With an `audience`, a dict that stands for an object has only what its class shows to that.
     """
-    if 2 < len(data) <= _SCALAR_BYTES_MAX and data[:2] == CLASSLESS and data[2] in _SCALAR_CODES:
+    if len(data) <= _SCALAR_BYTES_MAX and bytes(data[:3]) in _SCALAR_STARTS:
         try:
             _, scalar = msgpack.unpackb(data)
         except ValueError as error:
@@ -129,7 +130,7 @@ def decode(
         return scalar
 
     new_flat_definition = None
-    if type(data) is bytes and len(data) <= _FLAT_BYTES_MAX and classes in _RESTORING:
+    if classes in _RESTORING and type(data) is bytes and len(data) <= _FLAT_BYTES_MAX:
         flat_definition, _, packed_fields = data.partition(_BEFORE_FLAT_FIELDS)
         record = _flat_records.get((flat_definition, REGISTRY.generation))
         if record is None:
@@ -149,8 +150,8 @@ def decode(
     value = decoder.value(class_id, payload)
     if new_flat_definition is not None and len(definitions) == 1 and class_id == 1:
         # A string in the definition may contain the bytes at which `data` was split.
-        start = new_flat_definition + _BEFORE_FLAT_FIELDS
-        is_split_right = start == msgpack.packb(definitions[0]) + _ITEM_OF_FIRST_CLASS
+        before_fields = msgpack.packb(*definitions) + _ITEM_OF_FIRST_CLASS
+        is_split_right = before_fields == new_flat_definition + _BEFORE_FLAT_FIELDS
         cls: type = type(value)
         if is_split_right and _is_flat(decoder, cls):
             _keep(_flat_records, (new_flat_definition, generation), record_of(cls))
@@ -222,7 +223,10 @@ def _definitions_of(data: Buffer) -> list[Any]:
     if data[:2] == CLASSLESS:
         return []
     *definitions, _ = _objects_of(data)
-    return [parts for by_class_id in definitions for parts in by_class_id.values()]
+    classes: list[Any] = []
+    for by_class_id in definitions:
+        classes += by_class_id.values()
+    return classes
 
 
 def _objects_of(data: Buffer) -> list[Any]:
@@ -234,7 +238,8 @@ def _objects_of(data: Buffer) -> list[Any]:
     objects = unframer.objects(data)
     _idle_unframers.append(unframer)
     item_count = [*map(type, objects)].count(list)
-    if item_count != 1 or type(objects[-1]) is not list or len(objects[-1]) != 2:
+    item = objects[-1]
+    if item_count != 1 or type(item) is not list or len(item) != 2:
         raise CodecError(f"expected one value, got {item_count}")
     return objects
 

@@ -1,0 +1,88 @@
+"""Converts exceptions to the bytes in a store, and back.
+
+An exception is stored as its `ErrorRecord`, the form in which nodes send errors to each other,
+after one byte with the number of the format.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from textwrap import indent
+
+from holon_transports import CodecError
+from holon_transports.codec import dumps, loads
+
+from holon_actors.actors.remote.error_records import ErrorRecord, record_of, restored
+
+# The first byte of every stored value and exception.
+FORMAT = 1
+
+# The keys of a record that hold an earlier exception, and what Python's traceback says of each.
+_LINKS = {
+    "cause": "The above exception was the direct cause of the following exception:",
+    "context": "During handling of the above exception, another exception occurred:",
+}
+
+
+def check_format(data: bytes) -> None:
+    """Raise `CodecError` unless this release can read a stored value or exception."""
+    if len(data) < 2 or data[0] == 0:
+        raise CodecError("the bytes are not a stored value")
+    if data[0] > FORMAT:
+        raise CodecError(
+            f"the value is stored in format {data[0]}, and this release reads format {FORMAT}:"
+            " upgrade to a newer Holon"
+        )
+
+
+def dump_error(error: BaseException) -> bytes:
+    """Return the bytes of any exception. Details beyond about 1 MB are left out."""
+    return bytes((FORMAT,)) + dumps(record_of(error))
+
+
+def load_error(data: bytes) -> Exception:
+    """Return a stored exception, with its traceback as a note.
+
+    If its class is not loaded, or is not an `Exception`, it gets a class of the same name that is
+    derived from the nearest base that is. Raises `CodecError` for bytes of another format.
+    """
+    return restored(_record_in(data))
+
+
+def error_text(data: bytes) -> str:
+    """Return the class and message of a stored exception, such as "ValueError: no such order"."""
+    return _headline(_record_in(data))
+
+
+def error_traceback(data: bytes) -> str:
+    """Return the traceback of a stored exception, with its notes, causes and members."""
+    return "".join(_traceback_parts(_record_in(data)))
+
+
+def _record_in(data: bytes) -> ErrorRecord:
+    check_format(data)
+    record = loads(data[1:])
+    if type(record) is not dict or not {"classes", "text"} <= record.keys():
+        raise CodecError("the bytes are not a stored exception")
+    return record
+
+
+def _headline(record: ErrorRecord) -> str:
+    own_class, *_bases = record["classes"]
+    _module, qualified_name, *_ = own_class
+    name: str = qualified_name.rpartition(".")[-1]
+    return f"{name}: {record['text']}" if record["text"] else name
+
+
+def _traceback_parts(record: ErrorRecord) -> Iterator[str]:
+    for link, sentence in _LINKS.items():
+        if link in record:
+            yield from _traceback_parts(record[link])
+            yield f"\n{sentence}\n\n"
+    if "frames" in record:
+        yield f"Traceback (most recent call last):\n{record['frames']}"
+    for line in (_headline(record), *record.get("notes", ())):
+        yield f"{line}\n"
+    for number, member in enumerate(record.get("members", ()), 1):
+        yield f"  +---- {number} ----\n"
+        yield indent("".join(_traceback_parts(member)), "  | ")
