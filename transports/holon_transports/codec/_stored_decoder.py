@@ -29,9 +29,9 @@ from holon_transports.codec._records import (
 from holon_transports.codec._rows import BULK_MIN
 from holon_transports.codec._scripts import closest, same_named
 from holon_transports.codec._shapes import is_created_normally
-from holon_transports.codec._stored_encoder import STORED_LIMITS, stored_name
+from holon_transports.codec._stored_encoder import REGISTRY_LOCK, STORED_LIMITS, stored_name
 from holon_transports.codec.decoder import Decoder
-from holon_transports.codec.registry import REGISTRY, REGISTRY_LOCK
+from holon_transports.codec.registry import REGISTRY
 from holon_transports.errors import CodecError
 from holon_transports.transport import Buffer
 

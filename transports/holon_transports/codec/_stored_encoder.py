@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import datetime as dt
 import sys
+import threading
 from collections.abc import Iterable
 from functools import lru_cache
 from itertools import chain, repeat
@@ -25,8 +26,11 @@ from holon_transports.codec._shapes import Field, Shape, is_serializable
 from holon_transports.codec.adapters import adapter_for
 from holon_transports.codec.encoder import DefinedClass, Encoder
 from holon_transports.codec.limits import Limits
-from holon_transports.codec.registry import REGISTRY, REGISTRY_LOCK, wire_name
+from holon_transports.codec.registry import REGISTRY, wire_name
 from holon_transports.errors import CodecError
+
+# Held while the registry is changed or searched for stored values.
+REGISTRY_LOCK = threading.RLock()
 
 STORED_LIMITS = Limits(
     depth_max=100,

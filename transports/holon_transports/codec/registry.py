@@ -17,7 +17,6 @@ A process has one list, `REGISTRY`, as classes belong to the whole process too.
 from __future__ import annotations
 
 import sys
-import threading
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Any, TypeVar
@@ -30,9 +29,6 @@ from holon_transports.codec._scripts import closest, is_script_name, script_name
 from holon_transports.codec._shapes import Shape, is_serializable, shape_of
 
 C = TypeVar("C", bound=type)
-
-# Held while several threads may change or search a registry.
-REGISTRY_LOCK = threading.RLock()
 
 
 def wire_name(cls: type) -> str | None:
@@ -64,7 +60,6 @@ class Registry:
         self._shapes: dict[type, Shape] = {}
         self._unexplored: list[type] = []  # classes whose hints have not been followed yet
         self._unresolved: list[type] = []  # classes with a hint that cannot be resolved yet
-        self._is_exploring = False
         # Changes with the list, so that users of the list can refresh what they derived.
         self.generation = 0
 
@@ -207,16 +202,15 @@ class Registry:
         """Allow the classes that the hints of allowed classes name, directly or through other
         classes.
         """
-        if not self._unexplored and not self._is_exploring:
-            return
-        # A second thread has to wait, or it would miss a class that the first is about to allow.
-        with REGISTRY_LOCK:
-            self._is_exploring = True
-            try:
-                while self._unexplored:
-                    self._follow_hints(self._unexplored.pop())
-            finally:
-                self._is_exploring = False
+        while self._unexplored:
+            # A class stays in the list until its hints are followed. Another thread then repeats
+            # that work, and does not miss a class that this one is about to allow.
+            for owner in self._unexplored[-1:]:
+                try:
+                    self._follow_hints(owner)
+                finally:
+                    with suppress(ValueError):  # The other thread has removed it.
+                        self._unexplored.remove(owner)
 
     def _follow_hints(self, owner: type) -> None:
         hints, are_all_resolved = resolved_hints(owner)

@@ -31,8 +31,13 @@ from holon_transports.codec._stored_decoder import (
     record_named,
     subclasses,
 )
-from holon_transports.codec._stored_encoder import STORED_LIMITS, StoredEncoder, stored_name
-from holon_transports.codec.registry import REGISTRY, REGISTRY_LOCK
+from holon_transports.codec._stored_encoder import (
+    REGISTRY_LOCK,
+    STORED_LIMITS,
+    StoredEncoder,
+    stored_name,
+)
+from holon_transports.codec.registry import REGISTRY
 from holon_transports.errors import CodecError
 from holon_transports.transport import Buffer
 
