@@ -33,7 +33,7 @@ from holon_actors import (
     message,
     remotable,
 )
-from holon_actors.actors.kernel import _thread_asks
+from holon_actors.actors.kernel.asks import thread_asks
 from holon_actors.blocking import ActorSystem, BlockedLoop, Debugger, Engine, _loop
 from tests.actors.kit import PATIENT
 from tests.support.forks import in_fork
@@ -388,7 +388,7 @@ def test_a_ctrl_c_ends_the_wait_for_an_answer() -> None:
 def test_a_ctrl_c_right_after_the_message_was_sent_ends_the_ask(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    post, asks = _thread_asks.post_ask, []
+    post, asks = thread_asks.post_ask, []
 
     def post_and_interrupt(*arguments: Any) -> None:
         post(*arguments)
@@ -398,7 +398,7 @@ def test_a_ctrl_c_right_after_the_message_was_sent_ends_the_ask(
     with ActorSystem("bank", **PATIENT) as system:
         account = system.spawn(Account)
         with monkeypatch.context() as patch:
-            patch.setattr(_thread_asks, "post_ask", post_and_interrupt)
+            patch.setattr(thread_asks, "post_ask", post_and_interrupt)
             with pytest.raises(KeyboardInterrupt):
                 account.ask(Never())
         account.send(Balance())  # after all that the event loop was told before

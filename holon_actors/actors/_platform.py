@@ -17,12 +17,12 @@ from typing import TYPE_CHECKING, ClassVar, Protocol
 from holon_transports.inproc import InprocHub
 from holon_transports.transport import Transport
 
-from holon_actors.actors.kernel._asks import AskDeadlines
-from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._dispatcher import Dispatcher, LoopWatchdog
-from holon_actors.actors.kernel._log import KernelLog
 from holon_actors.actors.kernel._tasks import HandlerTasks, TaskStarter
-from holon_actors.actors.kernel._threads import ThreadCell
+from holon_actors.actors.kernel.asks.deadlines import AskDeadlines
+from holon_actors.actors.kernel.cells.cell import Cell
+from holon_actors.actors.kernel.cells.thread_cell import ThreadCell
+from holon_actors.actors.kernel.dispatcher import Dispatcher, LoopWatchdog
+from holon_actors.actors.kernel.inspection.log import KernelLog
 from holon_actors.errors import ConfigError
 from holon_actors.util.forks import new_rng
 

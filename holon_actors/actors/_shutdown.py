@@ -9,14 +9,14 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 
-from holon_actors.actors.kernel import _lifecycle
-from holon_actors.actors.kernel._overdue import abandon
+from holon_actors.actors.kernel.lifecycle import transitions
+from holon_actors.actors.kernel.lifecycle.overdue import abandon
 from holon_actors.actors.kernel.reasons import STOPPED
 from holon_actors.actors.kernel.snapshot import take_snapshot
 from holon_actors.util.wire_names import wire_named
 
 if TYPE_CHECKING:
-    from holon_actors.actors.kernel._cell import Cell
+    from holon_actors.actors.kernel.cells.cell import Cell
     from holon_actors.actors.system import ActorSystem
 
 
@@ -84,10 +84,10 @@ async def _stop_all(system: ActorSystem, timeout_s: float) -> ShutdownReport:
     await system.cluster._depart(timeout_s)
     before = [snapshot.path for snapshot in take_snapshot(system._user, 0.0)]
     user = system._user
-    _lifecycle.stop(user, STOPPED)
+    transitions.stop(user, STOPPED)
     try:
         async with asyncio.timeout(timeout_s):
-            await _lifecycle.until_gone(user)
+            await transitions.until_gone(user)
             await system._threads.wait_ended(system.loop)
     except TimeoutError:
         late.update(snapshot.path for snapshot in take_snapshot(user, 0.0))
@@ -109,28 +109,28 @@ async def _stop_all(system: ActorSystem, timeout_s: float) -> ShutdownReport:
 
 
 async def _stop_own(own: Cell) -> None:
-    _lifecycle.stop(own, STOPPED)
+    transitions.stop(own, STOPPED)
     try:
         async with asyncio.timeout(_ACKNOWLEDGE_S):
-            await _lifecycle.until_gone(own)
+            await transitions.until_gone(own)
     except TimeoutError:
-        _lifecycle.kill(own)
+        transitions.kill(own)
         abandon(own)
 
 
 async def _kill_all(system: ActorSystem) -> None:
     for _ in range(_KILLS):  # a handler may ignore a cancellation
-        _lifecycle.kill(system._user)
+        transitions.kill(system._user)
         try:
             async with asyncio.timeout(_FINALLY_S):
-                await _lifecycle.until_gone(system._user)
+                await transitions.until_gone(system._user)
         except TimeoutError:
             continue
         return
     abandon(system._user)
     try:
         async with asyncio.timeout(_FINALLY_S):
-            await _lifecycle.until_gone(system._user)
+            await transitions.until_gone(system._user)
     except TimeoutError:
         return  # a hook ignores cancellations; its actor is reported as abandoned
 

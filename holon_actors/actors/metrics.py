@@ -9,9 +9,9 @@ from collections import defaultdict
 from typing import TYPE_CHECKING
 
 from holon_actors.actors.kernel import reasons
-from holon_actors.actors.kernel._dispatcher import BOUNDS_S, HandlerTimes
-from holon_actors.actors.kernel._inspect import oldest_arrival
-from holon_actors.actors.kernel._observed import measure
+from holon_actors.actors.kernel.dispatcher import BOUNDS_S, HandlerTimes
+from holon_actors.actors.kernel.inspection.backlog import oldest_arrival
+from holon_actors.actors.kernel.inspection.observed import measure
 from holon_actors.actors.remote.session import Phase
 from holon_actors.telemetry.metric_values import Distribution, Metric, Readings
 from holon_actors.telemetry.store_losses import read_losses

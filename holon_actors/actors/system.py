@@ -16,19 +16,18 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar
 from holon_actors.actors._platform import Platform, platform_of
 from holon_actors.actors._shutdown import ShutdownReport, start_shutdown
 from holon_actors.actors.cluster.cluster import Cluster
-from holon_actors.actors.kernel import _spawn, _steps
-from holon_actors.actors.kernel._asks import AskDeadlines
-from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._current_system import enter_system, leave_system
-from holon_actors.actors.kernel._forked import mark_in_forks
-from holon_actors.actors.kernel._log import KernelLog
-from holon_actors.actors.kernel._system_base import SystemBase
-from holon_actors.actors.kernel._threads import Threads
 from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.address import Address, check_name
+from holon_actors.actors.kernel.asks.deadlines import AskDeadlines
+from holon_actors.actors.kernel.cells.cell import Cell
+from holon_actors.actors.kernel.cells.thread_cell import Threads
 from holon_actors.actors.kernel.component import ALWAYS_RESTART
+from holon_actors.actors.kernel.current_system import enter_system, leave_system
 from holon_actors.actors.kernel.events import Events
+from holon_actors.actors.kernel.forked import mark_in_forks
 from holon_actors.actors.kernel.groups import Groups
+from holon_actors.actors.kernel.inspection.log import KernelLog
+from holon_actors.actors.kernel.lifecycle import hooks, spawning
 from holon_actors.actors.kernel.mailbox import Mailbox, Unbounded
 from holon_actors.actors.kernel.pools import PerNode, PoolRef, spawn_pool
 from holon_actors.actors.kernel.ref import ActorRef, DeadRef
@@ -36,6 +35,7 @@ from holon_actors.actors.kernel.routing import Routing
 from holon_actors.actors.kernel.snapshot import ActorSnapshot, SystemStatistics, take_snapshot
 from holon_actors.actors.kernel.supervision import OneForOne, Strategy
 from holon_actors.actors.kernel.supervisor import Child  # noqa: F401  # peers may send it
+from holon_actors.actors.kernel.system_base import SystemBase
 from holon_actors.actors.process import errors  # noqa: F401  # peers may send them
 from holon_actors.actors.remote.local import PathRef
 from holon_actors.actors.remote.settings import HEARTBEAT_S, LinkSettings, checked_labels, settled
@@ -185,7 +185,7 @@ class ActorSystem(SystemBase):
         another node, or `ActorStopped` if the system is shutting down.
         """
         self._bind()
-        options = _spawn.options(name, mailbox, dispatcher, supervision)
+        options = spawning.options(name, mailbox, dispatcher, supervision)
         return self._spawn_below(self._user, cls, args, kwargs, options)
 
     def spawn_pool(
@@ -408,7 +408,7 @@ class ActorSystem(SystemBase):
     def _root(self, name: str) -> Cell:
         policy = self._policy if name == "user" else ALWAYS_RESTART
         root = Cell(self, None, name, _Guardian, (), None, Unbounded(), policy)
-        _steps.build(root)
+        hooks.build(root)
         return root
 
     def _spawn_own(self, cls: type[Actor], *args: Any, name: str, **kwargs: Any) -> ActorRef[Any]:
@@ -417,8 +417,8 @@ class ActorSystem(SystemBase):
         if self._own is None:
             self._own = self._root("system")
         self._own_spawned += 1
-        options = _spawn.options(name, None, "loop", None)
-        return _spawn.spawn(self._own, cls, args, kwargs or None, options)
+        options = spawning.options(name, None, "loop", None)
+        return spawning.spawn(self._own, cls, args, kwargs or None, options)
 
     def _listen(self, url: str) -> None:
         try:

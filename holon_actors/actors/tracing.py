@@ -6,10 +6,10 @@ from contextvars import ContextVar
 from functools import cache
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._observed import use_tracer
-from holon_actors.actors.kernel._threads import ThreadCell
-from holon_actors.actors.kernel._traced import TracedCell, TracedThreadCell
+from holon_actors.actors.kernel.cells.cell import Cell
+from holon_actors.actors.kernel.cells.thread_cell import ThreadCell
+from holon_actors.actors.kernel.inspection.observed import use_tracer
+from holon_actors.actors.kernel.inspection.traced import TracedCell, TracedThreadCell
 from holon_actors.actors.process.cell import ProcessCell
 from holon_actors.actors.remote.traced_messages import tell_of
 from holon_actors.telemetry.tracer import Tracer, current_tracer

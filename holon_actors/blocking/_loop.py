@@ -14,7 +14,7 @@ from types import TracebackType
 from typing import Any, ClassVar, Self, TypeVar
 
 from holon_actors.actors import SystemNotRunning
-from holon_actors.actors.kernel.construction import release_loop
+from holon_actors.actors.kernel.lifecycle.construction import release_loop
 from holon_actors.errors import HolonError
 from holon_actors.util.green_threads import new_event_loop
 from holon_actors.util.wire_names import wire_named

@@ -24,7 +24,7 @@ from weakref import WeakSet
 
 from holon_actors.actors import ActorRef, ActorSystem, OneForOne, SystemNotRunning
 from holon_actors.actors.kernel.component import Component
-from holon_actors.actors.kernel.construction import release_loop
+from holon_actors.actors.kernel.lifecycle.construction import release_loop
 from holon_actors.actors.system import is_simulated
 from holon_actors.flows import Flow, Isolation, ResourceError
 from holon_actors.flows.durations import Duration

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, overload
 
-from holon_actors.actors.kernel._cell import Cell
+from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.testing._kernel.recording import Note
 from holon_actors.testing._text.describe import describe, describe_ref

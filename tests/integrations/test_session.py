@@ -580,7 +580,7 @@ async def test_a_key_waits_for_a_thread_that_has_timed_out(
 ):
     monkeypatch.setattr("holon_actors.integrations.consuming.liveness.STUCK_S", 10 * HOUR_S)
     # Records are also submitted after a skip, so the engine needs the clock that the test moves.
-    monkeypatch.setattr("holon_actors.actors.kernel._dispatcher._clock_of", lambda loop: loop.time)
+    monkeypatch.setattr("holon_actors.actors.kernel.dispatcher._clock_of", lambda loop: loop.time)
     clock, has_started, may_return, written = LoopClock(), threading.Event(), threading.Event(), []
 
     @flow(idempotent=idempotent)

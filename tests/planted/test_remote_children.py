@@ -7,19 +7,20 @@ import pytest
 
 from holon_actors import Directive, OneForAll, OneForOne, PerNode, Remote
 from holon_actors.actors.cluster.groups import ClusterGroups
-from holon_actors.actors.kernel import _lifecycle, _node_pool
-from holon_actors.actors.kernel._cell_base import spill
-from holon_actors.actors.kernel._forwarding_cell import ForwardingCell
-from holon_actors.actors.kernel._guest_cell import GuestCell
-from holon_actors.actors.kernel._node_pool import NodePoolCell
+from holon_actors.actors.kernel.cells import node_pool
+from holon_actors.actors.kernel.cells.cell_base import spill
+from holon_actors.actors.kernel.cells.forwarding_cell import ForwardingCell
+from holon_actors.actors.kernel.cells.guest_cell import GuestCell
+from holon_actors.actors.kernel.cells.node_pool import NodePoolCell
 from holon_actors.actors.kernel.events import LinkBusy
+from holon_actors.actors.kernel.lifecycle import transitions
 from holon_actors.actors.placement import wire
 from holon_actors.actors.placement.cell import RemoteCell, _Proxy
 from holon_actors.actors.placement.decisions import WINDOW_MAX, Loads, Window
-from holon_actors.actors.placement.guest import Guest
+from holon_actors.actors.placement.home_side import Stay
 from holon_actors.actors.placement.host_link import HostLink
+from holon_actors.actors.placement.host_side import Guest
 from holon_actors.actors.placement.hosts import Hosts, _Candidate
-from holon_actors.actors.placement.stay import Stay
 from holon_actors.testing import Simulation
 from tests.actors.trees import remote_world
 from tests.actors.trees.remote_plans import WINDOW_S, RemotePlan, decide
@@ -174,7 +175,7 @@ def test_an_instance_that_outlives_the_link_to_its_home_is_found(monkeypatch):
 
 def test_a_shutdown_that_is_a_failure_is_found(monkeypatch):
     def fail(cell):
-        _lifecycle.fail(cell, ValueError(Directive.RESTART.value))
+        transitions.fail(cell, ValueError(Directive.RESTART.value))
 
     monkeypatch.setattr(RemoteCell, "host_leaves", fail)
     assert_reported("a shutdown is a failure", "host_shuts_down")
@@ -258,10 +259,10 @@ def test_a_new_host_without_workers_is_found(wrap):
 
 
 def test_a_new_host_without_its_share_of_the_backlog_is_found(wrap):
-    wrap(_node_pool, "level", lambda level, queues, more: level(queues[:1], more))
+    wrap(node_pool, "level", lambda level, queues, more: level(queues[:1], more))
     assert_reported("takes only", "host_joins", pool)
 
 
 def test_a_backlog_that_is_lost_with_its_worker_is_found(monkeypatch):
-    monkeypatch.setattr(_node_pool, "take_pooled", lambda queue: [])
+    monkeypatch.setattr(node_pool, "take_pooled", lambda queue: [])
     assert_reported("a shutdown loses", "host_shuts_down", pool)

@@ -2,16 +2,10 @@
 
 from dataclasses import replace
 
-from holon_actors.actors.kernel import (
-    _lifecycle,
-    _ordering,
-    _overdue,
-    _termination,
-    pools,
-    supervisor,
-)
-from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._shutdown_limit import abandon_task
+from holon_actors.actors.kernel import pools, supervisor
+from holon_actors.actors.kernel.cells.cell import Cell
+from holon_actors.actors.kernel.lifecycle import ordering, overdue, termination, transitions
+from holon_actors.actors.kernel.lifecycle.shutdown_limit import abandon_task
 from holon_actors.actors.kernel.reply import DeferredReply
 from holon_actors.actors.kernel.supervision import Directive, FailureDecision, judge
 from holon_actors.testing import UnhandledErrors
@@ -33,7 +27,7 @@ def do_nothing(*args):
 
 
 def test_a_timer_that_outlives_its_instance_is_found(monkeypatch):
-    monkeypatch.setattr(_lifecycle, "leave_instance", do_nothing)
+    monkeypatch.setattr(transitions, "leave_instance", do_nothing)
     assert_reported("of an old instance", actions=["periodic timer", "fail"])
 
 
@@ -46,17 +40,17 @@ def test_a_start_before_the_previous_child_is_ready_is_found(monkeypatch):
     async def do_not_wait(*args):
         pass
 
-    monkeypatch.setattr(_ordering.OrderedRestart, "_wait_until_ready", do_not_wait)
+    monkeypatch.setattr(ordering.OrderedRestart, "_wait_until_ready", do_not_wait)
     assert_reported("starts out of order")
 
 
 def test_a_stop_of_the_oldest_child_first_is_found(monkeypatch):
-    monkeypatch.setattr(_lifecycle, "youngest_first", Cell._ordered_children)
+    monkeypatch.setattr(transitions, "youngest_first", Cell._ordered_children)
     assert_reported("stops out of order")
 
 
 def test_a_stop_without_a_time_limit_is_found(monkeypatch):
-    monkeypatch.setattr(_overdue, "set_timer", do_nothing)
+    monkeypatch.setattr(overdue, "set_timer", do_nothing)
     assert_reported("too late", actions=["hang"], disturbances=["tell", "stop"])
 
 
@@ -65,19 +59,19 @@ def test_a_hook_that_runs_during_a_handler_is_found(monkeypatch):
         if cell._task is not None and cell._current is not None:
             abandon_task(cell)
         else:
-            _overdue.limit_if_ending(cell)
+            overdue.limit_if_ending(cell)
 
-    monkeypatch.setattr(_lifecycle, "limit_if_ending", do_not_wait)
+    monkeypatch.setattr(transitions, "limit_if_ending", do_not_wait)
     assert_reported("two at once", actions=["hang"], disturbances=["tell", "stop"])
 
 
 def test_a_restart_that_never_starts_the_new_instance_is_found(monkeypatch):
-    monkeypatch.setattr(_ordering, "_may_start", lambda cell: False)
+    monkeypatch.setattr(ordering, "_may_start", lambda cell: False)
     assert_reported("stuck", actions=["fail"], disturbances=["tell"])
 
 
 def test_unread_messages_that_become_no_dead_letters_are_found(monkeypatch):
-    monkeypatch.setattr(_termination, "_reject_queue", do_nothing)
+    monkeypatch.setattr(termination, "_reject_queue", do_nothing)
     assert_reported("not exactly once", actions=["hang"], disturbances=["tell", "tell", "kill"])
 
 
@@ -87,8 +81,8 @@ def test_a_message_that_is_handled_again_after_its_failure_is_found(monkeypatch)
             cell.tell(message)
         fail(cell, error, message)
 
-    fail = _lifecycle.fail
-    monkeypatch.setattr(_lifecycle, "fail", retry)
+    fail = transitions.fail
+    monkeypatch.setattr(transitions, "fail", retry)
     assert_reported("not exactly once", actions=["fail"], disturbances=["tell"])
 
 
@@ -113,13 +107,13 @@ def test_context_variables_that_outlive_their_instance_are_found(monkeypatch):
         retired(cell)
         cell._context = context
 
-    retired = _lifecycle._retired
-    monkeypatch.setattr(_lifecycle, "_retired", keep_the_context)
+    retired = transitions._retired
+    monkeypatch.setattr(transitions, "_retired", keep_the_context)
     assert_reported("sees the variable", actions=["fail"])
 
 
 def test_a_timer_that_is_left_after_the_shutdown_is_found(monkeypatch):
-    monkeypatch.setattr(_termination, "clear_limit", do_nothing)
+    monkeypatch.setattr(termination, "clear_limit", do_nothing)
     assert_reported("left after the shutdown", actions=["nothing"], disturbances=["tell"])
 
 
@@ -134,8 +128,8 @@ def test_a_constructor_that_fails_the_supervisor_is_found(monkeypatch):
             fail(cell._parent, error)
         fail(cell, error, message)
 
-    fail = _lifecycle.fail
-    monkeypatch.setattr(_lifecycle, "fail", blame_the_parent)
+    fail = transitions.fail
+    monkeypatch.setattr(transitions, "fail", blame_the_parent)
     assert_reported("fails for the constructor", tree=nested_supervisors)
 
 
@@ -143,13 +137,13 @@ def test_a_stopped_child_that_restarts_without_its_backoff_is_found(monkeypatch)
     def without_delay(*args):
         return replace(count(*args), delay_s=0.0)
 
-    count = _lifecycle.count_restart
-    monkeypatch.setattr(_lifecycle, "count_restart", without_delay)
+    count = transitions.count_restart
+    monkeypatch.setattr(transitions, "count_restart", without_delay)
     assert_reported("without its backoff", tree=nested_supervisors)
 
 
 def test_a_stopped_child_that_gets_a_new_restart_limit_is_found(monkeypatch):
-    monkeypatch.setattr(_lifecycle, "inherit_restarts", do_nothing)
+    monkeypatch.setattr(transitions, "inherit_restarts", do_nothing)
     assert_reported("beyond the limit", tree=nested_supervisors)
 
 
@@ -159,8 +153,8 @@ def test_a_restart_limit_that_outlives_its_supervisor_is_found(monkeypatch):
         retired(cell)
         cell._lifecycle.group_past = past
 
-    retired = _lifecycle._retired
-    monkeypatch.setattr(_lifecycle, "_retired", keep_the_restarts)
+    retired = transitions._retired
+    monkeypatch.setattr(transitions, "_retired", keep_the_restarts)
     assert_reported("escalates below the limit", tree=nested_supervisors)
 
 
@@ -179,7 +173,7 @@ def test_an_error_of_decide_that_reaches_the_kernel_is_found(monkeypatch):
         strategy.decide(error)
         return judge(strategy, error, *args)
 
-    monkeypatch.setattr(_lifecycle, "judge", judge_unguarded)
+    monkeypatch.setattr(transitions, "judge", judge_unguarded)
     assert_found(
         mutant(random_trees, actions=["fail"]), (AssertionError, UnhandledErrors), **OPTIONS
     )

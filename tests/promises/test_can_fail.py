@@ -8,10 +8,11 @@ from typing import Any
 
 import pytest
 
-from holon_actors.actors.kernel import _handling, _lifecycle, _termination
-from holon_actors.actors.kernel._asks import AskDeadlines
-from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._flags import BUSY
+from holon_actors.actors.kernel.asks.deadlines import AskDeadlines
+from holon_actors.actors.kernel.cells import handling
+from holon_actors.actors.kernel.cells.cell import Cell
+from holon_actors.actors.kernel.cells.flags import BUSY
+from holon_actors.actors.kernel.lifecycle import termination, transitions
 from holon_actors.testing import SimulationFailure, explore
 from tests.promises.test_local import scenario
 
@@ -41,8 +42,8 @@ def test_two_messages_at_a_time_are_noticed(monkeypatch: pytest.MonkeyPatch) -> 
         concluded(cell, item, result)
         cell._flags &= ~BUSY
 
-    concluded = _handling.conclude
-    monkeypatch.setattr(_handling, "conclude", conclude)
+    concluded = handling.conclude
+    monkeypatch.setattr(handling, "conclude", conclude)
     assert_noticed("took note .* while at")
 
 
@@ -51,8 +52,8 @@ def test_unread_messages_without_dead_letters_are_noticed(monkeypatch: pytest.Mo
         if envelope[2] is not None:
             bury(cell, envelope, ended)
 
-    bury = _termination._reject
-    monkeypatch.setattr(_termination, "_reject", bury_asks_only)
+    bury = termination._reject
+    monkeypatch.setattr(termination, "_reject", bury_asks_only)
     assert_noticed("is lost")
 
 
@@ -62,8 +63,8 @@ def test_a_restart_that_loses_the_mailbox_is_noticed(monkeypatch: pytest.MonkeyP
             cell._queue.popleft()
         rebuilt(cell)
 
-    rebuilt = _lifecycle._start_instance
-    monkeypatch.setattr(_lifecycle, "_start_instance", rebuild)
+    rebuilt = transitions._start_instance
+    monkeypatch.setattr(transitions, "_start_instance", rebuild)
     assert_noticed("is lost|timed out")
 
 
@@ -74,8 +75,8 @@ def test_a_failing_message_that_comes_again_is_noticed(monkeypatch: pytest.Monke
             cell._queue.extendleft([item])
             cell._processed += 1_000
 
-    known = _handling.failed
-    monkeypatch.setattr(_handling, "failed", failed)
+    known = handling.failed
+    monkeypatch.setattr(handling, "failed", failed)
     assert_noticed("has 2 fates|order: ")
 
 
@@ -84,8 +85,8 @@ def test_a_restart_that_changes_the_address_is_noticed(monkeypatch: pytest.Monke
         cell._uid += 1_000_000_000
         rebuilt(cell)
 
-    rebuilt = _lifecycle._start_instance
-    monkeypatch.setattr(_lifecycle, "_start_instance", rebuild)
+    rebuilt = transitions._start_instance
+    monkeypatch.setattr(transitions, "_start_instance", rebuild)
     assert_noticed("since its restart")
 
 
@@ -102,7 +103,7 @@ def test_asks_without_a_time_limit_are_noticed(monkeypatch: pytest.MonkeyPatch) 
 
 
 def test_asks_that_outlive_their_actor_are_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(_termination, "reject_anywhere", lambda system, answer, error: None)
+    monkeypatch.setattr(termination, "reject_anywhere", lambda system, answer, error: None)
     assert_noticed("timed out, though its actor had ended")
 
 
@@ -111,8 +112,8 @@ def test_watchers_that_are_not_told_are_noticed(monkeypatch: pytest.MonkeyPatch)
         rare.watchers.clear()
         told(cell, rare, reason)
 
-    told = _termination._notify_end
-    monkeypatch.setattr(_termination, "_notify_end", tell_end)
+    told = termination._notify_end
+    monkeypatch.setattr(termination, "_notify_end", tell_end)
     assert_noticed("was never told|ahead of the end")
 
 
@@ -135,7 +136,9 @@ def test_watchers_that_are_told_twice_are_noticed(monkeypatch: pytest.MonkeyPatc
 
     signalled = Cell._signal
     monkeypatch.setattr(Cell, "_signal", signal)
-    monkeypatch.setattr("holon_actors.actors.kernel._rare.Rare.expects", lambda self, signal: True)
+    monkeypatch.setattr(
+        "holon_actors.actors.kernel.cells.rare_fields.Rare.expects", lambda self, signal: True
+    )
     assert_noticed("which it does not watch")
 
 
@@ -169,7 +172,7 @@ def test_parents_that_end_before_their_children_are_noticed(
 ) -> None:
     async def stop_children(cell: Any) -> None:
         for child in tuple(cell.child_cells):
-            _lifecycle.stop(child, "stopped")
+            transitions.stop(child, "stopped")
 
-    monkeypatch.setattr(_lifecycle, "stop_children", stop_children)
+    monkeypatch.setattr(transitions, "stop_children", stop_children)
     assert_noticed("ended before its child|outlives its parent|Items in the second set|==")

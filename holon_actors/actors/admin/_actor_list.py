@@ -11,10 +11,10 @@ from collections.abc import Callable
 from typing import Any
 
 from holon_actors.actors.admin.messages import ActorPage, ActorRow
-from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._holding import is_held
-from holon_actors.actors.kernel._inspect import current_message, oldest_arrival, since
-from holon_actors.actors.kernel._state import State
+from holon_actors.actors.kernel.cells.cell import Cell
+from holon_actors.actors.kernel.cells.state import State
+from holon_actors.actors.kernel.inspection.backlog import current_message, oldest_arrival, since
+from holon_actors.actors.kernel.inspection.holding import is_held
 
 # Sort keys. The largest value comes first.
 SORTS: dict[str, Callable[[Cell, float], float]] = {

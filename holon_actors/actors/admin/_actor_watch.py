@@ -20,8 +20,13 @@ from holon_actors.actors.admin._processes import ProcessRows
 from holon_actors.actors.admin.change_table import ChangeTable
 from holon_actors.actors.admin.messages import ActorRow
 from holon_actors.actors.admin.watch_messages import ActorChanges, GetActorChanges
-from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._inspect import current_message, oldest_arrival, since, walk
+from holon_actors.actors.kernel.cells.cell import Cell
+from holon_actors.actors.kernel.inspection.backlog import (
+    current_message,
+    oldest_arrival,
+    since,
+    walk,
+)
 
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem

@@ -14,9 +14,9 @@ from holon_actors.actors.admin._queries import QueryHandler, not_found
 from holon_actors.actors.admin.errors import MessageRejected
 from holon_actors.actors.admin.messages import Asked, Deliver, Done, Refused, StopActor
 from holon_actors.actors.errors import ActorStopped, AskTimeout, MailboxFull
-from holon_actors.actors.kernel import _lifecycle
-from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._inspect import doing
+from holon_actors.actors.kernel.cells.cell import Cell
+from holon_actors.actors.kernel.inspection.backlog import doing
+from holon_actors.actors.kernel.lifecycle import transitions
 
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
@@ -63,7 +63,7 @@ async def stop(queries: QueryHandler, request: StopActor) -> Any:
         cell.stop()
     try:
         async with asyncio.timeout(request.timeout_s):
-            await _lifecycle.until_gone(cell)
+            await transitions.until_gone(cell)
     except TimeoutError:
         text = f"{cell.path} did not stop within {request.timeout_s:g} s ({doing(cell)})"
         return Refused("timeout", "TimeoutError", text)

@@ -5,9 +5,9 @@ from __future__ import annotations
 from holon_actors.actors.admin import _stacks
 from holon_actors.actors.admin._actor_list import row_of
 from holon_actors.actors.admin.messages import ActorDetail
-from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._inspect import holdings
-from holon_actors.actors.kernel._threads import ThreadCell
+from holon_actors.actors.kernel.cells.cell import Cell
+from holon_actors.actors.kernel.cells.thread_cell import ThreadCell
+from holon_actors.actors.kernel.inspection.backlog import holdings
 from holon_actors.actors.kernel.mailbox import Mailbox
 from holon_actors.util.user_errors import safe_repr
 

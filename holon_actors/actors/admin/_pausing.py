@@ -18,8 +18,10 @@ from holon_actors.actors.admin.pause_messages import (
     Stepped,
     UnreadMessage,
 )
-from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._holding import (
+from holon_actors.actors.kernel.cells.cell import Cell
+from holon_actors.actors.kernel.events import ActorFailed
+from holon_actors.actors.kernel.inspection.backlog import current_message, doing, unread_items
+from holon_actors.actors.kernel.inspection.holding import (
     can_step,
     handle_next,
     hold,
@@ -27,8 +29,6 @@ from holon_actors.actors.kernel._holding import (
     let_go,
     mailboxes_of,
 )
-from holon_actors.actors.kernel._inspect import current_message, doing, unread_items
-from holon_actors.actors.kernel.events import ActorFailed
 from holon_actors.actors.kernel.mailbox import is_marker, opened
 
 if TYPE_CHECKING:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.admin.messages import ActorPage, ActorRow, ListActors, Refused, StartTrace
 from holon_actors.actors.errors import ActorStopped, AskTimeout
-from holon_actors.actors.kernel._cell import Cell
+from holon_actors.actors.kernel.cells.cell import Cell
 
 if TYPE_CHECKING:
     from holon_actors.actors.process.cell import ProcessCell

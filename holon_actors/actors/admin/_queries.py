@@ -37,8 +37,8 @@ from holon_actors.actors.admin.messages import (
     StackFrame,
     Stacks,
 )
-from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._inspect import current_message, walk
+from holon_actors.actors.kernel.cells.cell import Cell
+from holon_actors.actors.kernel.inspection.backlog import current_message, walk
 
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem

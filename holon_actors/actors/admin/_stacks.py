@@ -18,20 +18,13 @@ from typing import Any
 
 from holon_actors.actors.admin import _tracing
 from holon_actors.actors.admin.messages import NamedStack, Stack, StackFrame
-from holon_actors.actors.kernel import (
-    _behaviours,
-    _cell,
-    _dispatcher,
-    _handling,
-    _lifecycle,
-    _running,
-    _steps,
-    _tasks,
-    _threads,
-)
-from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._dispatcher import Dispatcher
+from holon_actors.actors.kernel import _tasks, dispatcher, running
 from holon_actors.actors.kernel._tasks import StartsFirst, steps_in
+from holon_actors.actors.kernel.cells import behaviours, handling, thread_cell
+from holon_actors.actors.kernel.cells import cell as cell_module
+from holon_actors.actors.kernel.cells.cell import Cell
+from holon_actors.actors.kernel.dispatcher import Dispatcher
+from holon_actors.actors.kernel.lifecycle import hooks, transitions
 from holon_actors.actors.kernel.ref import ActorRef
 
 _FRAMES_MAX = 200
@@ -41,15 +34,15 @@ _CODE_MAX = 200
 _MACHINERY = frozenset(
     str(Path(module.__file__ or ""))
     for module in (
-        _behaviours,
-        _cell,
-        _dispatcher,
-        _handling,
-        _lifecycle,
-        _running,
-        _steps,
+        behaviours,
+        cell_module,
+        dispatcher,
+        handling,
+        transitions,
+        running,
+        hooks,
         _tasks,
-        _threads,
+        thread_cell,
         _tracing,
     )
 )

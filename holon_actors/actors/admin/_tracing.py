@@ -16,11 +16,11 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.admin._plain import in_words
 from holon_actors.actors.admin._trace_buffer import Seen, TraceBuffer
-from holon_actors.actors.kernel._behaviours import Handler, observe
-from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._inspect import walk
-from holon_actors.actors.kernel._state import State
+from holon_actors.actors.kernel.cells.behaviours import Handler, observe
+from holon_actors.actors.kernel.cells.cell import Cell
+from holon_actors.actors.kernel.cells.state import State
 from holon_actors.actors.kernel.events import DeadLetter, Subscription
+from holon_actors.actors.kernel.inspection.backlog import walk
 from holon_actors.actors.kernel.mailbox import opened
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Signal

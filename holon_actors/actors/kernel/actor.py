@@ -13,12 +13,13 @@ from collections.abc import Awaitable, Callable, Coroutine, MutableMapping
 from typing import TYPE_CHECKING, Any, ClassVar, Protocol, TypeVar, overload
 
 from holon_actors.actors.errors import AlreadyReplied, MailboxFull, MessageUnhandled, NotInHandler
-from holon_actors.actors.kernel import _behaviours, _lifecycle, _spawn
-from holon_actors.actors.kernel._flags import ELSEWHERE
-from holon_actors.actors.kernel._inspect import watch_depth
-from holon_actors.actors.kernel._log import instance_advice
 from holon_actors.actors.kernel._tasks import cancelled_from_outside
 from holon_actors.actors.kernel.address import Address
+from holon_actors.actors.kernel.cells import behaviours
+from holon_actors.actors.kernel.cells.flags import ELSEWHERE
+from holon_actors.actors.kernel.inspection.backlog import watch_depth
+from holon_actors.actors.kernel.inspection.log import instance_advice
+from holon_actors.actors.kernel.lifecycle import spawning, transitions
 from holon_actors.actors.kernel.mailbox import (
     Envelope,
     Mailbox,
@@ -41,7 +42,7 @@ from holon_actors.actors.kernel.signals import (
 from holon_actors.actors.kernel.supervision import Strategy, check_shutdown
 
 if TYPE_CHECKING:
-    from holon_actors.actors.kernel._cell import Cell
+    from holon_actors.actors.kernel.cells.cell import Cell
     from holon_actors.actors.placement.spec import Remote
     from holon_actors.actors.system import ActorSystem
 
@@ -257,7 +258,7 @@ class Actor:
         """Send a message with this actor as its sender."""
         cell = self._cell
         if cell._observer is not None:
-            _behaviours.note_sent(cell, ref, "tell", message)
+            behaviours.note_sent(cell, ref, "tell", message)
         ref.tell(message, cell)
 
     @overload
@@ -274,7 +275,7 @@ class Actor:
         """
         cell = self._cell
         if cell._observer is not None:
-            _behaviours.note_sent(cell, ref, "ask", message)
+            behaviours.note_sent(cell, ref, "ask", message)
         return ref.ask(message, timeout, sender=cell)
 
     def ask_blocking(self, ref: ActorRef[Any], message: Any, timeout: float | None = None) -> Any:
@@ -381,11 +382,11 @@ class Actor:
         """Handle messages with `handler(message, sender)`, from the next message on. `unbecome`
         returns to the current handler.
         """
-        _behaviours.become(self._cell, handler)
+        behaviours.become(self._cell, handler)
 
     def unbecome(self) -> None:
         """Return to the handler before the last `become`. Does nothing if there is none."""
-        _behaviours.unbecome(self._cell)
+        behaviours.unbecome(self._cell)
 
     # --- other actors ---
 
@@ -401,9 +402,9 @@ class Actor:
     ) -> ActorRef[Any]:
         """Spawn a child, which stops when this actor stops or restarts. See `ActorSystem.spawn`."""
         cell = self._cell
-        options = _spawn.options(name, mailbox, dispatcher, supervision)
+        options = spawning.options(name, mailbox, dispatcher, supervision)
         if cell._dispatcher.current is cell and not cell._flags & ELSEWHERE:
-            return _spawn.constructed(_spawn.spawn(cell, cls, args, kwargs or None, options))
+            return spawning.constructed(spawning.spawn(cell, cls, args, kwargs or None, options))
         return cell.system._spawn_below(cell, cls, args, kwargs, options)
 
     def stop(self, *, drain: bool = False) -> None:
@@ -412,7 +413,7 @@ class Actor:
         """
         cell = self._cell
         if not drain and cell._dispatcher.current is cell and not cell._flags & ELSEWHERE:
-            _lifecycle.request_stop(cell)
+            transitions.request_stop(cell)
         else:
             cell.stop(drain=drain)
 

@@ -13,16 +13,16 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.errors import ActorError
-from holon_actors.actors.kernel import _spawn
-from holon_actors.actors.kernel._ordering import succeed
+from holon_actors.actors.kernel.lifecycle import spawning
+from holon_actors.actors.kernel.lifecycle.ordering import succeed
 from holon_actors.actors.kernel.reasons import FAILED
 from holon_actors.actors.kernel.signals import Signal
 from holon_actors.actors.kernel.supervision import Backoff, Directive, OneForOne, Strategy, judge
 from holon_actors.actors.kernel.watchers import Watcher
 
 if TYPE_CHECKING:
-    from holon_actors.actors.kernel._cell import Cell
     from holon_actors.actors.kernel.actor import Actor
+    from holon_actors.actors.kernel.cells.cell import Cell
     from holon_actors.actors.kernel.ref import ActorRef
     from holon_actors.actors.system import ActorSystem
 
@@ -64,7 +64,7 @@ class Component(Watcher):
     ) -> None:
         self._system, self._cls, self._args = system, cls, args
         own = NEVER_RESTART if replace else strategy
-        self._options = _spawn.Options(name, supervision=supervision, own_strategy=own)
+        self._options = spawning.Options(name, supervision=supervision, own_strategy=own)
         self._replacing = strategy if replace else None
         self._on_replace, self._on_end = on_replace, on_end
         self._past: tuple[float, ...] = ()  # the times of the replacements that count

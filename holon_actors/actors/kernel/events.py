@@ -14,15 +14,15 @@ from dataclasses import dataclass
 from itertools import count
 from typing import TYPE_CHECKING, Any, Self, TypeAlias, cast
 
-from holon_actors.actors.kernel._flags import EXITS
-from holon_actors.actors.kernel._running import is_of_holon, running_cell
-from holon_actors.actors.kernel._state import State
+from holon_actors.actors.kernel.cells.flags import EXITS
+from holon_actors.actors.kernel.cells.state import State
 from holon_actors.actors.kernel.ref import ActorRef, may_be_alive
+from holon_actors.actors.kernel.running import is_of_holon, running_cell
 from holon_actors.actors.kernel.supervision import Directive
 from holon_actors.util.wire_names import wire_named
 
 if TYPE_CHECKING:
-    from holon_actors.actors.kernel._cell import Cell
+    from holon_actors.actors.kernel.cells.cell import Cell
     from holon_actors.actors.system import ActorSystem
 
 

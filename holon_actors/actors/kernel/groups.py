@@ -7,7 +7,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.actors.kernel._cell import Cell
+from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.message import message
 from holon_actors.actors.kernel.ref import ActorRef, may_be_alive
 from holon_actors.actors.kernel.signals import Signal, Terminated

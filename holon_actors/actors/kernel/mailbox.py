@@ -21,7 +21,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any, Literal, NamedTuple, Protocol, TypeAlias
 
-from holon_actors.actors.kernel._flags import EXITS
+from holon_actors.actors.kernel.cells.flags import EXITS
 from holon_actors.errors import ConfigError
 from holon_actors.util.wire_names import wire_named
 
@@ -39,7 +39,7 @@ Overflow: TypeAlias = Literal["fail", "drop-new", "drop-old"]
 # messages before it have been handled. An envelope is a tuple of three. Three kinds of items are
 # tuples of four, and differ in their last part: None for a marker, an `OwnSource` for an *own
 # message* from a timer or a pipe of the actor, and the trace for a message that belongs to one (see
-# `_traced`). `_handling.deliver` takes any item.
+# `traced`). `handling.deliver` takes any item.
 #
 # A *pooled* item is a message that a pool with `PerNode` may move to another worker. It is a tuple
 # of five: the envelope, the trace or None, and its number in the order of arrival at the pool.

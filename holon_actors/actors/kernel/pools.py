@@ -9,7 +9,7 @@ worker for as long as it has messages:
 - A restart of the pool restarts its workers, which keep their mailboxes.
 - A worker that `resize` removes gets no further message, and stops when it has nothing left to do.
 
-A pool with `size=PerNode(n)` adds to this that messages move (`_node_pool`).
+A pool with `size=PerNode(n)` adds to this that messages move (`node_pool`).
 """
 
 from __future__ import annotations
@@ -26,14 +26,14 @@ from numbers import Integral
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from holon_actors.actors.errors import ActorStopped
-from holon_actors.actors.kernel import _lifecycle, _spawn
-from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._flags import EXITS, HELD
-from holon_actors.actors.kernel._shutdown_limit import DEFAULT_S
-from holon_actors.actors.kernel._spawn import Options
-from holon_actors.actors.kernel._state import State
-from holon_actors.actors.kernel._thread_asks import AskFuture, gathered
 from holon_actors.actors.kernel.actor import Actor
+from holon_actors.actors.kernel.asks.thread_asks import AskFuture, gathered
+from holon_actors.actors.kernel.cells.cell import Cell
+from holon_actors.actors.kernel.cells.flags import EXITS, HELD
+from holon_actors.actors.kernel.cells.state import State
+from holon_actors.actors.kernel.lifecycle import spawning, transitions
+from holon_actors.actors.kernel.lifecycle.shutdown_limit import DEFAULT_S
+from holon_actors.actors.kernel.lifecycle.spawning import Options
 from holon_actors.actors.kernel.mailbox import Mailbox
 from holon_actors.actors.kernel.reasons import STOPPED
 from holon_actors.actors.kernel.ref import ActorRef
@@ -362,8 +362,8 @@ class PoolCell(Cell, PoolRef[Any]):
         cell = self._spawn_cell(options)
         cell._flags |= self._flags & HELD
         if not options.is_deferred:
-            return _spawn.constructed(cell)
-        _lifecycle.restart([cell])
+            return spawning.constructed(cell)
+        transitions.restart([cell])
         return cell
 
     def _admit(self, worker: Worker) -> None:
@@ -388,7 +388,7 @@ class PoolCell(Cell, PoolRef[Any]):
         now = self.system.clock()
         for cell, worker in tuple(self._removed.items()):
             if worker.is_idle(now):
-                _lifecycle.stop(cell, STOPPED)
+                transitions.stop(cell, STOPPED)
         if self._removed:
             self._check_removed_later()
 
@@ -425,13 +425,13 @@ class PoolCell(Cell, PoolRef[Any]):
         workers = [*self._members.values(), *self._removed.values()]
         for worker in workers:
             worker.over_limit_at = -math.inf
-        _lifecycle.restart_afresh(self, [worker.cell for worker in workers], error)
+        transitions.restart_afresh(self, [worker.cell for worker in workers], error)
         if not self._draining:
             self._fill(is_deferred=True)
 
     def _child_stops(self, child: Cell) -> None:
         if self._failure is not None and child._failure is None:  # so that its callers learn why
-            _lifecycle.share_failure(child, self._failure)
+            transitions.share_failure(child, self._failure)
         self._removed.pop(child, None)
         self._unable.pop(child, None)
         if self._members.pop(child, None) is not None:
@@ -446,9 +446,9 @@ class PoolCell(Cell, PoolRef[Any]):
 
     def _last_worker_stops(self, child: Cell) -> None:
         if self._error is None or self._draining:
-            _lifecycle.stop(self, STOPPED)
+            transitions.stop(self, STOPPED)
         else:
-            _lifecycle.stop_failed(self, self._error)
+            transitions.stop_failed(self, self._error)
 
     def stop(self, *, drain: bool = False) -> None:
         if not drain:
@@ -483,7 +483,7 @@ class _Pool(Actor):
         pool = self._cell
         if pool._size:  # it restarts
             return
-        pool._spawn_cell = partial(_spawn.spawn, pool, cls, args, kwargs or None)
+        pool._spawn_cell = partial(spawning.spawn, pool, cls, args, kwargs or None)
         pool._options = options
         pool._routing, pool._route = routing, route
         pool._size = pool._checked_size("spawn_pool", size)
@@ -517,7 +517,7 @@ def spawn_pool(
     if isinstance(size, PerNode):
         if not hasattr(dispatcher, "_pool_kind"):
             raise ConfigError(f"spawn_pool(size={size!r}) needs dispatcher=Remote(...)")
-        _spawn.check_class(cls)
+        spawning.check_class(cls)
         kind = dispatcher._pool_kind(system, cls, (list(args), kwargs))
     route = make_router(routing, key, system.rng)
     workers = Options(mailbox=mailbox, dispatcher=dispatcher)
@@ -525,6 +525,6 @@ def spawn_pool(
     if isinstance(size, PerNode):
         pool = replace(pool, mailbox=mailbox)
     settings = {"size": size, "routing": routing, "route": route, "options": workers}
-    cell = _spawn.spawn(parent, _Pool, (cls, args, kwargs), settings, pool)
+    cell = spawning.spawn(parent, _Pool, (cls, args, kwargs), settings, pool)
     assert isinstance(cell, PoolCell)
     return cell

@@ -1,6 +1,6 @@
 """References to actors, which are the only way to reach them.
 
-`ActorRef` is the type that users see. Behind it is a living actor of this system (`_cell.Cell`), an
+`ActorRef` is the type that users see. Behind it is a living actor of this system (`cell.Cell`), an
 actor elsewhere, or an address without an actor (`DeadRef`). References are equal if their addresses
 are, can be keys of dictionaries, and are pickled by address.
 """
@@ -16,7 +16,7 @@ from holon_actors.actors.kernel.message import Request
 from holon_actors.actors.kernel.reasons import NOT_FOUND
 
 if TYPE_CHECKING:
-    from holon_actors.actors.kernel._cell import Cell
+    from holon_actors.actors.kernel.cells.cell import Cell
     from holon_actors.actors.system import ActorSystem
 
 
@@ -109,7 +109,7 @@ class ActorRef(Generic[M_contra]):
         Cancelling the future cancels the ask. The message may still be handled.
         """
         # Imported here, as it needs the kernel, which needs this module.
-        from holon_actors.actors.kernel._thread_asks import ask_in_task  # noqa: PLC0415
+        from holon_actors.actors.kernel.asks.thread_asks import ask_in_task  # noqa: PLC0415
 
         return ask_in_task(self, self.ask(message, timeout, sender=sender))
 
@@ -118,7 +118,7 @@ class ActorRef(Generic[M_contra]):
     ) -> Any:
         """Ask, and block the thread until the reply arrives."""
         # Imported here, as above.
-        from holon_actors.actors.kernel._thread_asks import wait_for_future  # noqa: PLC0415
+        from holon_actors.actors.kernel.asks.thread_asks import wait_for_future  # noqa: PLC0415
 
         return wait_for_future(self.ask_future(message, timeout, sender=sender))
 
@@ -253,7 +253,7 @@ class DeadRef(ActorRef[Any]):
 
 def _unpickle(text: str) -> ActorRef[Any]:
     # Imported here, as only unpickling needs it.
-    from holon_actors.actors.kernel._current_system import current_system  # noqa: PLC0415
+    from holon_actors.actors.kernel.current_system import current_system  # noqa: PLC0415
 
     address = Address.parse(text)
     return current_system(address).ref(address)

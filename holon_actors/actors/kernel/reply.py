@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.errors import AlreadyReplied
-from holon_actors.actors.kernel._reject import reject
+from holon_actors.actors.kernel.asks.reject import reject
 
 if TYPE_CHECKING:
-    from holon_actors.actors.kernel._cell import Cell
+    from holon_actors.actors.kernel.cells.cell import Cell
     from holon_actors.actors.kernel.mailbox import Envelope
 
 

@@ -4,8 +4,13 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._inspect import current_message, oldest_arrival, since, walk
+from holon_actors.actors.kernel.cells.cell import Cell
+from holon_actors.actors.kernel.inspection.backlog import (
+    current_message,
+    oldest_arrival,
+    since,
+    walk,
+)
 from holon_actors.util.wire_names import wire_named
 
 

@@ -12,12 +12,12 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
 from holon_actors.actors.errors import ActorStopped, RestartsExhausted
-from holon_actors.actors.kernel import _lifecycle, _spawn
-from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._ordering import set_position, set_start_timeout
-from holon_actors.actors.kernel._rare import START_TIMEOUT_S
-from holon_actors.actors.kernel._shutdown_limit import set_shutdown
 from holon_actors.actors.kernel.actor import Actor
+from holon_actors.actors.kernel.cells.cell import Cell
+from holon_actors.actors.kernel.cells.rare_fields import START_TIMEOUT_S
+from holon_actors.actors.kernel.lifecycle import spawning, transitions
+from holon_actors.actors.kernel.lifecycle.ordering import set_position, set_start_timeout
+from holon_actors.actors.kernel.lifecycle.shutdown_limit import set_shutdown
 from holon_actors.actors.kernel.reasons import FAILED
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Terminated
@@ -155,20 +155,20 @@ class Supervisor(Actor):
             for index in range(len(self._specs)):
                 self._add_child(index)
         finally:  # the supervisor may be resumed after an invalid `Child`
-            _lifecycle.restart([child for child, _ in self._running.values()])
+            transitions.restart([child for child, _ in self._running.values()])
 
     def _add_child(self, index: int) -> Cell:
         """Make a child that has no instance yet."""
         spec = self._specs[index]
-        options = _spawn.Options(
+        options = spawning.Options(
             spec.name, spec.mailbox, spec.dispatcher, spec.supervision, is_deferred=True
         )
-        child = _spawn.spawn(self._cell, spec.cls, spec.args, spec.kwargs or None, options)
+        child = spawning.spawn(self._cell, spec.cls, spec.args, spec.kwargs or None, options)
         if spec.shutdown is not None:
             set_shutdown(child, spec.shutdown)
         set_position(child, index)
         if spec.restart == "temporary":
-            _lifecycle.make_temporary(child)
+            transitions.make_temporary(child)
         self._running[child] = (child, index)
         self.watch(child)
         return child
@@ -183,18 +183,20 @@ class Supervisor(Actor):
         if self._specs[index].restart != "permanent" or reason == FAILED:
             return
         strategy = self._strategy
-        decision = _lifecycle.count_restart(old)
+        decision = transitions.count_restart(old)
         if decision.is_over_limit:
             raise RestartsExhausted(old.path, strategy.max_restarts, strategy.window, None)
         new = self._add_child(index)
-        _lifecycle.inherit_restarts(new, old)
+        transitions.inherit_restarts(new, old)
         if strategy.restarts_only_the_failed and not was_in_first_start:
             self._successors.add(new)
-            _lifecycle.restart([new], decision.delay_s)
+            transitions.restart([new], decision.delay_s)
             return
         siblings = [
             child
             for child in self._cell._ordered_children()
             if child in self._running and child not in self._successors
         ]
-        _lifecycle.restart_group(siblings, new, ActorStopped(old.address, reason), decision.delay_s)
+        transitions.restart_group(
+            siblings, new, ActorStopped(old.address, reason), decision.delay_s
+        )

@@ -8,8 +8,8 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.actors.kernel._cell_base import CellBase
-from holon_actors.actors.kernel.construction import release_loop
+from holon_actors.actors.kernel.cells.cell_base import CellBase
+from holon_actors.actors.kernel.lifecycle.construction import release_loop
 from holon_actors.actors.kernel.reasons import NODE_LOST, STOPPED
 from holon_actors.actors.kernel.signals import Signal, Terminated
 

@@ -6,24 +6,24 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holon_actors.actors.errors import ActorStopped
-from holon_actors.actors.kernel import _lifecycle
-from holon_actors.actors.kernel._forwarding_cell import ForwardingCell
-from holon_actors.actors.kernel._proxy_cell import proxy_named
-from holon_actors.actors.kernel._running import is_of_holon
-from holon_actors.actors.kernel._shutdown_limit import shutdown_s
-from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel.actor import Actor
+from holon_actors.actors.kernel.cells.forwarding_cell import ForwardingCell
+from holon_actors.actors.kernel.cells.proxy_cell import proxy_named
+from holon_actors.actors.kernel.cells.state import State
+from holon_actors.actors.kernel.lifecycle import transitions
+from holon_actors.actors.kernel.lifecycle.shutdown_limit import shutdown_s
 from holon_actors.actors.kernel.mailbox import is_pooled
 from holon_actors.actors.kernel.reasons import KILLED, STOPPED
 from holon_actors.actors.kernel.ref import ActorRef
+from holon_actors.actors.kernel.running import is_of_holon
 from holon_actors.actors.kernel.signals import Drained, Signal, Terminated
 from holon_actors.actors.placement import wire
-from holon_actors.actors.placement.stay import Stay
+from holon_actors.actors.placement.home_side import Stay
 from holon_actors.actors.remote.spawning import is_remotable
 from holon_actors.errors import ConfigError
 
 if TYPE_CHECKING:
-    from holon_actors.actors.kernel._cell import Cell
+    from holon_actors.actors.kernel.cells.cell import Cell
     from holon_actors.actors.kernel.mailbox import Mailbox
     from holon_actors.actors.kernel.supervision import Strategy
     from holon_actors.actors.placement.host_link import HostLink
@@ -179,7 +179,7 @@ class RemoteCell(ForwardingCell):
             finally:
                 self._has_no_host = False
         elif (host := self.pin.host).is_gone:
-            _lifecycle.stop(self, STOPPED)
+            transitions.stop(self, STOPPED)
             await self.system.loop.create_future()  # the stop cancels this
         opening = wire.Opening(
             self,
@@ -207,14 +207,14 @@ class RemoteCell(ForwardingCell):
         if self.pin is None:
             self.restart_for(ActorStopped(self.address, wire.MOVE))
         else:
-            _lifecycle.stop(self, STOPPED)
+            transitions.stop(self, STOPPED)
 
     def host_lost(self, error: BaseException) -> None:
         """Deal with the loss of the instance and its host."""
         if self.pin is None:
             self.fail_without_instance(error)
         else:
-            _lifecycle.stop(self, STOPPED)
+            transitions.stop(self, STOPPED)
 
     def _resumed(self) -> None:
         if self.stay is not None:
@@ -260,7 +260,7 @@ class RemoteCell(ForwardingCell):
 
     def _pass_drain(self) -> None:
         if self.stay is None:
-            _lifecycle.request_stop(self)
+            transitions.request_stop(self)
         else:
             self.stay.drain()
 

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.placement import wire
-from holon_actors.actors.placement.stay import REPORTS, Stay
+from holon_actors.actors.placement.home_side import REPORTS, Stay
 from holon_actors.actors.remote import envelopes
 from holon_actors.actors.remote.endpoints import endpoint_url
 from holon_actors.actors.remote.packets import PLACEMENT

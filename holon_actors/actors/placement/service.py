@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING, Any
 
 from holon_transports import Buffer, CodecError
 
-from holon_actors.actors.kernel import _lifecycle
-from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._guest_cell import GuestCell
-from holon_actors.actors.kernel._node_pool import NodePoolCell
+from holon_actors.actors.kernel.cells.cell import Cell
+from holon_actors.actors.kernel.cells.guest_cell import GuestCell
+from holon_actors.actors.kernel.cells.node_pool import NodePoolCell
+from holon_actors.actors.kernel.lifecycle import transitions
 from holon_actors.actors.placement import wire
 from holon_actors.actors.placement.cell import Pin, RemoteCell, check_remote
 from holon_actors.actors.placement.decisions import Loads
-from holon_actors.actors.placement.guests import Guests
+from holon_actors.actors.placement.home_link import Guests
 from holon_actors.actors.placement.host_link import HostLink
 from holon_actors.actors.placement.hosts import Hosts
 
@@ -156,7 +156,7 @@ class Placement:
         try:
             async with asyncio.timeout(timeout_s):
                 for guest in guests:
-                    await _lifecycle.until_gone(guest.cell)
+                    await transitions.until_gone(guest.cell)
         except TimeoutError:
             late = [guest for guest in guests if not guest.cell.has_stopped]
             for guest in late:

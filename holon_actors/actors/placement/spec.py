@@ -12,8 +12,8 @@ from holon_actors.errors import ConfigError
 from holon_actors.util.wire_names import wire_named
 
 if TYPE_CHECKING:
-    from holon_actors.actors.kernel._cell import Cell
     from holon_actors.actors.kernel.actor import Actor
+    from holon_actors.actors.kernel.cells.cell import Cell
     from holon_actors.actors.system import ActorSystem
 
 

@@ -17,10 +17,10 @@ from typing import TYPE_CHECKING, Any
 
 from holon_transports import Buffer, CodecError
 
-from holon_actors.actors.kernel import _lifecycle
-from holon_actors.actors.kernel._reject import reject
-from holon_actors.actors.kernel._shutdown_limit import GRACE_S
-from holon_actors.actors.kernel._termination import release_callers
+from holon_actors.actors.kernel.asks.reject import reject
+from holon_actors.actors.kernel.lifecycle import transitions
+from holon_actors.actors.kernel.lifecycle.shutdown_limit import GRACE_S
+from holon_actors.actors.kernel.lifecycle.termination import release_callers
 from holon_actors.actors.kernel.mailbox import OwnSource
 from holon_actors.actors.kernel.reasons import CODEC, KILLED
 from holon_actors.actors.kernel.signals import Terminated
@@ -495,7 +495,7 @@ class ActorProcess:
 
     def _on_stopping(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         self._interrupt()
-        _lifecycle.request_stop(self._cell)
+        transitions.request_stop(self._cell)
 
     def _interrupt(self) -> None:
         """Note that the handler of the present message was not started, and will not be."""

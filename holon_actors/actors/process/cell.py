@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Any
 
 from holon_transports import CodecError
 
-from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._proxy_cell import ProxyCell, proxy_named
-from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.address import Address
+from holon_actors.actors.kernel.cells.cell import Cell
+from holon_actors.actors.kernel.cells.proxy_cell import ProxyCell, proxy_named
+from holon_actors.actors.kernel.cells.state import State
 from holon_actors.actors.kernel.events import ActorEvent
 from holon_actors.actors.kernel.mailbox import Mailbox
 from holon_actors.actors.kernel.reasons import CODEC, KILLED

@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.errors import ActorStopped
 from holon_actors.actors.kernel.address import Address
-from holon_actors.actors.kernel.construction import release_loop
+from holon_actors.actors.kernel.lifecycle.construction import release_loop
 from holon_actors.actors.kernel.reasons import NOT_FOUND
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Terminated
 from holon_actors.actors.process import _protocol
 
 if TYPE_CHECKING:
-    from holon_actors.actors.kernel._cell import Cell
+    from holon_actors.actors.kernel.cells.cell import Cell
     from holon_actors.actors.process.rpc import RpcConnection
     from holon_actors.actors.system import ActorSystem
 

@@ -20,13 +20,13 @@ from holon_transports import Buffer, CodecError
 from holon_transports.codec import Decoder, Encoder, Limits
 
 from holon_actors.actors.errors import MailboxFull
-from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._ordering import is_in_vain, note_request
-from holon_actors.actors.kernel._running import is_of_holon
 from holon_actors.actors.kernel.address import Address
+from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.events import ActorEvent
+from holon_actors.actors.kernel.lifecycle.ordering import is_in_vain, note_request
 from holon_actors.actors.kernel.reasons import CODEC, KILLED, LINK_FULL
 from holon_actors.actors.kernel.ref import ActorRef
+from holon_actors.actors.kernel.running import is_of_holon
 from holon_actors.actors.kernel.signals import Signal, Terminated
 from holon_actors.actors.kernel.watchers import Watcher
 from holon_actors.actors.process import _protocol, pickling

@@ -10,10 +10,10 @@ from typing import Any
 from holon_actors.actors._shutdown import ShutdownReport
 from holon_actors.actors.cluster.cluster import Cluster
 from holon_actors.actors.cluster.events import Member
-from holon_actors.actors.kernel import _spawn
 from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.events import Events, Subscription
 from holon_actors.actors.kernel.groups import Groups
+from holon_actors.actors.kernel.lifecycle import spawning
 from holon_actors.actors.kernel.pools import PoolRef
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.snapshot import ActorSnapshot, SystemStatistics
@@ -165,12 +165,12 @@ class CallingSystem(ActorSystem):
         self._on_loop(self._calls().subscribe, types)
 
     def spawn(self, cls: type[Actor], *args: Any, **options: Any) -> ActorRef[Any]:
-        _spawn.check_class(cls)
+        spawning.check_class(cls)
         spawned: ActorRef[Any] = self.call("spawn", cls, *args, **options)
         return spawned
 
     def spawn_pool(self, cls: type[Actor], *args: Any, **options: Any) -> PoolRef[Any]:
-        _spawn.check_class(cls)
+        spawning.check_class(cls)
         return self._as_pool(self.call("spawn_pool", cls, *args, **options))
 
     def _as_pool(self, ref: ActorRef[Any]) -> PoolRef[Any]:

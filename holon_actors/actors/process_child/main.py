@@ -19,12 +19,12 @@ from typing import Any
 
 from holon_transports import Buffer, CodecError
 
-from holon_actors.actors.kernel import _lifecycle, _steps
-from holon_actors.actors.kernel._current_system import enter_system
-from holon_actors.actors.kernel._ordering import is_ready, wait_until_ready
-from holon_actors.actors.kernel._shutdown_limit import cancel_task
-from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel.address import Address
+from holon_actors.actors.kernel.cells.state import State
+from holon_actors.actors.kernel.current_system import enter_system
+from holon_actors.actors.kernel.lifecycle import hooks, transitions
+from holon_actors.actors.kernel.lifecycle.ordering import is_ready, wait_until_ready
+from holon_actors.actors.kernel.lifecycle.shutdown_limit import cancel_task
 from holon_actors.actors.kernel.mailbox import Envelope, Unbounded
 from holon_actors.actors.kernel.reasons import CODEC, STOPPED
 from holon_actors.actors.kernel.ref import ActorRef
@@ -173,7 +173,7 @@ class _ActorRunner:
             self._leave(self._until_flushed())
             return
         cause = None if packed is None else unpacked_error(packed)
-        _steps.run_step(self._cell, self._started(cause))
+        hooks.run_step(self._cell, self._started(cause))
 
     async def _until_flushed(self) -> None:
         self._send_gone(None)
@@ -183,9 +183,9 @@ class _ActorRunner:
         actor = cell.instance
         assert actor is not None
         hook = actor.started if cause is None else partial(actor.restarted, cause)
-        error = await _steps.run_hook(cell, hook)
+        error = await hooks.run_hook(cell, hook)
         if error is not None:
-            _lifecycle.fail(cell, error)
+            transitions.fail(cell, error)
         else:
             cell._become(State.RUNNING)
             self._report_pipes()
@@ -303,7 +303,7 @@ class _ActorRunner:
     def _on_resume(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         self._reported = None
         if self._cell.state is State.FAILED:
-            _lifecycle.resume(self._cell)
+            transitions.resume(self._cell)
 
     # --- the end ---
 
@@ -316,23 +316,23 @@ class _ActorRunner:
             # As a step: after the handler that is running, and in the context of the instance.
             cell = self._cell
             cell.await_restart()
-            _lifecycle.due(cell, lambda: _steps.run_step(cell, self._retire(error, message)))
+            transitions.due(cell, lambda: hooks.run_step(cell, self._retire(error, message)))
 
     async def _retire(self, error: BaseException, message: Any) -> None:
         cell = self._cell
         again = None
         if cell.instance is not None:
             hook = cell.instance.restarting
-            again = await _steps.run_hook(cell, hook, error, message)
-        _lifecycle.end_instance(cell)
-        await _lifecycle.stop_children(cell)
+            again = await hooks.run_hook(cell, hook, error, message)
+        transitions.end_instance(cell)
+        await transitions.stop_children(cell)
         self._send_gone(again)
 
     def _on_finish(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        self._end(lambda: _lifecycle.stop(self._cell, STOPPED))
+        self._end(lambda: transitions.stop(self._cell, STOPPED))
 
     def _on_cancel(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        self._end(lambda: _lifecycle.kill(self._cell))
+        self._end(lambda: transitions.kill(self._cell))
 
     def _on_interrupt(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         if self._number is not None and self._cell.task is not None:
@@ -355,7 +355,7 @@ class _ActorRunner:
         self._leave(self._until_gone())
 
     async def _until_gone(self) -> None:
-        await _lifecycle.until_gone(self._cell)
+        await transitions.until_gone(self._cell)
         self._send_gone(self._reported)
 
     def _leave(self, leaving: Coroutine[Any, Any, None]) -> None:

@@ -20,15 +20,15 @@ from holon_transports import CodecError
 
 from holon_actors.actors._platform import RealPlatform
 from holon_actors.actors.errors import ActorNotFound
-from holon_actors.actors.kernel import _steps
-from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._dispatcher import NO_WATCHDOG, Dispatcher
-from holon_actors.actors.kernel._log import KernelLog
-from holon_actors.actors.kernel._proxy_cell import HostedCell
-from holon_actors.actors.kernel._state import State
 from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.address import Address
+from holon_actors.actors.kernel.cells.cell import Cell
+from holon_actors.actors.kernel.cells.proxy_cell import HostedCell
+from holon_actors.actors.kernel.cells.state import State
+from holon_actors.actors.kernel.dispatcher import NO_WATCHDOG, Dispatcher
 from holon_actors.actors.kernel.events import ActorFailed
+from holon_actors.actors.kernel.inspection.log import KernelLog
+from holon_actors.actors.kernel.lifecycle import hooks
 from holon_actors.actors.kernel.mailbox import OwnSource, Unbounded
 from holon_actors.actors.kernel.pools import PerNode, PoolRef
 from holon_actors.actors.kernel.reasons import CODEC
@@ -219,7 +219,7 @@ class ChildSystem(CallingSystem):
         # Named by its whole path, so that the paths of the actors below it are correct.
         path = self._parent_address.path[1:]
         root = ParentCell(self, None, path, Actor, (), None, Unbounded(), self._policy)
-        _steps.build(root)
+        hooks.build(root)
         return root
 
 

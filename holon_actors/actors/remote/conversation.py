@@ -19,8 +19,8 @@ from holon_transports import Buffer, Channel, CodecError
 from holon_transports.codec import Decoder
 
 from holon_actors.actors.errors import MailboxFull, NodeUnreachable
-from holon_actors.actors.kernel._reject import reject
 from holon_actors.actors.kernel.address import Address
+from holon_actors.actors.kernel.asks.reject import reject
 from holon_actors.actors.kernel.reasons import NODE_LOST
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Terminated

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.errors import InvalidAddress
-from holon_actors.actors.kernel._cell import Cell
+from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.remote import packets
 from holon_actors.actors.remote.errors import RemoteProtocolError

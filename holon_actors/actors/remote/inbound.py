@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Any
 from holon_transports import Buffer, CodecError
 
 from holon_actors.actors.errors import InvalidAddress, MailboxFull
-from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._reject import reject
+from holon_actors.actors.kernel.asks.reject import reject
+from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.events import LateAnswer
 from holon_actors.actors.kernel.reasons import CODEC
 from holon_actors.actors.kernel.ref import ActorRef

@@ -14,7 +14,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, NoReturn, TypeAlias, TypeGuard
 
 from holon_actors.actors.errors import ActorStopped, MailboxFull
-from holon_actors.actors.kernel._cell import Cell
+from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.reasons import MAILBOX_FULL, STOPPED
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Terminated

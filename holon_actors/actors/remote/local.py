@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.actors.kernel._cell import Cell
 from holon_actors.actors.kernel.address import Address
+from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.ref import ActorRef, DeadRef
 from holon_actors.actors.kernel.signals import Signal, Terminated
 from holon_actors.actors.kernel.watchers import Watcher

@@ -39,7 +39,7 @@ from holon_actors.actors.remote.session import Phase, Session
 from holon_actors.actors.remote.settings import LinkSettings
 
 if TYPE_CHECKING:
-    from holon_actors.actors.kernel._log import KernelLog
+    from holon_actors.actors.kernel.inspection.log import KernelLog
     from holon_actors.actors.system import ActorSystem
 
 

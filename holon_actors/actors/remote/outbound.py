@@ -20,7 +20,7 @@ from holon_transports import Buffer, CodecError
 from holon_transports.codec import Encoder, MessageRun, RunKind
 
 from holon_actors.actors.errors import MailboxFull
-from holon_actors.actors.kernel._cell import Cell
+from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.reasons import CODEC, LINK_FULL
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.remote import envelopes, large_messages

@@ -20,7 +20,7 @@ from holon_actors.actors.kernel.signals import Signal, Terminated
 from holon_actors.actors.kernel.watchers import Watcher
 
 if TYPE_CHECKING:
-    from holon_actors.actors.kernel._cell import Cell
+    from holon_actors.actors.kernel.cells.cell import Cell
     from holon_actors.actors.remote.conversation import Conversation
 
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.errors import NodeUnreachable
 from holon_actors.actors.kernel.address import Address
-from holon_actors.actors.kernel.construction import release_loop
+from holon_actors.actors.kernel.lifecycle.construction import release_loop
 from holon_actors.actors.kernel.reasons import NODE_LOST, UNREACHABLE
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.signals import Terminated
@@ -20,7 +20,7 @@ from holon_actors.actors.remote.outbound import CLOSED
 from holon_actors.actors.remote.send_pipeline import NEVER_USED, SendPipeline
 
 if TYPE_CHECKING:
-    from holon_actors.actors.kernel._cell import Cell
+    from holon_actors.actors.kernel.cells.cell import Cell
     from holon_actors.actors.remote.conversation import Conversation
     from holon_actors.actors.remote.node import Node
 

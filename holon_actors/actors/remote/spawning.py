@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from holon_transports.codec import in_same_file, script_name
 
 from holon_actors.actors.errors import SpawnRefused
-from holon_actors.actors.kernel import _spawn
 from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.address import Address
+from holon_actors.actors.kernel.lifecycle import spawning
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.remote.endpoints import endpoint_text, named_peer
 from holon_actors.actors.remote.remote_ref import RemoteRef
@@ -58,7 +58,7 @@ class SpawnOrder:
 
 async def spawn_on(node: Node, url: str, order: SpawnOrder, limit_s: float) -> ActorRef[Any]:
     """See `ActorSystem.spawn_remote`."""
-    _spawn.check_class(order.cls)
+    spawning.check_class(order.cls)
     peer = RemoteRef(node, Address(named_peer(url), "/user", None, endpoint_text(url)))
     wanted = _remote_name(order.cls)
     written = [wanted, list(order.args), order.kwargs, order.name]
@@ -88,8 +88,8 @@ def _ordered(system: ActorSystem, order: Any) -> Any:
             raise SpawnRefused("?", "an invalid spawn request")
     if cls is None:
         raise SpawnRefused(wanted, "no class of this name is marked @remotable on that node")
-    options = _spawn.options(name, None, "loop", None)
-    return _spawn.spawn(system._user, cls, tuple(args), kwargs or None, options)
+    options = spawning.options(name, None, "loop", None)
+    return spawning.spawn(system._user, cls, tuple(args), kwargs or None, options)
 
 
 def _find(name: str) -> type[Actor] | None:

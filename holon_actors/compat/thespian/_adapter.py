@@ -16,7 +16,7 @@ from typing import Any, ClassVar
 
 from holon_actors import actors
 from holon_actors.actors import ActorFailed, ActorRef, Address, ChildFailed, Directive, Terminated
-from holon_actors.actors.kernel._lifecycle import make_temporary
+from holon_actors.actors.kernel.lifecycle.transitions import make_temporary
 from holon_actors.actors.kernel.mailbox import opened
 from holon_actors.actors.kernel.reasons import STOPPED
 from holon_actors.compat.thespian._asker import Asker, Forwarder

@@ -12,8 +12,8 @@ from collections.abc import Callable
 from contextvars import Context
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.actors.kernel._asks import AskDeadlines
-from holon_actors.actors.kernel._cell import Cell
+from holon_actors.actors.kernel.asks.deadlines import AskDeadlines
+from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.testing._kernel.recording import RunRecorder
 from holon_actors.testing._kernel.waits import Waits

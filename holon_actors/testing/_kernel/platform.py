@@ -13,10 +13,9 @@ from typing import TYPE_CHECKING, Any, cast
 
 from holon_transports.transport import Transport
 
-from holon_actors.actors.kernel._asks import AskDeadlines
-from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._dispatcher import Dispatcher
-from holon_actors.actors.kernel._log import KernelLog
+from holon_actors.actors.kernel.asks.deadlines import AskDeadlines
+from holon_actors.actors.kernel.cells.cell import Cell
+from holon_actors.actors.kernel.dispatcher import Dispatcher
 from holon_actors.actors.kernel.events import (
     ActorEvent,
     ActorFailed,
@@ -24,6 +23,7 @@ from holon_actors.actors.kernel.events import (
     ActorTerminated,
     DeadLetter,
 )
+from holon_actors.actors.kernel.inspection.log import KernelLog
 from holon_actors.actors.kernel.mailbox import Envelope
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.errors import ConfigError

@@ -13,10 +13,10 @@ from contextvars import Context
 from threading import get_ident
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
-from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._dispatcher import NO_WATCHDOG, Dispatcher
-from holon_actors.actors.kernel._simulated import single_turn
 from holon_actors.actors.kernel._tasks import StartsFirst
+from holon_actors.actors.kernel.cells.cell import Cell
+from holon_actors.actors.kernel.dispatcher import NO_WATCHDOG, Dispatcher
+from holon_actors.actors.kernel.inspection.simulated import single_turn
 from holon_actors.actors.kernel.mailbox import Envelope
 from holon_actors.testing._kernel.recording import RunRecorder
 from holon_actors.testing._loop.handles import TurnGiver

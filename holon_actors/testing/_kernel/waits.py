@@ -13,10 +13,10 @@ from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from holon_actors.actors.errors import ActorStopped
-from holon_actors.actors.kernel._asks import AskDeadlines
-from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._inspect import is_deferred
-from holon_actors.actors.kernel._reject import reject
+from holon_actors.actors.kernel.asks.deadlines import AskDeadlines
+from holon_actors.actors.kernel.asks.reject import reject
+from holon_actors.actors.kernel.cells.cell import Cell
+from holon_actors.actors.kernel.inspection.backlog import is_deferred
 from holon_actors.actors.kernel.mailbox import Envelope
 from holon_actors.testing._loop.life import NODE, Life
 from holon_actors.testing.errors import AskCycle

@@ -27,7 +27,7 @@ from holon_actors.actors.admin import (
     StopTrace,
 )
 from holon_actors.actors.admin._trace_buffer import LEASE_S
-from holon_actors.actors.kernel._cell import Cell
+from holon_actors.actors.kernel.cells.cell import Cell
 from tests.actors.kit import (
     Collector,
     Counter,

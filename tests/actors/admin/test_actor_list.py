@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from holon_actors import ActorSystem
 from holon_actors.actors.admin._actor_list import Picker, row_of
-from holon_actors.actors.kernel._inspect import walk
+from holon_actors.actors.kernel.inspection.backlog import walk
 from tests.actors.kit import Collector, Scripted
 
 

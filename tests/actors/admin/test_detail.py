@@ -6,7 +6,7 @@ import pytest
 
 from holon_actors import Actor, Bounded, Priority
 from holon_actors.actors.admin._detail import detail_of
-from holon_actors.actors.kernel._flags import BUSY
+from holon_actors.actors.kernel.cells.flags import BUSY
 from tests.actors.kit import Echo, Latch, on_thread, turns
 
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 import pytest
 
 from holon_actors.actors.admin._queries import stack_from
-from holon_actors.actors.kernel import _handling
+from holon_actors.actors.kernel.cells import handling
 
 THREAD = """Thread 0x00007f0000000001 (most recent call first):
   File "/app/pool.py", line 3 in work
 
 """
-KERNEL = f'  File "{_handling.__file__}", line 56 in _drive\n'
+KERNEL = f'  File "{handling.__file__}", line 56 in _drive\n'
 
 
 def test_it_is_the_handlers_part_of_the_main_thread_outermost_call_first():

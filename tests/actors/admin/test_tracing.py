@@ -10,8 +10,8 @@ import pytest
 from holon_actors import Actor, ActorSystem, ActorTerminated
 from holon_actors.actors.admin._trace_buffer import TraceBuffer
 from holon_actors.actors.admin._tracing import ActiveTraces
-from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._threads import ThreadCell
+from holon_actors.actors.kernel.cells.cell import Cell
+from holon_actors.actors.kernel.cells.thread_cell import ThreadCell
 from tests.actors.kit import (
     PATIENT,
     Boom,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from holon_actors.actors.kernel._asks import AskDeadlines
+from holon_actors.actors.kernel.asks.deadlines import AskDeadlines
 from tests.actors.kit import virtual
 
 

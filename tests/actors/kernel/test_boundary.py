@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 import holon_actors
-from holon_actors.actors.kernel._cell_base import CellBase
-from holon_actors.actors.kernel._rare import LifecycleRecord, LimitRecord, OrderRecord
+from holon_actors.actors.kernel.cells.cell_base import CellBase
+from holon_actors.actors.kernel.cells.rare_fields import LifecycleRecord, LimitRecord, OrderRecord
 
 PACKAGE = Path(holon_actors.__file__).parent
 KERNEL = PACKAGE / "actors" / "kernel"
@@ -37,7 +37,7 @@ def test_no_module_outside_of_the_kernel_uses_a_private_field_of_a_cell() -> Non
     users = [
         path
         for path in PACKAGE.rglob("*.py")
-        if path.parent != KERNEL
+        if not path.is_relative_to(KERNEL)
         and any(word in path.read_text() for word in ("holon_actors.actors", "._cell"))
     ]
     assert len(users) > 50
@@ -54,15 +54,15 @@ def test_no_module_outside_of_the_kernel_uses_a_private_field_of_a_cell() -> Non
 @pytest.mark.parametrize(
     ("record", "writer"),
     [
-        (LifecycleRecord, "_lifecycle.py"),
-        (OrderRecord, "_ordering.py"),
-        (LimitRecord, "_shutdown_limit.py"),
+        (LifecycleRecord, "transitions.py"),
+        (OrderRecord, "ordering.py"),
+        (LimitRecord, "shutdown_limit.py"),
     ],
 )
 def test_one_module_writes_each_record(record: type, writer: str) -> None:
     writers = {
         path.name
-        for path in KERNEL.glob("*.py")
+        for path in KERNEL.rglob("*.py")
         for node in attributes(path)
         if type(node.ctx) is ast.Store
         and node.attr in vars(record)["__slots__"]

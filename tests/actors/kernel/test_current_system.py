@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from holon_actors import ActorSystem, Address, SystemNotRunning
-from holon_actors.actors.kernel._current_system import current_system
+from holon_actors.actors.kernel.current_system import current_system
 from tests.actors.kit import Scripted
 
 

@@ -6,7 +6,7 @@ import logging
 
 import pytest
 
-from holon_actors.actors.kernel._log import KernelLog
+from holon_actors.actors.kernel.inspection.log import KernelLog
 
 
 def test_records_left_out_are_counted_per_kind_and_reported(

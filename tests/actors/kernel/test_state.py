@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from holon_actors.actors.kernel._state import TRANSITIONS, State
+from holon_actors.actors.kernel.cells.state import TRANSITIONS, State
 
 
 def test_every_state_has_its_row_and_only_the_last_has_no_way_out() -> None:

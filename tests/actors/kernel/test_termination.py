@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 
 from holon_actors import Actor, ActorStopped, ActorSystem, DeadLetter, Directive, OneForOne
-from holon_actors.actors.kernel._cell import Cell
-from holon_actors.actors.kernel._state import State
-from holon_actors.actors.kernel._termination import finish
+from holon_actors.actors.kernel.cells.cell import Cell
+from holon_actors.actors.kernel.cells.state import State
+from holon_actors.actors.kernel.lifecycle.termination import finish
 from tests.actors.kit import Boom, Collector, Heard, HowMany, Scripted, ended, turns
 from tests.actors.process.kit import Unstartable
 

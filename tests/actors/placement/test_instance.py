@@ -27,8 +27,8 @@ from holon_actors import (
     message,
     remotable,
 )
+from holon_actors.actors.placement.home_side import Stay
 from holon_actors.actors.placement.host_link import HostLink
-from holon_actors.actors.placement.stay import Stay
 from tests.actors.placement.kit import (
     JOURNAL,
     Do,

@@ -33,7 +33,7 @@ from holon_actors import (
     remotable,
 )
 from holon_actors.actors.admin import PauseActor, ReadMailbox, ResumeActor, StepActor
-from holon_actors.actors.kernel import _holding
+from holon_actors.actors.kernel.inspection import holding
 from holon_actors.testing import Simulation, eventually
 from tests.actors.test_tracing import Sender, tracing
 from tests.support.soak import runs
@@ -666,18 +666,18 @@ async def test_a_pool_without_messages_drains_at_once(scene, hosts):
 @simulated
 async def test_a_paused_pool_pauses_new_workers_and_steps_lose_nothing(scene):
     pool = scene.spawn()
-    _holding.hold(pool)
+    holding.hold(pool)
     tell_all(pool, range(20))
-    assert (_holding.mailboxes_of(pool), _holding.can_step(pool)) == ([pool], False)
+    assert (holding.mailboxes_of(pool), holding.can_step(pool)) == ([pool], False)
     await scene.join("a", "b")
     await asyncio.sleep(5)
-    workers = _holding.mailboxes_of(pool)
+    workers = holding.mailboxes_of(pool)
     assert ([worker.depth for worker in workers], HANDLED) == ([5] * 4, [])
-    taken = _holding.handle_next(workers[0])
+    taken = holding.handle_next(workers[0])
     await scene.sim.node("a").shutdown()
     await asyncio.sleep(5)
     assert handled() in ([], [taken])
-    _holding.let_go(pool)
+    holding.let_go(pool)
     await scene.accounts_for(range(20))
     assert scene.letters == []
 

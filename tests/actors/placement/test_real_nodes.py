@@ -23,7 +23,7 @@ from holon_actors import (
     Remote,
     blocking,
 )
-from holon_actors.actors.kernel import _holding
+from holon_actors.actors.kernel.inspection import holding
 from tests.actors.placement.kit import JOURNAL, Do, Work, Worker, handled
 from tests.actors.test_tracing import tracing
 from tests.support.last_release import THIS_VERSION, WITHOUT_ARGS, Release, unpack_release
@@ -105,10 +105,10 @@ async def test_a_paused_actor_takes_single_steps() -> None:
     async with pair() as (home, _):
         ref: Any = home.spawn(Worker, dispatcher=Remote("inproc://host"))
         await ref.ask(Work(0))
-        _holding.hold(ref)
+        holding.hold(ref)
         first = ref.ask_future(Work(1))
         ref.tell(Work(2))
-        assert _holding.handle_next(ref) == Work(1)
+        assert holding.handle_next(ref) == Work(1)
         assert (await asyncio.wrap_future(first), ref.depth) == ("host", 1)
 
 

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from holon_transports.errors import CodecError
 
-from holon_actors.actors.kernel._asks import AskDeadlines
+from holon_actors.actors.kernel.asks.deadlines import AskDeadlines
 from holon_actors.distributed.consensus.apply.outcomes import (
     NOT_YET,
     CommandOutcome,

@@ -22,7 +22,7 @@ from holon_actors.distributed.consensus.member.snapshotting import Snapshotting
 from holon_actors.distributed.consensus.wire.peer_messages import Blobs
 
 if TYPE_CHECKING:
-    from holon_actors.actors.kernel._cell import Cell
+    from holon_actors.actors.kernel.cells.cell import Cell
     from holon_actors.distributed.consensus.member.member_state import MemberState
 
 

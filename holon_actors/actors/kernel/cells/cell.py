@@ -1,0 +1,574 @@
+"""The cell: the kernel's side of a living actor. Mailbox, turns and asks.
+
+Rules:
+- All methods but `tell`, `ask`, `send`, `stop` and `kill` run on the event loop's thread.
+- An actor handles one message at a time. `BUSY` is set while its handler waits.
+- A turn handles messages only while no flag is set. Whatever must come first (a waiting handler,
+  a kernel signal, a lifecycle step) sets a flag and schedules a turn.
+- `Invariant: a cell with messages and no blocking flag is scheduled.` No message is left waiting.
+
+Not in this module: the cell's fields (`cell_base`), start, failure, restart and stop
+(`transitions`), threads (`thread_cell`), the order in which actors run (`dispatcher`).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from asyncio import get_running_loop
+from collections import deque
+from collections.abc import Callable
+from concurrent.futures import Future
+from itertools import repeat
+from typing import Any
+
+from holon_actors.actors.errors import AskDeadlock
+from holon_actors.actors.kernel.asks.thread_asks import (
+    AskFuture,
+    limit_ask,
+    post_ask,
+    wait_for_reply,
+)
+from holon_actors.actors.kernel.cells.cell_base import CellBase, first_queue, refuse, spill
+from holon_actors.actors.kernel.cells.flags import BUSY, CLOSED, CONTROL, SIGNALS, WAITING
+from holon_actors.actors.kernel.cells.handling import deliver
+from holon_actors.actors.kernel.cells.state import ENDED, State
+from holon_actors.actors.kernel.events import ActorFailed
+from holon_actors.actors.kernel.inspection.backlog import doing, note_backlog, watch_depth
+from holon_actors.actors.kernel.lifecycle import transitions
+from holon_actors.actors.kernel.lifecycle.construction import release_loop
+from holon_actors.actors.kernel.lifecycle.ordering import note_request
+from holon_actors.actors.kernel.lifecycle.termination import reject_late
+from holon_actors.actors.kernel.mailbox import (
+    Envelope,
+    OwnSource,
+    QueueBase,
+    capacity_of,
+    put_marker,
+    put_own,
+)
+from holon_actors.actors.kernel.reasons import STOPPED
+from holon_actors.actors.kernel.ref import ActorRef
+from holon_actors.actors.kernel.running import is_of_holon
+from holon_actors.actors.kernel.signals import Drained, Signal, Terminated
+from holon_actors.actors.kernel.supervision import FailureDecision
+
+# Backpressure: `send` waits here for space in a bounded mailbox.
+
+
+async def wait_for_space(cell: Cell, sender: object) -> None:
+    """Wait until a bounded mailbox has space, or until its actor starts to stop."""
+    senders = cell._uncommon().senders
+    cell._attended = True
+    # Senders get slots in the order in which they came. A new sender waits if others do. A sender
+    # that was woken, but whose slot was taken by a `tell`, goes back to the front.
+    newcomer = True
+    caller = cell._dispatcher.current
+    while cell.is_alive and ((newcomer and senders) or _is_full(cell)):
+        if cell._flags & WAITING:
+            note_request(cell, sender)
+        turn: asyncio.Future[None] = cell.system.loop.create_future()
+        senders.insert(len(senders) if newcomer else 0, turn)
+        newcomer = False
+        if caller is not None:
+            caller._awaited = cell
+        try:
+            await turn
+        except asyncio.CancelledError:
+            admit_senders(cell)  # this sender may have been given a slot: the next one gets it
+            raise
+        finally:
+            if caller is not None:
+                caller._awaited = None
+
+
+def _is_full(cell: Cell) -> bool:
+    queue = cell._queue
+    capacity = capacity_of(queue)
+    return queue is not None and capacity is not None and len(queue) >= capacity
+
+
+def admit_senders(cell: Cell) -> None:
+    """Wake as many waiting senders as the mailbox has space for."""
+    rare, queue = cell._rare, cell._queue
+    capacity = capacity_of(queue)
+    if rare is None or queue is None or capacity is None:
+        return
+    free_slots = capacity - len(queue)
+    while rare.senders and free_slots > 0:
+        turn = rare.senders.pop(0)
+        if not turn.done():
+            turn.set_result(None)
+            free_slots -= 1
+
+
+class Cell(CellBase):
+    """A living actor of this system. Messages go in by the methods of a reference, and are handled
+    in turns.
+    """
+
+    __slots__ = ()
+
+    # --- the methods of a reference ---
+
+    def tell(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
+        # Most messages without a sender need no envelope. Tuples and None do: a tuple in the queue
+        # is taken for an envelope, and None for an empty slot.
+        if sender is None and type(message) is not tuple and message is not None:
+            item = message
+        else:
+            item = (message, sender, None)
+        queue = self._queue
+        if queue is None:
+            queue = first_queue(self, item)
+            if queue is None:
+                return
+        rejected = queue.append(item)
+        if rejected is not None:
+            refuse(self, rejected)
+        if self._queue is not queue:  # the actor has ended since, on the event loop's thread
+            reject_late(self, queue)
+        elif not self._scheduled:
+            self._scheduled = True
+            dispatcher = self._dispatcher
+            dispatcher.ready.append(self)
+            if not dispatcher.awake:
+                dispatcher.wake()
+
+    async def ask(
+        self, message: Any, timeout: float | None = None, *, sender: ActorRef[Any] | None = None
+    ) -> Any:
+        system = self.system
+        loop = system._loop
+        if get_running_loop() is not loop:
+            release_loop()
+            if sender is self:
+                self._check_deadlock(message)
+            return await asyncio.wrap_future(self.ask_future(message, timeout, sender=sender))
+        if self._flags:
+            self._check_ask(message, sender)
+        reply: asyncio.Future[Any] = asyncio.Future(loop=loop)
+        envelope = (message, sender, reply)
+        dispatcher = self._dispatcher
+        idle = not (self._flags or self._queue or self._scheduled or self._current is not None)
+        if idle and dispatcher.may_run_now():
+            dispatcher.run_now(self, envelope)
+            if reply.done():
+                return reply.result()
+        else:
+            self._post(envelope)
+        limit = system.ask_timeout if timeout is None else timeout
+        bucket = None
+        if limit != math.inf:
+            bucket = system._asks.bucket(limit)
+            bucket.add(reply, self, message)
+        asker = dispatcher.current
+        if asker is not None:
+            asker._awaited = self
+        try:
+            return await reply
+        finally:
+            if asker is not None:
+                asker._awaited = None
+            if bucket is not None:
+                bucket.discard(reply)
+
+    def _check_ask(self, message: Any, sender: ActorRef[Any] | None) -> None:
+        """Raise the error of an ask that could never get its reply."""
+        if self._state in ENDED:
+            raise self._ended_error()
+        if self._flags & BUSY and self._awaits_itself(sender):
+            raise AskDeadlock(self.address, type(message).__name__)
+        if self._flags & WAITING:
+            note_request(self, sender)
+
+    def ask_future(
+        self, message: Any, timeout: float | None = None, *, sender: ActorRef[Any] | None = None
+    ) -> Future[Any]:
+        system = self.system
+        reply = AskFuture()
+        post_ask(self, message, sender, reply)
+        limit = system.ask_timeout if timeout is None else timeout
+        if limit != math.inf:
+            system._on_loop(limit_ask, self, message, reply, limit)
+        return reply
+
+    def _ask_blocking(
+        self, message: Any, timeout: float | None, sender: ActorRef[Any] | None
+    ) -> Any:
+        if sender is self:
+            self._check_deadlock(message)
+        if self._flags & WAITING:
+            note_request(self, sender)
+        limit = self.system.ask_timeout if timeout is None else timeout
+        if not limit > 0:  # the event loop lets an idle actor reply all the same
+            return super()._ask_blocking(message, timeout, sender)
+        return wait_for_reply(self, message, sender, limit)
+
+    def _check_deadlock(self, message: Any) -> None:
+        """Raise `AskDeadlock` if the actor, which asks itself, waits in its handler."""
+        if self._flags & BUSY:
+            raise AskDeadlock(self.address, type(message).__name__)
+
+    async def send(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
+        if get_running_loop() is not self.system.loop:
+            return await self.system._across(self, self.send, message, sender)
+        queue = self._queue
+        while isinstance(queue, QueueBase) and queue.waits and self.is_alive:
+            await wait_for_space(self, sender)
+            queue = self._queue  # None if the actor has ended
+            # Another thread may have taken the slot since then, so `append` can still fail.
+            if queue is not None and queue.append(self._envelope(message, sender)) is None:
+                self._schedule()
+                return None
+        if not self.is_alive:
+            raise self._ended_error()
+        self.tell(message, sender)
+        return None
+
+    def _envelope(self, message: Any, sender: ActorRef[Any] | None) -> Any:
+        return message, sender, None
+
+    def stop(self, *, drain: bool = False) -> None:
+        if drain:
+            self._mark(Drained())
+        else:
+            self.system._on_loop(transitions.request_stop, self)
+
+    def kill(self) -> None:
+        self.system._on_loop(transitions.kill, self)
+
+    def _awaits_itself(self, sender: ActorRef[Any] | None) -> bool:
+        """Return whether the ask comes from the handler that would have to end first.
+
+        An awaitable that the actor runs beside its handler (`pipe_to_self`) may ask the actor.
+        """
+        task = asyncio.current_task()
+        if sender is self:
+            return self._rare is None or task not in self._rare.pipes
+        return task is self._task
+
+    # --- messages in ---
+
+    def _post(self, envelope: Envelope) -> None:
+        """Do what `tell` does, for a message that is in an envelope already."""
+        queue = self._queue
+        if queue is None:
+            queue = first_queue(self, envelope)
+            if queue is None:
+                return
+        rejected = queue.append(envelope)
+        if rejected is not None:
+            refuse(self, rejected)
+        if self._queue is not queue:  # as in `tell`
+            reject_late(self, queue)
+        else:
+            self._schedule()
+
+    def _post_own(self, message: Any, source: OwnSource, *, repeats: bool = False) -> None:
+        """Queue the message of a timer or a pipe, also in a full mailbox. It is skipped if the
+        source's previous message is still unread, or if its instance has been replaced.
+        """
+        if source.is_queued or source.generation != self.generation:
+            return
+        with self._dispatcher.lock:
+            if self._state is State.STOPPED:
+                return
+            queue = spill(self)
+        source.is_queued = True
+        put_own(queue, (message, self, None, source))
+        self._schedule()
+
+    def _take_own(self, item: Any) -> bool:
+        """Note that an own message has left the mailbox. Returns False if it is outdated."""
+        source: OwnSource = item[3]
+        source.is_queued = False
+        return source.generation == self.generation
+
+    def _hand(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
+        """Do what `tell` does, but let an idle actor handle the message now. For callbacks of the
+        event loop with a small message: a turn would cost as much as its handler.
+        """
+        dispatcher = self._dispatcher
+        if self._idle and dispatcher.may_run_now():
+            dispatcher.run_now(self, (message, sender, None))
+        else:
+            self.tell(message, sender)
+
+    def hand_ask(self, envelope: Envelope) -> None:
+        """Do what `_hand` does, for an ask whose asker is on another node."""
+        dispatcher = self._dispatcher
+        if self._idle and dispatcher.may_run_now():
+            dispatcher.run_now(self, envelope)
+        else:
+            self._post(envelope)
+
+    def tell_all(self, messages: list[Any], sender: ActorRef[Any] | None, *, plain: bool) -> None:
+        """Tell many messages. `plain` means that they need no envelopes.
+
+        A deque never rejects a message, so it is extended at once: on the event loop's thread the
+        actor cannot end in between.
+        """
+        if type(self) is Cell and type(self._queue) is deque:
+            self._queue.extend(messages if plain else zip(messages, repeat(sender), repeat(None)))
+            self._schedule()
+        else:
+            for message in messages:
+                self.tell(message, sender)
+
+    def try_send(self, message: Any, sender: ActorRef[Any] | None) -> bool:
+        """Do what `send` does, unless that would wait. Returns whether it was done."""
+        queue = self._queue
+        if not (isinstance(queue, QueueBase) and queue.waits):
+            self.tell(message, sender)
+            return True
+        rare = self._rare
+        if (rare is not None and rare.senders) or queue.append((message, sender, None)) is not None:
+            return False
+        self._schedule()
+        return True
+
+    @property
+    def _idle(self) -> bool:
+        """True if the actor could handle a message now. `ask` has a copy of this."""
+        return not (self._flags or self._queue or self._scheduled or self._current is not None)
+
+    def _signal(self, signal: Signal, sender: ActorRef[Any] | None = None) -> None:
+        """Queue a kernel signal: `Terminated` behind the unread messages, as some of them may be of
+        the actor that has ended, all others ahead of them.
+        """
+        if isinstance(signal, Terminated) and (self._queue or self._first is not None):
+            self._mark(signal, sender)
+        else:
+            self._signal_now(signal, sender)
+
+    def _mark(self, signal: Signal, sender: ActorRef[Any] | None = None) -> None:
+        """Put a signal behind the unread messages. Any thread may call this."""
+        queue = self._queue
+        if queue is None:
+            with self._dispatcher.lock:
+                if self._state is State.STOPPED:
+                    return
+                queue = spill(self)
+        marker = (signal, sender, None, None)
+        rejected = put_marker(queue, marker, last=isinstance(signal, Drained))
+        if rejected is not None:
+            refuse(self, rejected)
+        if self._queue is not queue:
+            reject_late(self, queue)
+        else:
+            self._schedule()
+
+    def _reach(self, marker: tuple[Any, ...]) -> None:
+        """Carry out a signal whose turn among the messages has come."""
+        signal, sender = marker[:2]
+        if isinstance(signal, Drained):
+            transitions.request_stop(self)
+        else:
+            self._signal_now(signal, sender)
+
+    def _signal_now(self, signal: Signal, sender: ActorRef[Any] | None = None) -> None:
+        """Queue a kernel signal ahead of all messages."""
+        if self._state is State.STOPPED:
+            return
+        rare = self._uncommon()
+        if rare.signals is None:
+            rare.signals = deque()
+        rare.signals.append((signal, sender, None))
+        self._flags |= SIGNALS
+        self._schedule()
+
+    def _schedule(self) -> None:
+        if not self._scheduled:
+            self._scheduled = True
+            self._dispatcher.schedule(self)
+
+    # --- turns ---
+
+    def gated_turn(self) -> None:
+        """Take a turn with a flag set: a lifecycle step, then signals, before any message."""
+        self._scheduled = False
+        if self._first is not None:
+            with self._dispatcher.lock:
+                spill(self)
+        if self._flags & BUSY:
+            if self._queue:
+                note_backlog(self, self._queue)
+            return
+        if self._flags & CONTROL:
+            self._flags &= ~CONTROL
+            transitions.advance(self)
+        if self._flags & SIGNALS and not self._flags & (BUSY | CONTROL | CLOSED):
+            self._handle_signal()
+        elif self._queue:
+            note_backlog(self, self._queue)
+        self._reschedule()
+
+    def _next_signal(self) -> Envelope | None:
+        rare = self._uncommon()
+        assert rare.signals is not None
+        envelope = rare.signals.popleft()
+        if not rare.signals:
+            self._flags &= ~SIGNALS
+        return envelope if rare.expects(envelope[0]) else None
+
+    def _handle_signal(self) -> None:
+        envelope = self._next_signal()
+        if envelope is not None:
+            self._next_context().run(deliver, self, envelope)
+
+    def handler(self) -> Callable[[Any, Any], Any]:
+        """Return the function that handles messages now."""
+        if self._handler is not None:
+            return self._handler
+        assert self._actor is not None
+        return self._actor.receive
+
+    def after_batch(self) -> None:
+        """End a turn after which there may be more to do than to handle messages."""
+        self._scheduled = False
+        if self._flags & BUSY:
+            if self._queue:
+                note_backlog(self, self._queue)
+        else:
+            self._after_messages()
+            if self._flags & CONTROL:
+                self._flags &= ~CONTROL
+                transitions.advance(self)
+        self._reschedule()
+
+    def _after_messages(self) -> None:
+        rare = self._rare
+        if rare is not None:
+            if rare.senders:
+                admit_senders(self)
+            if rare.receive_timeout is not None:
+                rare.receive_timeout.touch()
+        if self._queue:
+            note_backlog(self, self._queue)
+        elif self._attended:
+            watch_depth(self, ())
+
+    def _reschedule(self) -> None:
+        """Restore the invariant: schedule the cell if it can take a step."""
+        flags = self._flags
+        if flags & BUSY:
+            return
+        if flags & CONTROL or (not flags & CLOSED and (flags & SIGNALS or self._queue)):
+            self._schedule()
+
+    def end_batch(self) -> None:
+        """End the running turn, as the handler has changed."""
+        if self._dispatcher.current is self:
+            self._flags |= CONTROL  # no step is due, so this only ends the batch
+
+    # --- other actors ---
+
+    def _add_watcher(self, watcher: Cell) -> None:
+        if watcher.has_stopped:
+            return
+        watcher.note_watch(self)
+        if self._state is State.STOPPED:
+            watcher._signal(Terminated(self, self._reason or STOPPED), self)
+        else:
+            self._uncommon().watchers[watcher] = None
+
+    def _remove_watcher(self, watcher: Cell) -> None:
+        watcher.forget_watch(self)
+        if self._rare is not None:
+            self._rare.watchers.pop(watcher, None)
+
+    def _unstash(self) -> None:
+        rare = self._rare
+        if rare is None or not rare.stash:
+            return
+        with self._dispatcher.lock:
+            queue = spill(self)
+        queue.extendleft(reversed(rare.stash))
+        rare.stash.clear()
+        self._reschedule()
+
+    # --- overridden by other kinds of cells ---
+
+    def _parent_ref(self) -> ActorRef[Any]:
+        """Return the parent as the instance sees it."""
+        assert self._parent is not None
+        return self._parent
+
+    def _watch(self, ref: ActorRef[Any]) -> None:
+        """Watch an actor for the instance."""
+        ref._add_watcher(self)
+
+    def _unwatch(self, ref: ActorRef[Any]) -> None:
+        """Undo `_watch`."""
+        ref._remove_watcher(self)
+
+    def _pass_failure(self, error: BaseException, message: Any) -> bool:
+        """Leave the decision about a failure to another system. Returns whether that was done."""
+        return False
+
+    def _publish_failure(self, failed: ActorFailed) -> None:
+        """Count, log and publish a failure of the actor."""
+        self.system._publish_failure(failed)
+
+    def _construct(self) -> None:
+        """Start making the instance of an actor whose code runs ELSEWHERE."""
+        raise NotImplementedError
+
+    def _wait_constructed(self) -> None:
+        """Wait until the constructor has ended there. Raises what it raises."""
+        raise NotImplementedError
+
+    async def _call_hook(self, hook: Callable[..., Any], *args: Any) -> None:
+        """Run a hook where the actor's code runs."""
+        result = hook(*args)
+        if hasattr(result, "__await__"):
+            await result
+
+    def _cancel_task(self) -> None:
+        """Cancel the task that the actor is BUSY with."""
+        self._task.cancel()
+
+    def _reject_vain_requests(self) -> None:
+        """Fail the `ask` and `send` calls of a thread or a process that `is_in_vain` applies to."""
+
+    def _starts_children_elsewhere(self) -> bool:
+        """Return whether this is a `Supervisor` in a process, whose children are not ready."""
+        return False
+
+    def _has_pipes(self) -> bool:
+        """Return whether work of `pipe_to_self` is running."""
+        return bool(self._uncommon().pipes)
+
+    def _shutdown_of_class(self) -> float | None:
+        """Return the `shutdown` option of the actor's class."""
+        return self._cls._shutdown_s
+
+    def _is_internal(self) -> bool:
+        """Return whether the actor is a part of one of Holon's components."""
+        return is_of_holon(self._cls)
+
+    def _review(self, child: Cell, decision: FailureDecision) -> FailureDecision:
+        """Return what happens to a failed child, given the decision of the strategy."""
+        return decision
+
+    def _check_new_child(self) -> None:
+        """Raise `ConfigError` if the actor can have no children."""
+
+    def _keeps_children(self) -> bool:
+        """Return whether the children outlive a restart of this actor."""
+        return False
+
+    def _child_restarted(self, child: Cell) -> None:
+        """Note that a child has a new instance that is ready."""
+
+    def _child_stops(self, child: Cell) -> None:
+        """Note that a child has started to stop."""
+
+    def _release_dispatcher(self) -> None:
+        """Release the thread or process of an actor that has ended."""
+
+    # --- inspection ---
+
+    def _status(self) -> tuple[int, str]:
+        return self.depth, doing(self)

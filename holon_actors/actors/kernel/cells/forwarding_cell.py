@@ -1,0 +1,249 @@
+"""The cell of an actor that passes on many messages at a time, as to another node.
+
+It is never BUSY with a message. Like the cell of a thread, it has ELSEWHERE set and takes its own
+turns. Its instance is a proxy, whose hooks start and end the real one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from functools import partial
+from typing import Any
+
+from holon_actors.actors.errors import ActorStopped
+from holon_actors.actors.kernel.cells.cell_base import CellBase, spill
+from holon_actors.actors.kernel.cells.flags import BUSY, CLOSED, CONTROL, ELSEWHERE, SIGNALS
+from holon_actors.actors.kernel.cells.proxy_cell import ProxyCell
+from holon_actors.actors.kernel.cells.rare_fields import Phase
+from holon_actors.actors.kernel.cells.state import State
+from holon_actors.actors.kernel.lifecycle import hooks, transitions
+from holon_actors.actors.kernel.lifecycle.shutdown_limit import mark_abandoned
+from holon_actors.actors.kernel.mailbox import Envelope, is_marker
+from holon_actors.actors.kernel.ref import ActorRef
+from holon_actors.actors.kernel.signals import Drained
+from holon_actors.actors.kernel.supervision import Directive
+
+
+class ForwardingCell(ProxyCell):
+    """Passes messages on while there are `free_slots`. A subclass adds the connection."""
+
+    runs_on_loop = False  # no trace starts here
+
+    def __init__(self, *args: Any) -> None:
+        super().__init__(*args)
+        self._flags = ELSEWHERE
+        self._starter: asyncio.Task[Any] | None = None  # waits for the real instance
+
+    def __eq__(self, other: object) -> bool:
+        # In a simulation, the `GuestCell` with the same address is in this process too.
+        return ActorRef.__eq__(self, other) if _is_guest(other) else super().__eq__(other)
+
+    __hash__ = ProxyCell.__hash__
+
+    # --- for the subclass to define ---
+
+    @property
+    def free_slots(self) -> int:
+        """The number of messages that may be passed on now."""
+        raise NotImplementedError
+
+    @property
+    def in_flight(self) -> Iterable[Any]:
+        """The items that were passed on, and are neither handled nor stashed."""
+        raise NotImplementedError
+
+    def _pass_on(self, items: Iterator[Any]) -> None:
+        """Pass on items of the mailbox. Those that are not taken from `items` stay there."""
+        raise NotImplementedError
+
+    def _pass_drain(self) -> None:
+        """Have the real instance stop behind the messages that were passed on."""
+        raise NotImplementedError
+
+    # --- turns ---
+
+    def _construct(self) -> None:
+        hooks.build(self)
+        transitions.start(self)
+
+    def _wait_constructed(self) -> None:
+        """Return at once: an error of the constructor goes to the supervisor."""
+
+    def _post(self, envelope: Envelope) -> None:
+        dispatcher = self._dispatcher
+        if (
+            self._flags == ELSEWHERE
+            and not self._queue
+            and dispatcher.on_loop
+            and self.system._tracer is None
+            and self.free_slots > 0
+            and dispatcher.may_run_now()
+        ):
+            self._processed += 1
+            self._pass_on(iter((envelope,)))
+        else:
+            super()._post(envelope)
+
+    def gated_turn(self) -> None:
+        if self._flags != ELSEWHERE:
+            super().gated_turn()
+            return
+        self._scheduled = False
+        if self._queue and (free_slots := self.free_slots) > 0:
+            markers: list[Any] = []
+            self._pass_on(self._next_items(free_slots, markers))
+            for marker in markers:
+                self._reach(marker)
+        self._after_messages()
+        self._reschedule()
+
+    def _next_items(self, most: int, markers: list[Any]) -> Iterator[Any]:
+        """Take messages out of the mailbox, up to the first marker, which goes to `markers`."""
+        queue = self._queue
+        for _ in range(most):
+            if not queue or self._flags != ELSEWHERE:
+                return
+            item = queue.popleft()
+            if type(item) is tuple and is_marker(item):
+                markers.append(item)
+                return
+            self._processed += 1
+            yield item
+
+    def _reach(self, marker: tuple[Any, ...]) -> None:
+        if isinstance(marker[0], Drained):
+            self._pass_drain()
+        else:
+            super()._reach(marker)
+
+    def _reschedule(self) -> None:
+        flags = self._flags
+        if flags & BUSY:
+            return
+        if flags & CONTROL or (
+            not flags & CLOSED and (flags & SIGNALS or (self._queue and self.free_slots > 0))
+        ):
+            self._schedule()
+
+    def note_capacity(self) -> None:
+        """Continue with the mailbox, as `free_slots` may have grown."""
+        if self._queue and not self._scheduled:
+            self._reschedule()
+
+    # --- the mailbox ---
+
+    def put_back_all(self, items: Sequence[Any]) -> None:
+        """Put items that were passed on, but not handled, back at the head of the mailbox."""
+        if items:
+            with self._dispatcher.lock:
+                queue = spill(self)
+            queue.extendleft(reversed(items))
+            self._processed = max(0, self._processed - sum(not is_marker(each) for each in items))
+
+    def leave_reply(self) -> None:
+        """Keep the end of the proxy's handler from replying to the current ask."""
+        self._replied = self._current[2] is not None
+
+    def stop_if_drained(self) -> None:
+        """Carry out `stop(drain=True)` without a real instance, if no message comes before it."""
+        for item in self._queue or ():
+            if not is_marker(item):
+                return
+            if isinstance(item[0], Drained):
+                transitions.request_stop(self)
+                return
+
+    # --- the lifecycle ---
+
+    @contextmanager
+    def starting(self) -> Iterator[None]:
+        """Mark the wait for the real instance, which a stop or a restart cancels at once."""
+        self._starter = asyncio.current_task()
+        if self.is_ending:
+            self._cancel_start()
+        try:
+            yield
+        finally:
+            self._starter = None
+
+    def _cancel_start(self) -> None:
+        starter, self._starter = self._starter, None
+        if starter is not None:
+            starter.cancel()
+
+    def _reject_vain_requests(self) -> None:
+        self._cancel_start()
+
+    @property
+    def _is_active(self) -> bool:
+        """True if the present instance is not to end, and has not ended."""
+        return self._reason is None and self._lifecycle.phase is Phase.ACTIVE
+
+    @property
+    def age_rank(self) -> tuple[float, int]:
+        """A key that sorts siblings in start order."""
+        return self._order.position, self._uid
+
+    def fail_at(self, error: BaseException, message: Envelope | None) -> None:
+        """Fail for the real instance. `message` is the one that it has failed at, if any."""
+        if not self._is_active:
+            self.report_error(error, message)
+        elif self._flags & BUSY:
+            transitions.due(self, partial(self._fail_at, error, message))
+        else:
+            self._fail_at(error, message)
+            self._reschedule()
+
+    def _fail_at(self, error: BaseException, message: Envelope | None) -> None:
+        self._current = message  # a pool looks whether a message was used up
+        try:
+            transitions.fail(self, error, None if message is None else message[0])
+        finally:
+            self._current = None
+
+    def report_error(self, error: BaseException, message: Envelope | None) -> None:
+        """Publish an error of a real instance that ends anyway."""
+        is_stopping = self._reason is not None
+        directive = Directive.STOP if is_stopping else Directive.RESTART
+        transitions._report(self, error, None if message is None else message[0], directive)
+        if is_stopping:
+            transitions._note_error(self, error)
+
+    def fail_without_instance(self, error: BaseException) -> None:
+        """Fail as the real instance is out of reach. A decision to resume restarts the actor."""
+        if self._is_active:
+            self._cancel_start()
+            mark_abandoned(self)
+            transitions.fail(self, error)
+            self._reschedule()
+
+    def restart_for(self, error: BaseException) -> None:
+        """Restart without a failure, unless a restart or a stop is due anyway."""
+        if self._is_active and self._order.restart is None:
+            transitions._restart_failed(self, error, None, 0.0)
+
+    def no_reply_error(self) -> ActorStopped:
+        """Return the error for an ask whose instance has ended without a reply."""
+        return self._restarted_error() if self._reason is None else self._ended_error()
+
+    def _become(self, state: State) -> None:
+        is_resumed = self._state is State.FAILED and state is State.RUNNING
+        super()._become(state)
+        if is_resumed:
+            self._resumed()
+        elif state is State.STOPPED:
+            self._ended()
+
+    def _resumed(self) -> None:
+        """Let the real instance continue after its failure."""
+        raise NotImplementedError
+
+    def _ended(self) -> None:
+        """Release the real instance. The mailbox still has its messages."""
+        raise NotImplementedError
+
+
+def _is_guest(ref: object) -> bool:
+    return isinstance(ref, CellBase) and ref.is_guest

@@ -1,0 +1,404 @@
+"""The cell of a *guest*: the real instance of an actor that another node has spawned.
+
+It is mixed into a cell of any kind, and differs from that in three ways. It has the address of the
+`ForwardingCell` in the spawning system, its *home*. Home decides about its failures, restarts and
+time limits. And it reports which of home's messages it has handled, as home keeps them until then.
+Messages from this system go directly into its queue, or else a child's `Terminated` would overtake
+that child's last message.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import deque
+from collections.abc import Callable
+from concurrent.futures import Future
+from itertools import count, repeat
+from typing import Any, Protocol, cast
+
+from holon_actors.actors.kernel.address import Address
+from holon_actors.actors.kernel.cells.cell import Cell
+from holon_actors.actors.kernel.cells.flags import BUSY
+from holon_actors.actors.kernel.cells.rare_fields import Phase
+from holon_actors.actors.kernel.cells.state import State
+from holon_actors.actors.kernel.events import ActorFailed
+from holon_actors.actors.kernel.lifecycle import transitions
+from holon_actors.actors.kernel.lifecycle.overdue import start_limit
+from holon_actors.actors.kernel.lifecycle.shutdown_limit import set_shutdown, set_timer
+from holon_actors.actors.kernel.mailbox import (
+    Envelope,
+    QueueBase,
+    is_marker,
+    is_own_message,
+    opened,
+)
+from holon_actors.actors.kernel.reasons import STOPPED
+from holon_actors.actors.kernel.ref import ActorRef
+from holon_actors.actors.kernel.signals import Drained, Signal, Terminated
+
+_popleft = deque.popleft
+
+
+class Home(Protocol):
+    """What a guest knows of its home, and reports to it."""
+
+    ref: ActorRef[Any]
+    parent: ActorRef[Any]
+    shutdown_s: float
+    stash_capacity: int | None
+
+    def progressed(self) -> None:
+        """The `Inbox` may have news."""
+
+    def started(self) -> None:
+        """An instance has returned from its first hook."""
+
+    def failed(self, error: BaseException, message: Envelope | None, *, is_late: bool) -> None:
+        """The instance has failed. Unless that `is_late`, as it ends anyway, it now waits."""
+
+    def retired(self) -> None:
+        """The instance and its children have ended, for a restart."""
+
+    def stopping(self) -> None:
+        """The guest has started to stop, and has dropped the unread messages of home."""
+
+    def stopped(self) -> None:
+        """The guest has ended."""
+
+    def watch(self, ref: ActorRef[Any]) -> None:
+        """Watch an actor, so that its `Terminated` comes behind the mailbox at home."""
+
+    def unwatch(self, ref: ActorRef[Any]) -> None:
+        """Undo `watch`, also when its `Terminated` has been received."""
+
+
+class Inbox(deque[Any], QueueBase):
+    """The queue of a guest, which notes what becomes of the numbered messages of home.
+
+    A message is handled when the next one is taken, or at `finish`. The thread of the actor may
+    take messages while the event loop reads `handled` and `stashed`.
+    """
+
+    __slots__ = (
+        "_clock",
+        "_on_news",
+        "began",
+        "capacity",
+        "current",
+        "handled",
+        "is_announced",
+        "longest_s",
+        "numbers",
+        "stashed",
+    )
+
+    def __init__(self, clock: Callable[[], float], on_news: Callable[[], None]) -> None:
+        super().__init__()
+        self.capacity = None
+        self.numbers: dict[int, int] = {}  # by the id of an item that is unread or stashed
+        self.handled: deque[int] = deque()
+        self.stashed: deque[int] = deque()
+        self.longest_s = 0.0  # of the handlers since this was last reset
+        self.current = 0  # the number of the message that is being handled, if it has one
+        self.began = 0.0
+        self.is_announced = False  # `on_news` was called, and has not read the news yet
+        self._clock = clock
+        self._on_news = on_news
+
+    def popleft(self) -> Any:
+        item = _popleft(self)
+        now = self._clock()
+        if self.current:
+            self.handled.append(self.current)
+            if now - self.began > self.longest_s:
+                self.longest_s = now - self.began
+            if not self.is_announced:
+                self.is_announced = True
+                self._on_news()
+        self.current = self.numbers.pop(id(item), 0)
+        self.began = now
+        return item
+
+    def finish(self) -> None:
+        """Note that the handler of the current message has ended."""
+        if self.current:
+            self.handled.append(self.current)
+            self.longest_s = max(self.longest_s, self._clock() - self.began)
+            self.current = 0
+
+    def keep(self, item: Any) -> int:
+        """Note that the current message stays unhandled, as `item`. Returns its number, or 0."""
+        number, self.current = self.current, 0
+        if number:
+            self.numbers[id(item)] = number
+        return number
+
+
+class _Stash(list[Any]):
+    """The stash of a guest, which keeps the numbers of its messages."""
+
+    __slots__ = ("_inbox",)
+
+    def __init__(self, inbox: Inbox) -> None:
+        super().__init__()
+        self._inbox = inbox
+
+    def append(self, item: Any) -> None:
+        super().append(item)
+        if number := self._inbox.keep(item):
+            self._inbox.stashed.append(number)
+
+    def pop(self, index: Any = -1) -> Any:
+        item = super().pop(index)  # its handler has failed
+        self._inbox.current = self._inbox.numbers.pop(id(item), 0)
+        return item
+
+
+class GuestCell(Cell):
+    """See the module. It is spawned deferred, and `start_instance` gives it an instance."""
+
+    is_guest = True
+
+    def __init__(self, home: Home, *args: Any) -> None:
+        self.home = home
+        super().__init__(*args)
+        self.inbox = self._queue = Inbox(self._dispatcher.clock, self._announce_news)
+        self.inbox.capacity = home.stash_capacity  # `append` ignores it
+        self._uncommon().stash = _Stash(self.inbox)
+        self._attended = True
+        self._own_failure: tuple[BaseException, Any] | None = None  # home has not decided yet
+
+    # --- identity ---
+
+    @property
+    def address(self) -> Address:
+        return self.home.ref.address
+
+    @property
+    def path(self) -> str:
+        return self.home.ref.path
+
+    __hash__ = ActorRef.__hash__
+    __eq__ = ActorRef.__eq__
+
+    def _parent_ref(self) -> ActorRef[Any]:
+        return self.home.parent
+
+    # --- as a reference, which outlives this cell if the actor moves ---
+
+    @property
+    def _recipient(self) -> ActorRef[Any]:
+        return cast("ActorRef[Any]", super()) if self.is_alive else self.home.ref
+
+    def tell(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
+        self._recipient.tell(message, sender)
+
+    async def ask(
+        self, message: Any, timeout: float | None = None, *, sender: ActorRef[Any] | None = None
+    ) -> Any:
+        return await self._recipient.ask(message, timeout, sender=sender)
+
+    def ask_future(
+        self, message: Any, timeout: float | None = None, *, sender: ActorRef[Any] | None = None
+    ) -> Future[Any]:
+        return self._recipient.ask_future(message, timeout, sender=sender)
+
+    def _ask_blocking(
+        self, message: Any, timeout: float | None, sender: ActorRef[Any] | None
+    ) -> Any:
+        return self._recipient._ask_blocking(message, timeout, sender)
+
+    async def send(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
+        await self._recipient.send(message, sender)
+
+    def stop(self, *, drain: bool = False) -> None:
+        if drain or self.has_stopped:
+            self.home.ref.stop(drain=drain)
+        else:
+            super().stop()
+
+    def kill(self) -> None:
+        if self.has_stopped:
+            self.home.ref.kill()
+        else:
+            super().kill()
+
+    def _add_watcher(self, watcher: Cell) -> None:
+        self.home.ref._add_watcher(watcher)
+
+    def _remove_watcher(self, watcher: Cell) -> None:
+        self.home.ref._remove_watcher(watcher)
+
+    # --- messages of home ---
+
+    def take(self, number: int, item: Any) -> None:
+        """Queue a message of home. An idle actor handles an ask at once."""
+        inbox, dispatcher = self.inbox, self._dispatcher
+        is_urgent = item[2] is not None and dispatcher.tracer is None and len(item) == 3
+        if is_urgent and self._idle and dispatcher.may_run_now():
+            inbox.current, inbox.began = number, dispatcher.clock()
+            dispatcher.run_now(self, item)
+            return
+        inbox.numbers[id(item)] = number
+        inbox.append(item)
+        if not self._scheduled:
+            self._schedule()
+
+    def take_all(self, first: int, messages: list[Any], sender: ActorRef[Any] | None) -> None:
+        """Queue tells of home, which are numbered from `first`."""
+        items = list(zip(messages, repeat(sender), repeat(None)))
+        self.inbox.numbers.update(zip(map(id, items), count(first)))
+        self.inbox.extend(items)
+        self._schedule()
+
+    def finish_by_reply(self, number: int) -> bool:
+        """Return whether the reply to an ask is the result of a handler that has just returned on
+        the event loop. Its message is then not noted as handled, as the reply reports that.
+        """
+        is_on_loop = self._dispatcher.current is self and not self._flags & BUSY
+        if is_on_loop and self.inbox.current == number and not self._replied:
+            self.inbox.current = 0
+            return True
+        return False
+
+    def drain(self) -> None:
+        """Stop behind the unread messages."""
+        self._mark(Drained())
+
+    def put_back(self, envelope: Envelope) -> None:
+        """See `ProxyCell`. Only a guest in a process calls this."""
+        self.inbox.keep(envelope)
+        super().put_back(envelope)  # type: ignore[misc]
+
+    def _announce_news(self) -> None:
+        loop = self.system.loop
+        call = loop.call_soon if self._dispatcher.on_loop else loop.call_soon_threadsafe
+        call(self._read_news)
+
+    def _read_news(self) -> None:
+        self.inbox.is_announced = False
+        self.home.progressed()
+
+    def _after_messages(self) -> None:
+        super()._after_messages()
+        if self.inbox.current and not self._flags & BUSY:
+            self.inbox.finish()
+        self.home.progressed()
+
+    def _handle_signal(self) -> None:
+        super()._handle_signal()
+        self.home.progressed()
+
+    def _drop_unread_of_home(self) -> None:
+        inbox = self.inbox
+        inbox.finish()
+        self._take_unread(lambda item: id(item) in inbox.numbers)
+        inbox.numbers.clear()
+
+    def take_local_messages(self) -> list[Envelope]:
+        """Remove and return the stashed and unread messages that actors of this system sent."""
+
+        def is_message(item: Any) -> bool:
+            is_of_instance = is_marker(item) or is_own_message(item)
+            return not (is_of_instance or isinstance(opened(item)[0], Signal))
+
+        return [opened(item) for item in self._take_unread(is_message)]
+
+    def _take_unread(self, is_wanted: Callable[[Any], bool]) -> list[Any]:
+        inbox, stash = self.inbox, self._uncommon().stash
+        items = [*stash, *(deque.popleft(inbox) for _ in range(len(inbox)))]
+        stash.clear()
+        inbox.extendleft(item for item in reversed(items) if not is_wanted(item))
+        return list(filter(is_wanted, items))
+
+    # --- watches ---
+
+    def _watch(self, ref: ActorRef[Any]) -> None:
+        if self._is_above(ref):
+            super()._watch(ref)
+        elif not self.has_stopped:
+            self.note_watch(ref)
+            self.home.watch(ref)
+
+    def _unwatch(self, ref: ActorRef[Any]) -> None:
+        super()._unwatch(ref)
+        if not self.has_stopped:
+            self.home.unwatch(ref)
+
+    def _next_signal(self) -> Envelope | None:
+        envelope = super()._next_signal()
+        if envelope is not None and isinstance(envelope[0], Terminated):
+            self.home.unwatch(envelope[0].ref)
+        return envelope
+
+    # --- the lifecycle, as home orders it ---
+
+    @property
+    def is_retired(self) -> bool:
+        """True between two instances."""
+        return self._lifecycle.phase is Phase.RETIRED
+
+    def start_instance(self, cause: BaseException | None) -> None:
+        """Give a retired guest its next instance. `cause` is the error of a restart."""
+        own, self._own_failure = self._own_failure, None
+        set_shutdown(self, None)
+        if cause is not None:
+            transitions.set_cause(self, *own or (cause, None))
+        transitions._start_instance(self)
+
+    def retire(self, cause: BaseException) -> None:
+        """End the instance for a restart, after its current message."""
+        transitions.set_cause(self, *self._own_failure or (cause, None))
+        transitions._retire(self)
+
+    def resume(self) -> None:
+        """Continue after a failure."""
+        self._own_failure = None
+        if self._state is State.FAILED and self._actor is not None and not self.is_ending:
+            transitions.resume(self)
+
+    def limit(self, seconds: float) -> None:
+        """Limit the time that is left for the present stop or restart."""
+        if self.is_ending and not self.has_stopped:
+            set_shutdown(self, seconds)
+            if self._flags & BUSY:
+                set_timer(self, math.inf, start_limit)  # cancels the present timer
+                start_limit(self)
+
+    def release(self) -> None:
+        """Stop without home, within the time limit that it has given."""
+        transitions.stop(self, STOPPED)
+        if self._limit.shutdown_s is None:
+            self.limit(self.home.shutdown_s)
+
+    def _shutdown_of_class(self) -> float | None:
+        return math.inf if self.is_ending else self.home.shutdown_s
+
+    @property
+    def has_abandoned_code(self) -> bool:
+        """True if a handler or hook of the instance may still be running without the cell."""
+        return self._limit.has_abandoned_code
+
+    def _pass_failure(self, error: BaseException, message: Any) -> bool:
+        is_late = self.is_ending
+        if not is_late:
+            self._own_failure = (error, message)
+        has_message = message is not None or self._current is not None
+        self.home.failed(error, (message, None, None) if has_message else None, is_late=is_late)
+        return True
+
+    def _publish_failure(self, failed: ActorFailed) -> None:
+        self.home.failed(failed.error, (failed.message, None, None), is_late=True)
+
+    def _become(self, state: State) -> None:
+        was_starting = self._state in (State.STARTING, State.RESTARTING)
+        super()._become(state)
+        if state is State.RUNNING and was_starting:
+            self.home.started()
+        elif state is State.FAILED and self.is_retired:
+            self.home.retired()
+        elif state is State.STOPPING:
+            self._drop_unread_of_home()
+            self.home.stopping()
+        elif state is State.STOPPED:
+            self.home.stopped()

@@ -1,0 +1,483 @@
+"""The cell of a pool with `size=PerNode(n)`, whose workers come and go with their hosts.
+
+As in every pool, a message goes directly into the mailbox of a worker. But it is marked as the
+pool's, and so it can move to another worker (`_backlog`). The pool's own mailbox has the messages
+that no worker has: while there is no host, and for a moment after a worker has ended.
+
+- By key, messages move only when their worker has ended or cannot start. One that is ending still
+  gets the new messages of its keys, or they could overtake those that its host returns.
+- A broadcast never moves.
+- With any other routing, the backlog is levelled whenever the workers change.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from concurrent.futures import Future
+from dataclasses import replace
+from functools import partial
+from operator import itemgetter
+from typing import Any, Protocol
+
+from holon_actors.actors.errors import NodeUnreachable
+from holon_actors.actors.kernel.asks.thread_asks import AskFuture, gathered, reject_anywhere
+from holon_actors.actors.kernel.cells.cell import Cell, admit_senders, wait_for_space
+from holon_actors.actors.kernel.cells.cell_base import spill
+from holon_actors.actors.kernel.cells.flags import BUSY, CLOSED, CONTROL, ELSEWHERE, SIGNALS
+from holon_actors.actors.kernel.cells.forwarding_cell import ForwardingCell
+from holon_actors.actors.kernel.events import ActorFailed
+from holon_actors.actors.kernel.lifecycle import hooks, transitions
+from holon_actors.actors.kernel.mailbox import (
+    Envelope,
+    Queue,
+    QueueBase,
+    extract,
+    in_any_order,
+    is_marker,
+    is_pooled,
+    opened,
+)
+from holon_actors.actors.kernel.pools import IDLE_CHECK_S, PerNode, PoolCell, Worker
+from holon_actors.actors.kernel.reasons import NODE_LOST, STOPPED
+from holon_actors.actors.kernel.ref import ActorRef
+from holon_actors.actors.kernel.signals import Drained, Signal
+from holon_actors.actors.kernel.supervision import Directive
+from holon_actors.errors import ConfigError
+from holon_actors.trace_context import current_trace
+
+_arrival = itemgetter(4)
+
+
+# Moves the unread messages of a pool between the mailboxes of its workers.
+#
+# Only *pooled* items move (see `envelopes`). What was sent to a worker's own reference keeps its
+# place. Moved items were accepted before, so the capacity of a mailbox does not apply to them. Each
+# function passes over a queue once, and only the event loop's thread may call it.
+
+
+def take_pooled(queue: Queue) -> list[Any]:
+    """Remove and return the pooled items."""
+    return extract(queue, is_pooled)
+
+
+def by_arrival(items: Iterable[Any]) -> list[Any]:
+    """Return pooled items in the order in which the pool got them."""
+    return sorted(items, key=_arrival)
+
+
+def level(queues: Sequence[Queue], more: list[Any]) -> None:
+    """Give the queues equal shares of their pooled items and of `more`. A queue gives up only what
+    exceeds its share, and that evenly from its whole length, so no worker gets only the newest.
+    """
+    counts = [sum(map(is_pooled, in_any_order(queue))) for queue in queues]
+    share, rest = divmod(sum(counts) + len(more), len(queues))
+    fullest = set(sorted(range(len(queues)), key=counts.__getitem__, reverse=True)[:rest])
+    missing = [share + (n in fullest) - count for n, count in enumerate(counts)]
+    moving = list(more)
+    for queue, count, lack in zip(queues, counts, missing, strict=True):
+        if lack < 0:
+            moving += extract(queue, _evenly(-lack, count))
+    for queue, items in zip(queues, _dealt(by_arrival(moving), missing), strict=True):
+        merge(queue, items)
+
+
+def _evenly(wanted: int, count: int) -> Callable[[Any], bool]:
+    """Return a test that accepts `wanted` of the next `count` pooled items, at even distances."""
+    credit = 0
+
+    def accepts(item: Any) -> bool:
+        nonlocal credit
+        if not is_pooled(item):
+            return False
+        due, credit = divmod(credit + wanted, count)
+        return due > 0
+
+    return accepts
+
+
+def _dealt(items: list[Any], counts: list[int]) -> list[list[Any]]:
+    """Deal the items in turn, until each hand has its count."""
+    hands: list[list[Any]] = [[] for _ in counts]
+    start = dealt = 0
+    for count in sorted({count for count in counts if count > 0}):
+        takers = [hand for hand, most in zip(hands, counts, strict=True) if most >= count]
+        end = start + (count - dealt) * len(takers)
+        for n, hand in enumerate(takers):
+            hand += items[start + n : end : len(takers)]
+        start, dealt = end, count
+    return hands
+
+
+def merge(queue: Queue, items: list[Any]) -> None:
+    """Put pooled items, sorted `by_arrival`, where they would be had they come here at once. The
+    messages of one key thus stay in order.
+    """
+    if not items:
+        return
+    reorders = isinstance(queue, QueueBase) and queue.reorders
+    present = by_arrival(take_pooled(queue)) if reorders else extract(queue, lambda item: True)
+    queue.extendleft(reversed(list(_merged(present, items))))
+
+
+def _merged(present: list[Any], items: list[Any]) -> Iterator[Any]:
+    at = 0
+    for item in present:
+        if is_pooled(item):
+            while at < len(items) and _arrival(items[at]) < _arrival(item):
+                yield items[at]
+                at += 1
+        elif is_marker(item) and isinstance(item[0], Drained):
+            yield from items[at:]
+            at = len(items)
+        yield item
+    yield from items[at:]
+
+
+class Host(Protocol):
+    """A node during one session of its link. A node that returns is another host."""
+
+    @property
+    def node(self) -> str: ...
+    @property
+    def is_gone(self) -> bool: ...
+    @property
+    def is_leaving(self) -> bool: ...
+
+
+class NodePoolCell(PoolCell):
+    """See the module. A subclass finds the hosts, and calls `note_hosts` and `take_back`."""
+
+    def __init__(self, *args: Any) -> None:
+        super().__init__(*args)
+        self._flags = ELSEWHERE
+        self._arrivals = itertools.count()
+        self._places: dict[Cell, tuple[Host, int]] = {}  # of all workers, until they have ended
+        self._staffed: dict[Host, None] = {}  # the hosts that have got their workers
+        self._ending: dict[Cell, Worker] = {}
+        self._routed: tuple[Worker, ...] = ()  # the workers when the backlog was last shared
+        self._is_update_due = False
+        self._is_drained = False  # only the workers' own messages are left
+
+    # --- for the subclass to define ---
+
+    def _eligible_hosts(self) -> Collection[Host]:
+        """Return the hosts that take new workers now."""
+        raise NotImplementedError
+
+    def _worker_kind(self, host: Any) -> Callable[..., Cell]:
+        """Return what makes the cell of a worker that is tied to a host."""
+        raise NotImplementedError
+
+    # --- the cell of the pool itself, whose handler gets no message ---
+
+    def _construct(self) -> None:
+        try:
+            hooks.build(self)
+        except BaseException:
+            transitions.discard(self)
+            raise
+
+    def _wait_constructed(self) -> None:
+        """Return at once, as the constructor has run."""
+
+    def _reschedule(self) -> None:
+        flags = self._flags
+        if not flags & BUSY and (flags & CONTROL or (flags & SIGNALS and not flags & CLOSED)):
+            self._schedule()
+
+    @property
+    def state_name(self) -> str:
+        name = super().state_name
+        return "waiting" if name == "running" and not self._members else name
+
+    def _status(self) -> tuple[int, str]:
+        depth = self.depth + sum(cell.depth for cell in tuple(self._places))
+        return depth, f"running {self.size} workers" if self.size else "waiting for a host"
+
+    # --- messages ---
+
+    ask = Cell.ask
+    ask_future = Cell.ask_future
+    _ask_blocking = Cell._ask_blocking
+
+    def tell(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
+        self._post((message, sender, None))
+
+    def _post(self, envelope: Envelope) -> None:
+        with self._lock:
+            workers = self._workers
+            if self._draining:
+                self._give_up(envelope, self, STOPPED, self._nobody_left())
+            elif not workers:
+                super()._post(self._pooled(envelope))
+            elif self._routing == "broadcast":
+                _broadcast(workers, self._pooled(envelope))
+            else:
+                self._pick(workers, envelope[0])[0].cell._post(self._pooled(envelope))
+
+    def _pooled(self, envelope: Envelope) -> Any:
+        trace = None if self.system._tracer is None else current_trace.get()
+        sampled = trace if trace is not None and trace.sampled else None
+        return envelope + (sampled, next(self._arrivals))  # noqa: RUF005  # for speed
+
+    def _give_up(self, item: Any, recipient: Cell, reason: str, error: BaseException) -> None:
+        message, sender, reply = opened(item)
+        if reply is not None:
+            reject_anywhere(self.system, reply, error)
+        elif not isinstance(message, Signal):
+            self.system.dead_letter(message, sender, recipient, reason)
+
+    async def send(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
+        if asyncio.get_running_loop() is not self.system.loop:
+            await self.system._across(self, self.send, message, sender)
+            return
+        envelope = (message, sender, None)
+        while True:  # once more if the workers have changed during the wait for space
+            if self._draining or self._reason is not None:
+                raise self._nobody_left()
+            with self._lock:
+                workers = self._workers
+                chosen = self._pick(workers, message) if workers else ()
+            if chosen and self._routing == "broadcast":
+                await self._send_to_all(chosen, envelope)
+                return
+            cell = chosen[0].cell if chosen else self
+            if await self._enter(cell, envelope, workers):
+                return
+
+    async def _send_to_all(self, workers: Iterable[Worker], envelope: Envelope) -> None:
+        for worker in workers:
+            await self._send_while_able(worker, partial(self._send_copy, worker.cell, envelope))
+
+    async def _send_copy(self, cell: Cell, envelope: Envelope) -> None:
+        if not await self._enter(cell, envelope, None):
+            if self._reason is not None or self._is_drained:
+                raise self._nobody_left()
+            self._give_up(envelope, cell, STOPPED, cell._ended_error())
+
+    async def _enter(
+        self, cell: Cell, envelope: Envelope, workers: tuple[Worker, ...] | None
+    ) -> bool:
+        """Put a message into a mailbox when that has space. Returns False if its actor has ended
+        first, or if `workers`, among which it was chosen, are no longer those of the pool.
+        """
+        if not cell.has_backpressure:
+            if cell.has_stopped:
+                return False
+            Cell._post(cell, self._pooled(envelope))
+            return True
+        while True:
+            await wait_for_space(cell, envelope[1])
+            queue = cell._queue
+            if queue is None or not cell.is_alive:
+                await transitions.until_gone(cell)  # by key, it would be chosen again until then
+                return False
+            if workers is not None and (self._workers is not workers or self._draining):
+                admit_senders(cell)  # the slot goes to the next sender
+                return False
+            if queue.append(self._pooled(envelope)) is None:  # else a thread has taken the slot
+                cell._schedule()
+                return True
+
+    # --- the backlog ---
+
+    def _update_routing(self) -> None:
+        members = tuple(self._members.values())
+        workers = tuple(each for each in members if each.cell not in self._unable) or members
+        if self._routing == "consistent-hash":
+            workers = (*self._ending.values(), *workers)
+        with self._lock:
+            if workers != self._workers:
+                self._workers = workers
+            if self._is_shared:
+                self.note_hosts()  # once for all workers of a host
+            if not self._is_shared or not self._routed:
+                self._share_backlog()
+        self._end_futile_waits()
+
+    @property
+    def _is_shared(self) -> bool:
+        """True if any worker may get any message."""
+        return self._routing not in ("consistent-hash", "broadcast")
+
+    def _share_backlog(self) -> None:
+        """Give the workers the messages that have none, and level the backlog if that applies."""
+        with self._lock:
+            workers = self._workers
+            has_changed, self._routed = workers is not self._routed, workers
+            if not workers or self._reason is not None or not (has_changed or self._queue):
+                return
+            items = self._take_unserved(workers)
+            if self._is_shared:
+                level([_queue_of(worker.cell) for worker in workers], items)
+            elif self._routing == "broadcast":
+                for item in items:
+                    _broadcast(workers, item)
+            else:
+                self._share_by_key(workers, items)
+        for cell in (self, *self._places):
+            cell._after_messages()
+            cell._reschedule()
+
+    def _take_unserved(self, workers: tuple[Worker, ...]) -> list[Any]:
+        """Take the messages that have no worker, or one that is no longer among `workers`."""
+        items = take_pooled(_queue_of(self))
+        takers = {worker.cell for worker in workers}
+        for cell in () if self._routing == "broadcast" else (*self._ending, *self._unable):
+            if cell not in takers:
+                items += take_pooled(_queue_of(cell))
+        return by_arrival(items)
+
+    def _share_by_key(self, workers: tuple[Worker, ...], items: list[Any]) -> None:
+        shares: dict[Cell, list[Any]] = {}
+        for item in items:
+            shares.setdefault(self._pick(workers, item[0])[0].cell, []).append(item)
+        for cell, share in shares.items():
+            merge(_queue_of(cell), share)
+
+    def take_back(self, cell: Cell) -> None:
+        """Take the pool's messages from a worker that has just ended, and still has its mailbox."""
+        host, _ = self._places.pop(cell)
+        with self._lock:
+            self._ending.pop(cell, None)
+            if self._reason is None and self._routing != "broadcast" and cell._queue:
+                merge(_queue_of(self), by_arrival(take_pooled(cell._queue)))
+            self._update_routing()
+        if host.is_gone and not host.is_leaving and cell._queue:
+            lost = NodeUnreachable(cell.address, f"the link to its host {host.node} is lost")
+            for item in extract(cell._queue, lambda item: not is_marker(item)):
+                self._give_up(item, cell, NODE_LOST, lost)
+        self.note_hosts()
+
+    # --- hosts and workers ---
+
+    def note_hosts(self) -> None:
+        """Adapt the pool soon, as the hosts or the workers may have changed."""
+        if not self._is_update_due:
+            self._is_update_due = True
+            self.system.loop.call_soon(self._update, context=self.system._context.copy())
+
+    def _update(self) -> None:
+        self._is_update_due = False
+        if self._reason is not None or self._is_drained:
+            return
+        # Without members, a host whose workers have stopped is better than none.
+        self._staffed = {host: None for host in self._staffed if self._members and not host.is_gone}
+        try:
+            self._staff([host for host in self._eligible_hosts() if host not in self._staffed])
+        except Exception as error:  # noqa: BLE001  # of `spawn`, which has no caller here
+            self._publish_failure(ActorFailed(self, error, None, Directive.RESUME))
+        self._share_backlog()
+
+    def _checked_size(self, where: str, size: object) -> int:
+        if not isinstance(size, PerNode):
+            raise ConfigError(
+                f"{where}(size={size!r}): this pool follows its hosts; write PerNode({size!r})"
+            )
+        return size.count
+
+    def _surplus(self) -> list[Cell]:
+        return [cell for cell in self._members if self._places[cell][1] >= self._size]
+
+    def _fill(self, *, is_deferred: bool = False) -> None:
+        hosts = dict.fromkeys((*self._staffed, *self._eligible_hosts()))
+        self._staff([host for host in hosts if not host.is_gone])
+
+    def _staff(self, hosts: list[Host]) -> None:
+        """Give each host the workers that it lacks. A key goes by the node and the number there."""
+        if not hosts:
+            return
+        present = {self._places[cell]: cell for cell in (*self._removed, *self._members)}
+        names = (name for n in itertools.count(1) if self._child(name := f"worker-{n}") is None)
+        try:
+            for host in hosts:
+                self._staffed[host] = None
+                for number in range(self._size):
+                    cell = present.get((host, number))
+                    if cell is None:
+                        self._add_worker(host, number, next(names))
+                    elif cell in self._removed:
+                        self._admit(self._removed[cell])
+        finally:
+            self._update_routing()
+
+    def _add_worker(self, host: Host, number: int, name: str) -> None:
+        cell = self._spawn_worker(replace(self._options, name=name, cell=self._worker_kind(host)))
+        self._places[cell] = (host, number)
+        self._members[cell] = Worker(cell, f"{host.node}/{number}")
+
+    def _child_stops(self, child: Cell) -> None:
+        worker = self._members.get(child)
+        if worker is not None:
+            self._ending[child] = worker
+        super()._child_stops(child)
+
+    def _last_worker_stops(self, child: Cell) -> None:
+        if self._is_drained or not self._places[child][0].is_gone:
+            super()._last_worker_stops(child)
+
+    # --- draining ---
+
+    def stop(self, *, drain: bool = False) -> None:
+        if not drain:
+            super().stop()
+            return
+        with self._lock:
+            was_draining, self._draining = self._draining, True
+        if not was_draining:
+            self.system._on_loop(self._drain_when_handled)
+
+    def _drain_when_handled(self) -> None:
+        """Drain the workers once the pool's messages are handled. Until then, any worker may be
+        needed for those of another, and hosts may join. One that cannot start is not waited for.
+        """
+        system = self.system
+        if self._reason is not None:
+            return
+        if self._queue or any(_has_pooled(c) for c in self._places if c not in self._unable):
+            context = system._context.copy()
+            system.loop.call_later(IDLE_CHECK_S, self._drain_when_handled, context=context)
+        elif self._members or self._removed:
+            self._is_drained = True
+            self._drain_workers()
+        else:
+            transitions.request_stop(self)
+
+
+def _queue_of(cell: Cell) -> Queue:
+    with cell._dispatcher.lock:
+        return spill(cell)
+
+
+def _has_pooled(cell: Cell) -> bool:
+    assert isinstance(cell, ForwardingCell)
+    return any(map(is_pooled, cell.in_flight)) or any(map(is_pooled, in_any_order(_queue_of(cell))))
+
+
+def _broadcast(workers: tuple[Worker, ...], item: Any) -> None:
+    """Give each worker a pooled item. An ask gets the list of their replies, or the first error."""
+    message, sender, reply, *rest = item
+    if reply is None:
+        for worker in workers:
+            worker.cell._post(item)
+        return
+    parts = [AskFuture() for _ in workers]
+    whole = gathered(parts)
+    system = workers[0].cell.system
+    whole.add_done_callback(partial(system._on_loop, _pass_outcome, reply))
+    for worker, part in zip(workers, parts, strict=True):
+        copy: Any = (message, sender, part, *rest)
+        worker.cell._post(copy)
+    system._on_loop(reply.add_done_callback, lambda _: whole.cancel())
+
+
+def _pass_outcome(reply: Any, whole: Future[Any]) -> None:
+    if whole.cancelled() or reply.done():
+        return
+    error = whole.exception()
+    if error is None:
+        reply.set_result(whole.result())
+    else:
+        reply.set_exception(error)

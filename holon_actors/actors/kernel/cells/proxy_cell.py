@@ -1,0 +1,130 @@
+"""The two cells of an actor whose instance lives outside of its system, as in another process.
+
+A `ProxyCell` has the mailbox, the supervision and the time limits. Its instance is a proxy, which
+passes on one message at a time and waits. A `HostedCell` runs the real instance at the other end.
+A dispatcher derives from both, and adds the connection between them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections import deque
+from functools import lru_cache, partial
+from typing import Any
+
+from holon_actors.actors.kernel.cells.cell import Cell
+from holon_actors.actors.kernel.cells.cell_base import refuse, spill
+from holon_actors.actors.kernel.cells.flags import BUSY, SIGNALS, WAITING
+from holon_actors.actors.kernel.cells.state import State
+from holon_actors.actors.kernel.lifecycle import hooks, transitions
+from holon_actors.actors.kernel.mailbox import Envelope, is_own_message, opened
+from holon_actors.actors.kernel.supervision import Strategy
+
+
+@lru_cache(maxsize=2048)
+def proxy_named(proxy: type, name: str) -> type:
+    """Return a class of proxies that has the name of the actor's class, as metrics go by that."""
+    return type(name, (proxy,), {"__module__": proxy.__module__})
+
+
+class ProxyCell(Cell):
+    """The cell of an actor in the system that spawned it, while its instance runs elsewhere."""
+
+    __slots__ = ()
+
+    def put_back(self, envelope: Envelope) -> None:
+        """Put the message that is being handled back at the head of the mailbox."""
+        with self._dispatcher.lock:
+            queue = spill(self)
+        queue.extendleft((self._current if is_own_message(self._current) else envelope,))
+        if envelope[2] is not None:
+            self._replied = True  # the end of this handler must not reply
+
+    def put_aside(self) -> None:
+        """Stash the message that is being handled, until `_unstash`."""
+        stash, capacity = self._uncommon().stash, self.capacity
+        if capacity is not None and len(stash) >= capacity:
+            refuse(self, self._current)
+        else:
+            stash.append(self._current)
+
+    def fail_aside(self, error: BaseException) -> None:
+        """Fail the actor with an error that the present message, if any, has not caused."""
+        if self._flags & BUSY:
+            transitions.due(self, partial(transitions.fail, self, error))
+        else:
+            transitions.fail(self, error)
+            self._reschedule()
+
+    def lose_instance(self) -> None:
+        """Note that the real instance is gone, so that none is left that could be resumed."""
+        self._actor = None
+
+    def is_cancelled_to_end(self) -> bool:
+        """Return whether the current task was cancelled for a stop or a restart."""
+        return self._limit.cancelled is asyncio.current_task()
+
+    def note_readiness(self) -> None:
+        """Wake the ordered starts that wait, as `_starts_children_elsewhere` has changed."""
+        self._order.notify_observers()
+
+
+class HostedCell(Cell):
+    """The cell of the real instance. It has at most one message of the `ProxyCell` at a time."""
+
+    __slots__ = ()
+
+    def build(self, uid: int, upstream: Strategy) -> None:
+        """Become the only child of the parent, and make the instance. `upstream` passes its
+        failures on. Raises what the constructor raises.
+        """
+        assert self._parent is not None
+        self.renumber(uid)
+        self._attended = True  # `_after_messages` is called after each turn
+        self._parent._policy = upstream
+        self._parent._children = {self.name: self}
+        self.system._live += 1
+        self._become(State.STARTING)
+        hooks.build(self)
+
+    def take(self, envelope: Envelope) -> None:
+        """Handle a message now, or as soon as the actor is free."""
+        if self._idle:
+            self._dispatcher.run_now(self, envelope)
+        else:
+            self._post(envelope)
+
+    @property
+    def has_unread(self) -> bool:
+        """True if a message or a signal has not been started."""
+        return bool(self._queue or self._first is not None or self._flags & SIGNALS)
+
+    def drop_unread(self, envelope: Envelope | None) -> None:
+        """Drop the unread message, which is a signal if it is not in the mailbox."""
+        self._first = None
+        while self._queue:
+            self._queue.popleft()
+        rare = self._uncommon()
+        if rare.signals and envelope is not None:
+            rare.signals = deque(other for other in rare.signals if other[0] is not envelope[0])
+            if not rare.signals:
+                self._flags &= ~SIGNALS
+
+    def take_stashed(self, message: Any) -> bool:
+        """Take a message out of the stash, if it was stashed last. Returns whether it was."""
+        stash = self._uncommon().stash
+        if not stash or opened(stash[-1])[0] is not message:
+            return False
+        stash.pop()
+        return True
+
+    def await_restart(self) -> None:
+        """Start no further message, as the instance is to be replaced."""
+        self._flags |= WAITING
+
+    def _has_pipes(self) -> bool:
+        return not all(pipe.done() for pipe in self._uncommon().pipes)
+
+    def _shutdown_of_class(self) -> float | None:
+        return math.inf  # the `ProxyCell` has the time limit

@@ -1,0 +1,399 @@
+"""Actors on threads, for handlers that block.
+
+The thread and its inbox are those of a Pykka `ThreadingActor`, which is removed from Pykka's
+registry at once, as programs may stop all actors there. Mailbox, lifecycle and all decisions
+stay with the cell on the event loop. The cell sends work to the thread: a batch of messages, or a
+hook. The thread takes each message from the cell's mailbox when it is ready for it, so that
+messages it has not started are still unread when the actor is stopped.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections import deque
+from collections.abc import Callable, Coroutine
+from concurrent.futures import Future
+from contextvars import copy_context
+from functools import partial
+from typing import Any
+
+import pykka
+
+from holon_actors.actors.kernel.asks.reject import for_future, reject
+from holon_actors.actors.kernel.asks.thread_asks import BlockedAsk
+from holon_actors.actors.kernel.cells.cell import Cell
+from holon_actors.actors.kernel.cells.flags import BATCH, BUSY, CLOSED, CONTROL, ELSEWHERE, SIGNALS
+from holon_actors.actors.kernel.cells.handling import conclude, deliver, exited, failed
+from holon_actors.actors.kernel.cells.state import State
+from holon_actors.actors.kernel.lifecycle import hooks, transitions
+from holon_actors.actors.kernel.lifecycle.construction import Construction
+from holon_actors.actors.kernel.lifecycle.ordering import is_in_vain
+from holon_actors.actors.kernel.lifecycle.shutdown_limit import mark_abandoned
+from holon_actors.actors.kernel.mailbox import Envelope, is_marker, is_own_message, opened
+from holon_actors.actors.kernel.running import call_as
+
+
+class _Worker(pykka.ThreadingActor):
+    """A thread that calls the functions sent to its inbox."""
+
+    # A handler that never returns must not keep the interpreter from exiting.
+    use_daemon_thread = True
+
+    def __init__(self, path: str, threads: Threads) -> None:
+        super().__init__()
+        self._path = path
+        self._threads = threads
+
+    def on_start(self) -> None:
+        thread = threading.current_thread()
+        thread.name = f"holon-actor {self._path}"
+        self._threads._started_at(thread, self._path)
+
+    def on_receive(self, message: Callable[[], None]) -> None:
+        message()
+
+    def on_stop(self) -> None:
+        self._threads._ended(threading.current_thread())
+
+
+class Threads:
+    """The threads of one system's actors."""
+
+    __slots__ = ("_alive", "_changed", "_ending", "blocked_asks")
+
+    def __init__(self) -> None:
+        self._ending: deque[threading.Thread] = deque(
+            maxlen=64
+        )  # only the latest can still be running
+        self._alive: dict[threading.Thread, str] = {}
+        self._changed: Callable[[], object] | None = None
+        # For each actor that waits in `ask_blocking`: the actor that it has asked, and the ask.
+        self.blocked_asks: dict[Cell, tuple[Cell, BlockedAsk]] = {}
+
+    def start(self, path: str) -> Any:
+        """Start a thread for the actor at `path`."""
+        try:
+            return _Worker.start(path, self)
+        finally:  # Pykka also registers an actor whose thread cannot start
+            for ref in pykka.ActorRegistry.get_by_class(_Worker):
+                pykka.ActorRegistry.unregister(ref)
+
+    def _started_at(self, thread: threading.Thread, path: str) -> None:
+        self._alive[thread] = path
+
+    def _ended(self, thread: threading.Thread) -> None:
+        if self._alive.pop(thread, None) is not None:
+            self._ending.append(thread)
+        changed = self._changed
+        if changed is not None:
+            changed()
+
+    async def wait_ended(self, loop: asyncio.AbstractEventLoop) -> None:
+        """Wait until all threads have ended. They must have been stopped before."""
+        ended = asyncio.Event()
+        self._changed = partial(loop.call_soon_threadsafe, ended.set)
+        try:
+            while self._alive:
+                await ended.wait()
+                ended.clear()
+        finally:
+            self._changed = None  # the loop may close before an abandoned thread ends
+        for thread in self._ending:
+            thread.join()  # does not block, as the thread has run its last callback
+
+    def alive(self) -> list[str]:
+        """Return the paths of the actors whose threads are still running."""
+        return list(self._alive.values())
+
+
+class _ThreadWork:
+    """Work in a thread, with the method of a task that the cell calls. A thread cannot be
+    cancelled, only abandoned.
+
+    The thread holds the lock while it checks `abandoned` and takes a message. A message that was
+    taken is handled. The others stay unread.
+    """
+
+    __slots__ = ("_abandon", "abandoned", "last", "lock")
+
+    def __init__(self, abandon: Callable[[], None]) -> None:
+        self._abandon = abandon
+        self.abandoned = False
+        self.last = False  # the actor is to end after the current message
+        self.lock = threading.Lock()
+
+    def cancel(self) -> None:
+        with self.lock:
+            self.abandoned = True
+        self._abandon()
+
+
+def _close_coroutine(outcome: tuple[Any, Any] | None) -> None:
+    """Close a coroutine returned by an abandoned handler, to avoid Python's warning about
+    coroutines that were never awaited.
+    """
+    if outcome is not None and isinstance(outcome[1], Coroutine):
+        outcome[1].close()
+
+
+def _close_result(done: Future[Any]) -> None:
+    if not done.cancelled() and done.exception() is None:
+        _close_coroutine((None, done.result()))
+
+
+class ThreadCell(Cell):
+    """A cell whose actor's code runs in a thread."""
+
+    __slots__ = ("_construction", "_worker")
+
+    def __init__(self, *args: Any) -> None:
+        super().__init__(*args)
+        self._flags = ELSEWHERE
+        self._construction: Construction | None = None
+        self._worker: Any = self.system._threads.start(self.path)
+
+    def stop(self, *, drain: bool = False) -> None:
+        super().stop(drain=drain)
+        if not drain:
+            self._end_batch()
+
+    def kill(self) -> None:
+        super().kill()
+        self._end_batch()
+
+    def _end_batch(self) -> None:
+        """Have the thread take no further message, also before the event loop ends the actor."""
+        work = self._task
+        if isinstance(work, _ThreadWork):
+            work.last = True
+
+    def gated_turn(self) -> None:
+        """Let the thread handle messages from the mailbox, and be BUSY until it is done."""
+        super().gated_turn()
+        if self._queue and not self._flags & (BUSY | SIGNALS | CONTROL | CLOSED):
+            self._scheduled = False
+            self._run_in_thread(self._handle_batch, self._batch_done)
+
+    def _run_in_thread(
+        self, work: Callable[[_ThreadWork], Any], done: Callable[[Any], None]
+    ) -> None:
+        """Run `work` in the thread, then `done(result)` on the event loop, unless the work was
+        abandoned.
+        """
+        loop = self.system.loop
+        running = _ThreadWork(self._abandon_thread)
+        self._flags |= BUSY
+        self._task = running
+        context = self._next_context()
+
+        def finish(result: Any) -> None:
+            if running.abandoned:
+                _close_coroutine(result)
+            else:
+                done(result)
+
+        def run() -> None:
+            result = context.run(call_as, self, work, running)
+            try:
+                loop.call_soon_threadsafe(finish, result)
+            except RuntimeError:
+                # The loop has closed: this thread was abandoned at shutdown.
+                _close_coroutine(result)
+
+        self._worker.tell(run)
+
+    def _cancel_task(self) -> None:
+        if isinstance(self._task, _ThreadWork):
+            self._task.cancel()
+        else:
+            super()._cancel_task()
+
+    def _reject_vain_requests(self) -> None:
+        blocked = self.system._threads.blocked_asks.get(self)
+        if blocked is not None:
+            target, asking = blocked
+            if is_in_vain(self, target) and not asking.done():
+                asking.set_exception(target._restarted_error())
+
+    def _abandon_thread(self) -> None:
+        """End the wait for the thread after a kill or a time limit. It may continue to run."""
+        item, self._current = self._current, None
+        if item is not None:
+            reject(opened(item)[2], self._interruption())
+        self._task = None
+        self._flags &= ~BUSY
+        self._replied = False
+        mark_abandoned(self)
+        if self._construction is not None:
+            self._construction.settle()
+        self._replace_thread()
+        self._reschedule()
+
+    def _replace_thread(self) -> None:
+        # A `stopped` hook may have to run, and the old thread is still busy.
+        self._worker.stop(block=False)
+        self._worker = self.system._threads.start(self.path)
+
+    def _handle_signal(self) -> None:
+        envelope = self._next_signal()
+        if envelope is not None:
+            self._run_in_thread(partial(self._handle_one, envelope), self._batch_done)
+
+    # --- the constructor ---
+
+    def _construct(self) -> None:
+        self._construction = construction = Construction()
+        self._become(State.STARTING)
+        context = copy_context()  # that of the caller of `spawn`, as on the event loop
+
+        def build(running: _ThreadWork) -> None:
+            context.run(construction.run, partial(hooks.build, self))
+            if running.abandoned and self._reason is not None:
+                self._actor = None
+
+        self._run_in_thread(build, partial(self._constructed, construction))
+
+    def _constructed(self, construction: Construction, _: object = None) -> None:
+        """Start the actor, or deal with the exception of its constructor."""
+        if construction.settled:
+            return  # by a `spawn` that has waited on the event loop
+        self._task = None
+        self._flags &= ~BUSY
+        if construction.error is None:
+            self._become(State.RUNNING)
+            if self._cls._has_started_hook:
+                transitions.start(self)
+        elif construction.supervised:
+            transitions.fail(self, construction.error)
+        else:
+            transitions.discard(self)
+        construction.settle()
+        self._reschedule()
+
+    def _wait_constructed(self) -> None:
+        construction = self._construction  # stays until the end: a kill ends the wait
+        assert construction is not None
+        if not self._dispatcher.on_loop:
+            construction.wait()
+        elif construction.wait_on_loop():
+            self._constructed(construction)
+        else:
+            construction.supervised = True
+        self._construction = None
+        if construction.error is not None and not construction.supervised:
+            raise construction.error
+
+    # --- in the thread ---
+
+    def _handle_one(self, envelope: Envelope, running: _ThreadWork) -> tuple[Any, Any] | None:
+        with running.lock:
+            if running.abandoned:
+                return None
+            self._current = envelope
+        return self._handle(envelope, running)
+
+    def _handle_batch(self, running: _ThreadWork) -> tuple[Any, Any] | None:
+        """Handle messages until a flag blocks, the batch is full, or a message needs the event
+        loop.
+
+        Returns that last message with its handler's exception or awaitable, a marker with None, or
+        None.
+        """
+        queue = self._queue
+        for _ in range(BATCH):
+            with running.lock:
+                if (
+                    running.abandoned
+                    or running.last
+                    or self._flags != BUSY | ELSEWHERE
+                    or not queue
+                ):
+                    return None
+                self._current = item = queue.popleft()
+                if is_own_message(item):
+                    if not self._take_own(item):
+                        continue
+                    item = opened(item)
+                self._processed += 1
+            if is_marker(item):
+                return item, None
+            outcome = self._handle(item, running)
+            if outcome is not None:
+                return outcome
+        return None
+
+    def _handle(self, item: Any, running: _ThreadWork) -> tuple[Any, Any] | None:
+        self._started_at = self.system.clock()
+        message, sender, reply = envelope = opened(item)
+        try:
+            result = self.handler()(message, sender)
+            if result is not None and hasattr(result, "__await__"):
+                return envelope, result
+        except Exception as error:  # noqa: BLE001  # for the asker and the supervisor
+            return envelope, error
+        except BaseException as error:  # noqa: BLE001
+            # Pykka would end all threads for this exception, and asyncio the loop. Here it ends one
+            # actor.
+            return envelope, exited(self, message, error)
+        if reply is not None and not running.abandoned:
+            replied, self._replied = self._replied, False
+            if not replied:
+                # Not `reply`: when it ran on the loop, `_replied` would already belong to a later
+                # message.
+                self.system._on_loop(self._answer, message, reply, result)
+        return None
+
+    # --- back on the loop ---
+
+    def _answer(self, message: Any, reply: asyncio.Future[Any], result: Any) -> None:
+        if reply.done():
+            self.system._late_reply(self, message)
+        else:
+            reply.set_result(result)
+            if type(result) is type and "__wire_name__" in vars(result):
+                self.system._log.class_as_reply(self, result, message)
+
+    def _batch_done(self, outcome: tuple[Any, Any] | None) -> None:
+        self._task = None
+        self._flags &= ~BUSY
+        item, result = outcome or (None, None)
+        if is_marker(item):
+            deliver(self, item)
+        elif isinstance(result, BaseException):
+            failed(self, item, result)
+        elif result is not None:
+            conclude(self, item, result)
+        if not self._flags & BUSY:
+            self._current = None
+            self._after_messages()
+        self._reschedule()
+
+    async def _call_hook(self, hook: Callable[..., Any], *args: Any) -> None:
+        done: Future[Any] = Future()
+        of_task = self._context
+        context = self._next_context()
+
+        def call() -> None:
+            if not done.set_running_or_notify_cancel():
+                return
+            try:
+                done.set_result(context.run(call_as, self, hook, *args))
+            except BaseException as error:  # noqa: BLE001  # raised again where the hook is awaited
+                done.set_exception(for_future(error))
+
+        self._worker.tell(call)
+        try:
+            result = await asyncio.wrap_future(done, loop=self.system.loop)
+        except asyncio.CancelledError:
+            if not done.done():
+                mark_abandoned(self)
+                self._replace_thread()  # the hook blocks the old one
+            done.add_done_callback(_close_result)
+            raise
+        if hasattr(result, "__await__"):
+            self._context = of_task  # in which the hook continues
+            await result
+
+    def _release_dispatcher(self) -> None:
+        self._worker.stop(block=False)

@@ -1,0 +1,68 @@
+"""Actor systems in a forked process.
+
+A fork copies all memory of a process, but only the thread that forks. The copy of a system has no
+event loop that runs, and its callers would wait for ever. This module therefore marks the copies,
+once, in the new process: their actors count as ended (reason "forked"), and what needs the event
+loop raises `SystemNotRunning`. Nothing is checked per message.
+
+The copies own nothing. A message or a listener may close a socket that the first process still
+uses when it is freed, so `_abandon` keeps a reference to all that it removes.
+"""
+
+from __future__ import annotations
+
+import os
+import threading
+import weakref
+from typing import TYPE_CHECKING, Any
+
+from holon_actors.actors.kernel.cells.state import State
+from holon_actors.actors.kernel.reasons import FORKED
+
+if TYPE_CHECKING:
+    from holon_actors.actors.kernel.cells.cell import Cell
+    from holon_actors.actors.kernel.system_base import SystemBase
+
+
+# Only forked processes read this.
+_systems: weakref.WeakSet[SystemBase] = weakref.WeakSet()
+
+
+def mark_in_forks(system: SystemBase) -> None:
+    """Mark the copy of a system, which has a running event loop, in each forked process."""
+    _systems.add(system)
+
+
+def _mark_all() -> None:
+    for system in tuple(_systems):
+        if system._loop is not None and not system._loop.is_closed():
+            _abandon(system)
+
+
+def _abandon(system: SystemBase) -> None:
+    dispatcher = system._dispatcher
+    dispatcher._thread = 0  # no thread has this number, so nobody is on the event loop
+    dispatcher.lock = threading.Lock()  # a thread that is missing here may have held the old one
+    removed: list[Any] = [system._loop, system.events._subscriptions]
+    system._loop = None
+    system._left_in_fork = removed
+    system.events._subscriptions = {}
+    system.events._by_type = {}
+    ending = list(system._roots())
+    while ending:
+        cell = ending.pop()
+        ending += (cell._children or {}).values()
+        removed.append(_end(cell))
+
+
+def _end(cell: Cell) -> tuple[Any, Any]:
+    """End the copy of an actor. Return its unread messages, which the actor itself will handle."""
+    unread = cell._first, cell._queue
+    cell._first = cell._queue = None
+    cell._reason = FORKED
+    cell._state = State.STOPPED  # from any state: no hook may run here
+    return unread
+
+
+if hasattr(os, "register_at_fork"):  # not on Windows, which has no fork
+    os.register_at_fork(after_in_child=_mark_all)

@@ -1,0 +1,146 @@
+"""The state of an actor for snapshots and error messages: unread messages, their age, the current
+message.
+
+Nothing is recorded per message. If messages are left after a turn, the number of the newest one and
+the time are recorded as a mark. The time at which a message arrived is taken from these marks, and
+is exact to within one turn of the event loop.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sized
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from holon_actors.actors.kernel.cells.flags import BUSY
+from holon_actors.actors.kernel.cells.rare_fields import Rare
+from holon_actors.actors.kernel.cells.state import State
+from holon_actors.actors.kernel.mailbox import Mailbox, QueueBase, Unbounded, opened
+
+if TYPE_CHECKING:
+    from holon_actors.actors.kernel.cells.cell import Cell
+    from holon_actors.actors.kernel.supervision import Strategy
+
+
+def note_backlog(cell: Cell, unread: Sized) -> None:
+    """Record when the messages left after a turn arrived, and check how many there are."""
+    taken = _taken(cell)
+    # A queue that reorders may still hold the very first message.
+    gone = taken if _reordering(cell) is None else 0
+    cell._uncommon().note_arrivals(gone, taken + len(unread), cell._dispatcher.now)
+    watch_depth(cell, unread)
+
+
+def watch_depth(cell: Cell, unread: Sized) -> None:
+    """Report a high number of unread messages, the first time and whenever it has doubled."""
+    mailbox = cell._mailbox
+    if type(mailbox) is not Unbounded:
+        return
+    if len(unread) > mailbox.high_water:
+        # Keeps this function called after each turn, so that it notices when the number falls.
+        cell._attended = True
+        cell.system._high_water(cell, len(unread))
+    elif cell._attended and len(unread) < mailbox.high_water / 2:
+        cell.system._log.forget(cell)
+
+
+def oldest_arrival(cell: Cell) -> float | None:
+    """Return the arrival time of the oldest unread message, exact to one turn of the event loop, or
+    None without unread messages.
+    """
+    queue = cell._queue
+    if not queue:
+        return None if cell._first is None else cell._dispatcher.now
+    reordering = _reordering(cell)
+    number = _taken(cell) + 1 if reordering is None else reordering.first_arrival()
+    came = None if cell._rare is None else cell._rare.arrival(number)
+    return cell._dispatcher.now if came is None else came
+
+
+def _taken(cell: Cell) -> int:
+    """Return how many messages have left the queue, handled or dropped. Unread messages are
+    numbered from there.
+    """
+    queue = cell._queue
+    taken = queue.taken if isinstance(queue, QueueBase) else None
+    return cell._processed if taken is None else taken
+
+
+def _reordering(cell: Cell) -> QueueBase | None:
+    """Return the queue if messages can overtake each other in it, else None."""
+    queue = cell._queue
+    return queue if isinstance(queue, QueueBase) and queue.reorders else None
+
+
+def current_message(cell: Cell) -> Any:
+    """Return the message that is being handled, or None."""
+    return None if cell._current is None else opened(cell._current)[0]
+
+
+def doing(cell: Cell) -> str:
+    """Return, for error messages, what the actor is busy with."""
+    if cell._current is not None:
+        age_s = cell.system.clock() - since(cell)
+        return f"handling {type(current_message(cell)).__name__} for {age_s:.3g} s"
+    return "idle" if cell._state is State.RUNNING else cell._state.value
+
+
+def since(cell: Cell) -> float:
+    """Return when the handling of the current message started."""
+    return cell._started_at if cell._flags & BUSY else cell._dispatcher.now
+
+
+def unread_items(cell: Cell) -> tuple[Any, ...]:
+    """Return the unread items: the signals that are due, then the messages."""
+    rare = cell._rare
+    signals = () if rare is None or rare.signals is None else tuple(rare.signals)
+    first = () if cell._first is None else (cell._first,)
+    # A tuple of a deque is made in one step, so that no other thread can change it meanwhile.
+    return (*signals, *first, *(() if cell._queue is None else tuple(cell._queue)))
+
+
+def is_deferred(cell: Cell, answer: object = None) -> bool:
+    """Return whether the actor has deferred its reply to the ask of `answer`, or else to any."""
+    deferred = () if cell._rare is None else cell._rare.deferred
+    return any(answer is None or reply._envelope[2] is answer for reply in deferred)
+
+
+class Holdings(NamedTuple):
+    """The settings of an actor, and what it holds beside its mailbox."""
+
+    mailbox: Mailbox
+    strategy: Strategy
+    stashed: int
+    timers: int
+    watchers: int
+    watching: list[Any]
+    groups: list[str]
+    error: BaseException | None
+
+
+def holdings(cell: Cell) -> Holdings:
+    """Return the present `Holdings` of an actor."""
+    rare = cell._rare or Rare()
+    return Holdings(
+        mailbox=cell._mailbox,
+        strategy=cell._policy,
+        stashed=len(rare.stash),
+        timers=len(rare.timers),
+        watchers=len(rare.watchers),
+        watching=list(rare.watching),
+        groups=list(rare.groups),
+        error=rare.lifecycle.error,
+    )
+
+
+def walk(root: Cell, levels: int | None = None) -> Iterator[Cell]:
+    """Yield `root` and all actors below it, parents before children.
+
+    `levels` limits the depth below `root`. The tree may change during the walk.
+    """
+    pending = [(root, 0)]
+    while pending:
+        cell, level = pending.pop()
+        yield cell
+        if cell.child_cells and (levels is None or level < levels):
+            below = cell._ordered_children()
+            pending.extend((child, level + 1) for child in reversed(below))

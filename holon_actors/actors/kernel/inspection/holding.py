@@ -1,0 +1,88 @@
+"""Holds an actor, and lets it handle one message at a time, for `/system/admin`.
+
+A held actor keeps its mailbox and its place in the tree. It can be stopped and restarted, and stays
+held after a restart. Messages to a pool go to its workers, so those are held with it. All
+functions run on the event loop's thread.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any
+
+from holon_actors.actors.kernel.cells.cell import Cell
+from holon_actors.actors.kernel.cells.cell_base import spill
+from holon_actors.actors.kernel.cells.flags import BUSY, CONTROL, HELD, PAUSED, SIGNALS, WAITING
+from holon_actors.actors.kernel.cells.thread_cell import ThreadCell
+from holon_actors.actors.kernel.mailbox import is_marker, is_own_message, is_pooled, opened
+from holon_actors.actors.kernel.pools import PoolRef
+
+
+def is_held(cell: Cell) -> bool:
+    """Return whether the actor is held."""
+    return bool(cell._flags & HELD)
+
+
+def hold(cell: Cell) -> None:
+    """Let the actor start no further message. The one that it is at goes on."""
+    for each in {cell, *mailboxes_of(cell)}:
+        each._flags |= HELD
+
+
+def let_go(cell: Cell) -> None:
+    """Let the actor handle its messages again."""
+    for each in dict.fromkeys((cell, *mailboxes_of(cell))):
+        each._flags &= ~HELD
+        each._reschedule()
+
+
+def mailboxes_of(cell: Cell) -> list[Cell]:
+    """Return the cells that have the messages for an actor: itself, or the workers of a pool. A
+    pool that waits for a host has them itself.
+    """
+    if not isinstance(cell, PoolRef):
+        return [cell]
+    return [cell, *cell.child_cells] if cell.depth else [*cell.child_cells]
+
+
+def can_step(cell: Cell) -> bool:
+    """Return whether a held actor is at no message and at no step of its lifecycle."""
+    if isinstance(cell, PoolRef) and cell.depth:
+        return False  # no worker could take the message
+    return not cell._flags & (BUSY | CONTROL | PAUSED | WAITING)
+
+
+def handle_next(cell: Cell) -> Any:
+    """Let a held actor start its next message or signal, and return that. Returns None if there is
+    none. Call it only after `can_step`.
+    """
+    while True:
+        if cell._flags & SIGNALS:
+            envelope = cell._next_signal()
+            if envelope is None:  # no longer wanted
+                continue
+            _begin(cell, envelope)
+            return envelope[0]
+        with cell._dispatcher.lock:
+            queue = spill(cell)
+        if not queue:
+            return None
+        item = queue.popleft()
+        if is_marker(item):  # a signal that was due behind the messages before it
+            cell._reach(item)
+            if not can_step(cell):
+                return item[0]
+            continue
+        if is_own_message(item) and not cell._take_own(item):
+            continue
+        cell._processed += 1
+        _begin(cell, item)
+        return opened(item)[0]
+
+
+def _begin(cell: Cell, item: Any) -> None:
+    if isinstance(cell, ThreadCell):
+        cell._run_in_thread(partial(cell._handle_one, item), cell._batch_done)
+        return
+    cell._dispatcher.run_now(cell, item if is_pooled(item) else opened(item))
+    cell._processed -= 1  # `run_now` counts, too, and signals do not count

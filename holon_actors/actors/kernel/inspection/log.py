@@ -1,0 +1,240 @@
+"""The log records of the kernel, limited in number.
+
+Each record is also published as an event with all details. The log is for people: at most
+`_PER_SECOND` records of a kind are written in a second, and the next record of the kind is preceded
+by the number of those left out.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from inspect import getattr_static
+from typing import TYPE_CHECKING
+
+from holon_actors.actors.kernel.reasons import FORKED, UNHANDLED
+from holon_actors.util.throttle import Throttle
+from holon_actors.util.tracebacks import short_error
+from holon_actors.util.user_errors import error_text, safe_repr
+
+if TYPE_CHECKING:
+    from holon_actors.actors.kernel.cells.cell import Cell
+    from holon_actors.actors.kernel.events import ActorFailed, BlockingHandler, DeadLetter
+
+
+_PER_SECOND = 10
+# The actors of these packages serve Holon's own protocols. Those of the others, such as the proxy
+# of a process actor, have the mailbox of a user's actor.
+_OWN_PACKAGES = tuple(
+    f"holon_actors.{name}."
+    for name in ("runtime", "serving", "mesh", "distributed", "viz", "integrations", "cli")
+)
+_logger = logging.getLogger("holon_actors")
+
+
+def is_own(path: str) -> bool:
+    """Return whether the actor at `path` is one of Holon's. Users can do nothing about its
+    handlers and its mailbox, so no warning names it.
+    """
+    return path.startswith("/system/")
+
+
+def instance_advice(cls: type) -> str:
+    """Return what to write in place of a class that was sent by mistake."""
+    return f"this is the class {cls.__name__}, send an instance, {cls.__name__}(...)"
+
+
+def _name_of(listener: Callable[..., object]) -> str:
+    name = getattr(listener, "__qualname__", None)
+    return safe_repr(listener) if name is None else f"{listener.__module__}.{name}"
+
+
+def _tells_more(error: BaseException) -> bool:
+    """Return whether the traceback of an error shows more than its text."""
+    return bool(getattr_static(error, "traceback_tells", True)) or error.__cause__ is not None
+
+
+class KernelLog:
+    """The log of one system."""
+
+    __slots__ = ("_clock", "_system", "_throttles", "deep")
+
+    def __init__(self, system: str, clock: Callable[[], float]) -> None:
+        self._system = system
+        self._clock = clock
+        self._throttles: dict[str, Throttle] = {}  # by kind of record
+        # The number of unread messages at the last warning, by uid of the actor.
+        self.deep: dict[int, int] = {}
+
+    def dead_letter(self, dead_letter: DeadLetter) -> None:
+        """Log a dead letter."""
+        if dead_letter.reason == FORKED:
+            self._forked(dead_letter)
+        elif dead_letter.reason == UNHANDLED and isinstance(dead_letter.message, type):
+            self._class_sent(dead_letter.message, dead_letter)
+        elif not is_own(dead_letter.recipient.path) and self._admit("dead letters", logging.INFO):
+            kind = type(dead_letter.message).__name__
+            _logger.info(
+                "dead letter: %s to %s (%s)",
+                kind,
+                dead_letter.recipient.address,
+                dead_letter.reason,
+            )
+
+    def _class_sent(self, cls: type, dead_letter: DeadLetter) -> None:
+        if self._admit("classes sent as messages", logging.WARNING):
+            address, advice = dead_letter.recipient.address, instance_advice(cls)
+            _logger.warning("dead letter: type to %s (unhandled): %s", address, advice)
+
+    def class_as_reply(self, cell: Cell, cls: type, message: object) -> None:
+        """Log a reply that is a message class, in place of an instance."""
+        if self._admit("classes sent as replies", logging.WARNING):
+            _logger.warning(
+                "%s replied to %s with the class %s; to reply with an instance, return %s(...)",
+                cell.address,
+                type(message).__name__,
+                cls.__name__,
+                cls.__name__,
+            )
+
+    def _forked(self, dead_letter: DeadLetter) -> None:
+        if self._admit("messages to another process", logging.WARNING):
+            _logger.warning(
+                "dead letter: %s to %s (forked): the actor lives in the process that this one was "
+                "forked from; create an ActorSystem in each worker",
+                type(dead_letter.message).__name__,
+                dead_letter.recipient.address,
+            )
+
+    def failure(self, failed: ActorFailed) -> None:
+        """Log the exception of a handler or hook."""
+        if self._admit("failures", logging.ERROR):
+            during = "" if failed.message is None else f" handling {type(failed.message).__name__}"
+            error = failed.error
+            log = partial(
+                _logger.error,
+                "%s failed%s: %s%s",
+                failed.ref.address,
+                during,
+                failed.directive.value,
+            )
+            if _tells_more(error):
+                # Printing an error calls its methods, and not every log handler survives that.
+                with suppress(Exception):
+                    short = short_error(error)
+                    log("", exc_info=(type(short), short, error.__traceback__))
+                    return
+            log(f" after {type(error).__name__}: {error_text(error)}")
+
+    def start_overdue(self, cell: Cell, why: str) -> None:
+        """Warn that the next child starts although this one is not ready."""
+        if self._admit("late starts", logging.WARNING):
+            _logger.warning("%s %s, so the next child starts now", cell.address, why)
+
+    def stop_overdue(self, cell: Cell, what: str) -> None:
+        """Warn that the code of an actor is cancelled or abandoned, as its time to stop is over."""
+        if self._admit("late stops", logging.WARNING):
+            _logger.warning("%s %s", cell.address, what)
+
+    def blocking(self, blocking: BlockingHandler) -> None:
+        """Log a handler that has blocked the event loop, after it has returned."""
+        if self._admit("blocking handlers", logging.WARNING):
+            _logger.warning(
+                "%s blocked the event loop for %.3f s handling %s%s; "
+                'use an async handler or dispatcher="thread"',
+                blocking.ref.address,
+                blocking.seconds,
+                blocking.message_type,
+                "" if blocking.messages <= 1 else f" (the last of {blocking.messages} messages)",
+            )
+
+    def blocking_flow(self, name: str, seconds: float) -> None:
+        """Log an inline flow that has blocked the event loop, after it has returned."""
+        if self._admit("blocking handlers", logging.WARNING):
+            _logger.warning(
+                "flow %(blocking_flow)r blocked the event loop for %(seconds).3f s; "
+                'use isolation="thread" or "process"',
+                {"blocking_flow": name, "seconds": seconds},  # for `SystemLogLine.blocking_flow`
+            )
+
+    def stuck(self, path: str, message_type: str, seconds: float, where: str) -> None:
+        """Log a handler that is still blocking the event loop. `where` is the line being
+        executed.
+        """
+        if not is_own(path) and self._admit("stuck handlers", logging.WARNING):
+            _logger.warning(
+                "%s in %s has blocked the event loop for %.1f s in its handler of %s, now at %s",
+                path,
+                self._system,
+                seconds,
+                message_type,
+                where,
+            )
+
+    def slow_listener(
+        self, listener: Callable[..., object], event_type: str, seconds: float
+    ) -> None:
+        """Log a listener of events that has blocked the event loop, after it has returned."""
+        if self._admit("blocking listeners", logging.WARNING):
+            _logger.warning(
+                "the listener %s in %s blocked the event loop for %.3f s at a %s; "
+                "subscribe an actor instead",
+                _name_of(listener),
+                self._system,
+                seconds,
+                event_type,
+            )
+
+    def stuck_listener(self, listener: Callable[..., object], seconds: float, where: str) -> None:
+        """Log a listener of events that is still blocking the event loop."""
+        if self._admit("stuck listeners", logging.WARNING):
+            _logger.warning(
+                "the listener %s in %s has blocked the event loop for %.1f s, now at %s",
+                _name_of(listener),
+                self._system,
+                seconds,
+                where,
+            )
+
+    def high_water(self, cell: Cell, depth: int) -> bool:
+        """Log the length of a mailbox above its high-water mark, the first time and after each
+        doubling. Return False in between, and for Holon's own actors, wherever they were spawned.
+        """
+        if cell._cls.__module__.startswith(_OWN_PACKAGES):
+            return False
+        if depth < 2 * self.deep.get(cell._uid, 0):
+            return False
+        self.deep[cell._uid] = depth
+        if self._admit("deep mailboxes", logging.WARNING):
+            _logger.warning(
+                "%s has %d unread messages in an unbounded mailbox; consider mailbox=Bounded(n)",
+                cell.address,
+                depth,
+            )
+        return True
+
+    def forget(self, cell: Cell) -> None:
+        """Forget a mailbox that has become shorter, or whose actor has ended."""
+        self.deep.pop(cell._uid, None)
+
+    def close(self) -> None:
+        """Report the records that were left out and not yet reported."""
+        for kind, throttle in self._throttles.items():
+            self._log_left_out(kind, throttle.drain(), logging.INFO)
+
+    def _admit(self, kind: str, level: int) -> bool:
+        throttle = self._throttles.get(kind)
+        if throttle is None:
+            throttle = self._throttles[kind] = Throttle(_PER_SECOND)
+        if not throttle.admit(self._clock()):
+            return False
+        self._log_left_out(kind, throttle.drain(), level)
+        return True
+
+    def _log_left_out(self, kind: str, count: int, level: int) -> None:
+        if count:
+            _logger.log(
+                level, "%s: %d more %s were not logged individually", self._system, count, kind
+            )

@@ -1,0 +1,80 @@
+"""What a simulation does to a cell: a turn of a single message, and a crash."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from holon_actors.actors.kernel.cells.cell import Cell
+from holon_actors.actors.kernel.cells.cell_base import take_first
+from holon_actors.actors.kernel.cells.flags import BUSY
+from holon_actors.actors.kernel.cells.handling import call_handler, open_item
+from holon_actors.actors.kernel.cells.state import State
+from holon_actors.actors.kernel.mailbox import Envelope
+from holon_actors.actors.kernel.reasons import NODE_LOST
+from holon_actors.actors.kernel.signals import Terminated
+
+# Messages between two checks of the length of a mailbox.
+_LOOK_EVERY = 64
+
+
+def single_turn(cell: Cell, record: Callable[[Cell, Envelope], None]) -> None:
+    """Let an actor handle one message, which `record` gets first, or do a step that is due."""
+    try:
+        if cell._flags:
+            cell.gated_turn()
+        else:
+            cell._next_context().run(_handle_one, cell, record)
+    finally:
+        if not cell._flags & BUSY:
+            cell._current = None
+
+
+def _handle_one(cell: Cell, record: Callable[[Cell, Envelope], None]) -> None:
+    queue = cell._queue
+    item = queue.popleft() if queue else take_first(cell) if queue is None else None
+    envelope = None if item is None else open_item(cell, item)
+    if envelope is None:
+        cell.after_batch()
+        return
+    cell._processed += 1
+    record(cell, envelope)
+    if not call_handler(cell, envelope):
+        return
+    if cell._flags or cell._processed % _LOOK_EVERY == 0 or _reports_turns(cell):
+        cell.after_batch()
+    elif cell._queue:
+        cell._dispatcher.ready.append(cell)
+    else:
+        cell._scheduled = False
+
+
+def _reports_turns(cell: Cell) -> bool:
+    """Return True if each turn of the actor has to be reported, to a pending `send`, a receive
+    timer or the home of a guest.
+    """
+    rare = cell._rare
+    if rare is None:
+        return False
+    return bool(rare.senders) or rare.receive_timeout is not None or cell.is_guest
+
+
+def crash(cell: Cell, is_outside: Callable[[Any], bool]) -> None:
+    """Mark an actor and its children as stopped, without running any of their code. Inform the code
+    outside of the node that waits for them directly, without the network.
+    """
+    for child in tuple(cell.child_cells):
+        crash(child, is_outside)
+    cell._state = State.STOPPED
+    cell._reason = "crashed"
+    cell._queue = None
+    cell._first = None
+    rare = cell._rare
+    if rare is None:
+        return
+    for waiter in (*rare.senders, *rare.lifecycle.ended):
+        if not waiter.done():
+            waiter.set_result(None)
+    for watcher in tuple(rare.watchers):
+        if is_outside(watcher):
+            watcher._signal(Terminated(cell, NODE_LOST), cell)

@@ -1,0 +1,86 @@
+"""Runs the steps of an actor's lifecycle: its constructor, and its hooks in tasks."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine
+from contextvars import copy_context
+from typing import TYPE_CHECKING, Any
+
+from holon_actors.actors.kernel._tasks import cancelled_from_outside
+from holon_actors.actors.kernel.cells.flags import BUSY
+from holon_actors.actors.kernel.lifecycle.shutdown_limit import detach
+from holon_actors.actors.kernel.running import call_as
+
+if TYPE_CHECKING:
+    from holon_actors.actors.kernel.actor import Actor
+    from holon_actors.actors.kernel.cells.cell import Cell
+
+
+class _Abandoned(BaseException):
+    """Ends a step whose hook has returned after its actor stopped waiting for it."""
+
+
+def build(cell: Cell) -> Actor:
+    """Make the actor's instance. Raises what its constructor raises."""
+    cls = cell._cls
+    actor = cls.__new__(cls)
+    actor._cell = cell  # before __init__, which may use self.ref or self.spawn
+    cell._handler = None
+    if cls.__init__ is not object.__init__ or cell._args or cell._kwargs:
+        generation = cell.generation
+        # In a copy, as the context is that of the caller of `spawn`.
+        copy_context().run(call_as, cell, actor.__init__, *cell._args, **cell._kwargs or {})  # type: ignore[misc]
+        if cell.generation != generation:  # it has blocked its thread, and was replaced
+            detach(actor, cell)
+            raise _Abandoned
+    cell._actor = actor
+    if cell.system._instruments:
+        for instrument in cell.system._instruments:
+            instrument(cell)
+    return actor
+
+
+def run_step(cell: Cell, step: Coroutine[Any, Any, None]) -> None:
+    """Keep the cell BUSY with a step, in the context of its instance."""
+    cell._flags |= BUSY
+    task = cell.system._start_task(_as_step(cell, step), cell._next_context())
+    if not task.done():  # the event loop may start tasks eagerly
+        cell._task = task
+
+
+async def _as_step(cell: Cell, step: Coroutine[Any, Any, None]) -> None:
+    task = asyncio.current_task()
+    cells = cell.system._step_cells
+    cells[task] = cell
+    try:
+        await step
+    except _Abandoned:
+        return
+    finally:
+        if cells.pop(task, None) is not None:
+            cell._task = None
+            cell._flags &= ~BUSY
+            cell._reschedule()
+
+
+async def run_hook(cell: Cell, hook: Callable[..., Any], *args: Any) -> BaseException | None:
+    """Run a hook and return the exception that it raised, or None. Only a cancellation by a kill or
+    a time limit is raised here.
+    """
+    error = None
+    try:
+        await cell._call_hook(hook, *args)
+    except BaseException as raised:  # the hook's, for the caller to judge
+        if isinstance(raised, asyncio.CancelledError) and cancelled_from_outside():
+            _check_not_abandoned(cell)
+            raise
+        error = raised
+    _check_not_abandoned(cell)
+    return error
+
+
+def _check_not_abandoned(cell: Cell) -> None:
+    abandoned = cell.system._abandoned
+    if abandoned and asyncio.current_task() in abandoned:
+        raise _Abandoned

@@ -1,0 +1,155 @@
+"""Starts the time limit of a stop or a restart, and ends the code that exceeds it.
+`shutdown_limit` has the rules and the state of the limit.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from typing import TYPE_CHECKING
+
+from holon_actors.actors.errors import ActorStopped
+from holon_actors.actors.kernel.asks.reject import reject
+from holon_actors.actors.kernel.cells.flags import BUSY
+from holon_actors.actors.kernel.cells.state import State
+from holon_actors.actors.kernel.lifecycle.ordering import continue_awaited, waits_in_vain
+from holon_actors.actors.kernel.lifecycle.shutdown_limit import (
+    GRACE_S,
+    abandon_task,
+    cancel_task,
+    mark_cancelled,
+    mark_overdue,
+    restore_limit,
+    set_timer,
+    shutdown_s,
+)
+from holon_actors.actors.kernel.lifecycle.termination import finish
+from holon_actors.actors.kernel.mailbox import opened
+from holon_actors.actors.kernel.reasons import FAILED, KILLED
+
+if TYPE_CHECKING:
+    from holon_actors.actors.kernel.cells.cell import Cell
+
+
+def limit_if_ending(cell: Cell) -> None:
+    """Limit the time of the current handler or hook, if a stop or a restart waits for it."""
+    if cell.is_ending and cell._flags & BUSY:
+        start_limit(cell)
+        continue_awaited(cell)
+        cell._reject_vain_requests()
+        if waits_in_vain(cell):
+            cancel_task(cell)
+
+
+def enforce_limit(cell: Cell) -> None:
+    """Limit a requested stop from now on, as more than the request waits for it."""
+    if not restore_limit(cell):
+        return
+    if cell._flags & BUSY:
+        set_timer(cell, shutdown_s(cell), _overdue)
+    if cell._keeps_children():
+        for child in youngest_first(cell):
+            enforce_limit(child)
+
+
+def start_limit(cell: Cell) -> None:
+    if cell._limit.shutdown_timer is None:
+        set_timer(cell, shutdown_s(cell), _overdue)
+
+
+def limit_next_phase(cell: Cell) -> None:
+    limit = cell._limit
+    if cell._state is State.STOPPED:
+        return
+    if limit.is_overdue:
+        set_timer(cell, max(shutdown_s(cell), GRACE_S), _overdue)
+    elif limit.shutdown_s is None:
+        set_timer(cell, shutdown_s(cell), _overdue)
+    else:
+        start_limit(cell)
+
+
+def _overdue(cell: Cell) -> None:
+    """Cancel the code that an actor waits for, or abandon it if that was done before."""
+    lifecycle = cell._lifecycle
+    seconds = shutdown_s(cell)
+    was_cancelled = _is_cancelled_by_limit(cell)
+    if lifecycle.stops_children and cell._limit.shutdown_s is None:
+        return  # its children have their own limits
+    if seconds == math.inf and not was_cancelled:
+        return
+    log = cell.system._log
+    if cell._limit.is_lifted:
+        what = f"has not stopped within {seconds:g} s: its handler or hook is still running"
+        log.stop_overdue(cell, f"{what}; `shutdown=` sets a limit, and `kill()` ends it now")
+        return
+    mark_overdue(cell)
+    if lifecycle.stops_children:
+        if seconds:
+            log.stop_overdue(cell, f"has not stopped within {seconds:g} s: its children are killed")
+        for child in youngest_first(cell):
+            child.kill()
+            _limit_killed(child)
+    elif was_cancelled:
+        log.stop_overdue(cell, "has ignored a cancellation: its handler or hook is abandoned")
+        abandon_task(cell)
+        if cell._state is State.STOPPING:
+            cell._reason = FAILED if cell._reason == FAILED else KILLED
+            finish(cell)
+    elif cell._task is not None:
+        if seconds:
+            what = f"has not stopped within {seconds:g} s: its handler or hook is cancelled"
+            log.stop_overdue(cell, f"{what}; `shutdown=` sets this time")
+        set_timer(cell, GRACE_S, _overdue)
+        _cancel_overdue(cell)
+
+
+def _cancel_overdue(cell: Cell) -> None:
+    if cell._reason is None:
+        cancel_task(cell)
+    else:
+        mark_cancelled(cell)
+        cell.kill()
+        for child in youngest_first(cell):
+            _limit_killed(child)
+
+
+def _is_cancelled_by_limit(cell: Cell) -> bool:
+    """Return whether a time limit has cancelled the current code, which then has `GRACE_S` left."""
+    limit = cell._limit
+    return limit.is_overdue and cell._task is not None and cell._task is limit.cancelled
+
+
+def _limit_killed(cell: Cell) -> None:
+    """Abandon the code of a subtree that an ancestor's time limit has killed, if it still runs a
+    moment later. Its own limits may be much longer.
+    """
+    for child in youngest_first(cell):
+        _limit_killed(child)
+    lifecycle = cell._lifecycle
+    if cell._task is not None and not _is_cancelled_by_limit(cell) and not lifecycle.stops_children:
+        mark_cancelled(cell)
+        mark_overdue(cell)
+        set_timer(cell, GRACE_S, _overdue)
+
+
+def abandon(root: Cell) -> None:
+    """End all actors below `root` that not even a kill has ended. Pending asks are rejected, and
+    later results of handlers are ignored.
+    """
+    for child in youngest_first(root):
+        abandon(child)
+    if root._task is None or (root._state is State.STOPPING and root._children):
+        return  # ends by itself, now that its children are gone
+    if root._current is not None:
+        reject(opened(root._current)[2], ActorStopped(root.address, KILLED))
+    if isinstance(root._task, asyncio.Task):
+        root.system._abandon_task(root._task)
+    if root.is_alive:
+        root._become(State.STOPPING)
+    finish(root)
+
+
+def youngest_first(cell: Cell) -> tuple[Cell, ...]:
+    """Return the children, youngest first."""
+    return cell._ordered_children()[::-1] if cell._children else ()

@@ -1,0 +1,158 @@
+"""The time limit of a stop or a restart.
+
+An actor that stops or restarts has up to three phases: its current handler or hook, its children,
+and its last hook. The `shutdown` of a `Child` is for all phases together. Any other actor has its
+time for each phase of its own code, as its children have their own limits.
+
+A stop that the program has requested has no default limit, only a warning, until a restart, a kill
+or the stop of the parent waits for it too.
+
+When the time is over, the code is cancelled. If it still runs a moment later, it is abandoned: the
+cell continues without it, and it can no longer change the cell.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from holon_actors.actors.kernel.asks.reject import reject
+from holon_actors.actors.kernel.cells.flags import BUSY
+from holon_actors.actors.kernel.cells.rare_fields import Phase
+from holon_actors.actors.kernel.cells.state import State
+from holon_actors.actors.kernel.mailbox import opened
+from holon_actors.actors.kernel.reasons import STOPPED
+
+if TYPE_CHECKING:
+    from holon_actors.actors.kernel.actor import Actor
+    from holon_actors.actors.kernel.cells.cell import Cell
+
+
+DEFAULT_S = 10.0  # as for the shutdown of a system
+GRACE_S = 1.0  # for `finally` blocks after a cancellation
+
+
+def shutdown_s(cell: Cell) -> float:
+    """Return the time that an actor has to stop."""
+    given = _given_s(cell)
+    if given is not None:
+        return given
+    # The shutdown of a system has its own timeout, and so have Holon's components.
+    is_exempt = cell.system._shutdown is not None or cell._is_internal()
+    return math.inf if is_exempt else DEFAULT_S
+
+
+def _given_s(cell: Cell) -> float | None:
+    given = cell._limit.shutdown_s
+    return cell._shutdown_of_class() if given is None else given
+
+
+def set_shutdown(cell: Cell, seconds: float | None) -> None:
+    """Give an actor the `shutdown` of its `Child`, or with None that of its class again."""
+    cell._limit.shutdown_s = seconds
+
+
+def lift_limit(cell: Cell) -> None:
+    """Remove the default limit for a requested stop, unless it applies already for a restart."""
+    limit = cell._limit
+    is_running = limit.shutdown_timer is not None or limit.is_overdue
+    is_restarting = cell._lifecycle.phase is not Phase.ACTIVE
+    limit.is_lifted = _given_s(cell) is None and not (is_running or is_restarting)
+
+
+def restore_limit(cell: Cell) -> bool:
+    """Undo `lift_limit`. Returns whether the limit was lifted."""
+    if cell._rare is None or not cell._limit.is_lifted:
+        return False
+    cell._limit.is_lifted = False
+    clear_limit(cell)
+    return True
+
+
+def set_timer(cell: Cell, seconds: float, expired: Callable[[Cell], None]) -> None:
+    """Call `expired` after some seconds, in place of an earlier timer."""
+    limit = cell._limit
+    if limit.shutdown_timer is not None:
+        limit.shutdown_timer.cancel()
+        limit.shutdown_timer = None
+    if seconds != math.inf:
+        system = cell.system
+        context = system._context.copy()
+        limit.shutdown_timer = system.loop.call_later(
+            seconds, _expire, cell, expired, context=context
+        )
+
+
+def _expire(cell: Cell, expired: Callable[[Cell], None]) -> None:
+    cell._limit.shutdown_timer = None
+    expired(cell)
+
+
+def clear_limit(cell: Cell) -> None:
+    """Remove the limit of an actor that has stopped, or whose old instance has."""
+    limit = cell._limit
+    if limit.shutdown_timer is not None:
+        limit.shutdown_timer.cancel()
+    limit.shutdown_timer = None
+    limit.is_overdue = False
+    limit.cancelled = None
+
+
+def reset_limit(cell: Cell) -> None:
+    """Forget the limit and the abandoned code of an instance that has been replaced."""
+    clear_limit(cell)
+    cell._limit.has_abandoned_code = False
+
+
+def mark_overdue(cell: Cell) -> None:
+    """Note that the time of an actor is over."""
+    cell._limit.is_overdue = True
+
+
+def mark_cancelled(cell: Cell) -> None:
+    """Note that the current handler or hook is cancelled so that the actor can stop or restart."""
+    cell._limit.cancelled = cell._task
+
+
+def mark_abandoned(cell: Cell) -> None:
+    """Note that a handler or hook of the instance may go on running without the cell."""
+    cell._limit.has_abandoned_code = True
+
+
+def cancel_task(cell: Cell) -> None:
+    """Cancel the current handler or hook. That is no failure of the actor, and no kill."""
+    mark_cancelled(cell)
+    cell._cancel_task()
+
+
+def abandon_task(cell: Cell) -> None:
+    """Continue without a task that has ignored its cancellation."""
+    cell.system._abandon_task(cell._task)
+    mark_abandoned(cell)
+    if cell._current is not None:
+        reject(opened(cell._current)[2], cell._interruption())
+    cell._current = None
+    cell._task = None
+    cell._awaited = None
+    cell._replied = False
+    cell._flags &= ~BUSY
+    cell._reschedule()
+
+
+def detach(instance: Actor, cell: Cell) -> None:
+    """Give an instance whose code may still be running a stopped copy of its cell. That code then
+    cannot reply, schedule or spawn in place of the new instance.
+    """
+    stopped = object.__new__(type(cell))
+    for cls in type(cell).__mro__:
+        for name in vars(cls).get("__slots__", ()):
+            if name != "__weakref__" and hasattr(cell, name):
+                setattr(stopped, name, getattr(cell, name))
+    if hasattr(cell, "__dict__"):
+        vars(stopped).update(vars(cell))
+    stopped._state = State.STOPPED
+    stopped._reason = STOPPED
+    for name in ("_actor", "_children", "_current", "_first", "_queue", "_rare", "_task"):
+        setattr(stopped, name, None)
+    instance._cell = stopped

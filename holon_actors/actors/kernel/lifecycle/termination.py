@@ -1,0 +1,184 @@
+"""The end of an actor or of an instance: cancel timers, fail open asks, notify watchers."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from typing import TYPE_CHECKING
+
+from holon_actors.actors.errors import ActorStopped
+from holon_actors.actors.kernel.asks.thread_asks import reject_anywhere
+from holon_actors.actors.kernel.cells.cell_base import take_unread
+from holon_actors.actors.kernel.cells.flags import ELSEWHERE, SIGNALS
+from holon_actors.actors.kernel.cells.state import State
+from holon_actors.actors.kernel.events import ActorTerminated
+from holon_actors.actors.kernel.lifecycle.ordering import leave_order
+from holon_actors.actors.kernel.lifecycle.shutdown_limit import clear_limit
+from holon_actors.actors.kernel.mailbox import Envelope, Queue, is_marker, is_own_message, opened
+from holon_actors.actors.kernel.reasons import STOPPED
+from holon_actors.actors.kernel.signals import Signal, Terminated
+
+if TYPE_CHECKING:
+    from holon_actors.actors.kernel.cells.cell import Cell
+    from holon_actors.actors.kernel.cells.rare_fields import Rare
+
+
+def finish(cell: Cell) -> None:
+    """End an actor: reject pending asks, notify watchers, and turn unread messages into dead
+    letters.
+    """
+    if cell._state is State.STOPPED:
+        return  # was abandoned at a shutdown, and has ended by itself since
+    system = cell.system
+    reason = cell._reason = cell._reason or STOPPED
+    cell._become(State.STOPPED)
+    rare = cell._rare
+    if rare is not None:
+        _cancel_work(cell, rare)
+        _cancel_subscriptions(rare, only_owned=False)
+    _reject_unread(cell)
+    cell._actor = None
+    cell._context = None
+    cell._handler = None
+    if cell._flags & ELSEWHERE:
+        cell._release_dispatcher()
+    _leave_parent(cell)
+    system._forget(cell)
+    if rare is not None:
+        _notify_end(cell, rare, reason)
+    if system.events.heard:
+        error = None if rare is None else rare.lifecycle.error
+        system.events.publish(ActorTerminated(cell, reason, error))
+
+
+def _leave_parent(cell: Cell) -> None:
+    parent = cell._parent
+    if parent is None or not parent._children:
+        return
+    parent._children.pop(cell._uid if cell._name is None else cell._name, None)
+
+
+def _notify_end(cell: Cell, rare: Rare, reason: str) -> None:
+    clear_limit(cell)
+    leave_order(cell)
+    for name in tuple(rare.groups):
+        cell.system.groups._forget(name, cell)
+    for watched in tuple(rare.watching):
+        watched._remove_watcher(cell)
+    for watcher in tuple(rare.watchers):
+        watcher._signal(Terminated(cell, reason), cell)
+    for future in rare.lifecycle.ended:
+        _resolve(future)
+    rare.watchers.clear()
+    rare.groups.clear()
+    rare.signals = None
+
+
+def _reject_unread(cell: Cell) -> None:
+    first, queue = take_unread(cell)
+    rare = cell._rare
+    if queue or first is not None or rare is not None:
+        ended = cell._ended_error()
+        if rare is not None:
+            for item in rare.stash:
+                _reject(cell, opened(item), ended)
+        if first is not None:
+            _reject(cell, opened(first), ended)
+        if queue is not None:
+            _reject_queue(cell, queue, ended)
+        if rare is not None:
+            _release_waiting(rare, ended)
+
+
+def _reject_queue(cell: Cell, queue: Queue, ended: ActorStopped) -> None:
+    # Take the messages one by one. A thread whose `tell` came too late may empty the same queue,
+    # and each message must be taken once.
+    while queue:
+        try:
+            item = queue.popleft()
+        except IndexError:
+            return
+        if not is_own_message(item) or cell._take_own(item):
+            _reject(cell, opened(item), ended)
+
+
+def reject_late(cell: Cell, queue: Queue) -> None:
+    """Reject what is in a queue that was taken from an ended actor. A `tell` on another thread saw
+    the actor alive, and appended its message after the end.
+    """
+    _reject_queue(cell, queue, cell._ended_error())
+
+
+def _reject(cell: Cell, envelope: Envelope, ended: ActorStopped) -> None:
+    if is_marker(envelope):
+        return
+    message, sender, reply = envelope
+    if reply is not None:
+        reject_anywhere(cell.system, reply, ended)
+    elif not isinstance(message, Signal):
+        cell.system.dead_letter(message, sender, cell, ended.reason)
+
+
+def _release_waiting(rare: Rare, ended: ActorStopped) -> None:
+    rare.stash.clear()
+    for reply in tuple(rare.deferred):
+        reply._abandon(ended)
+    for turn in rare.senders:
+        _resolve(turn)  # `send` sees that the actor has ended, and raises
+
+
+def leave_instance(cell: Cell) -> None:
+    """End all that the instance owns, before a new one replaces it. Its children stop afterwards.
+
+    Messages of its timers and pipes that are still unread are dropped when their turn comes.
+    """
+    rare = cell._uncommon()
+    _cancel_work(cell, rare)
+    _cancel_subscriptions(rare, only_owned=True)
+    for watched in tuple(rare.watching):
+        if cell._is_above(watched):
+            watched._remove_watcher(cell)
+    for reply in tuple(rare.deferred):
+        reply._abandon(cell._restarted_error())
+    if rare.signals:
+        rare.signals = deque(each for each in rare.signals if isinstance(each[0], Terminated))
+        if not rare.signals:
+            cell._flags &= ~SIGNALS
+
+
+def _cancel_work(cell: Cell, rare: Rare) -> None:
+    """Cancel timers and pipes, drop the behaviours, and return the stash to the mailbox."""
+    for timer in tuple(rare.timers):
+        timer.cancel()
+    for pipe in tuple(rare.pipes):
+        pipe.cancel()
+    if rare.receive_timeout is not None:
+        rare.receive_timeout.cancel()
+        rare.receive_timeout = None
+    rare.behaviours.clear()
+    cell._handler = None
+    cell._unstash()
+
+
+def _cancel_subscriptions(rare: Rare, *, only_owned: bool) -> None:
+    for subscription, is_owned in tuple((rare.subscriptions or {}).items()):
+        if is_owned or not only_owned:
+            subscription.cancel()
+
+
+def release_callers(cell: Cell) -> None:
+    """Fail the `ask` and `send` calls that wait for an actor that has started to stop. Its children
+    may be among the callers, and it waits for them.
+    """
+    ended = cell._ended_error()
+    rare = cell._uncommon()
+    for item in (*rare.stash, *(cell._queue or ())):
+        if (reply := opened(item)[2]) is not None:
+            reject_anywhere(cell.system, reply, ended)
+    for turn in rare.senders:
+        _resolve(turn)
+
+
+def _resolve(future: asyncio.Future[None]) -> None:
+    if not future.done():
+        future.set_result(None)

@@ -1,0 +1,568 @@
+"""The lifecycle of an actor: start, failure, restart, stop, kill.
+
+`supervision` makes the decisions, `ordering` has the order among siblings, and `overdue` the
+time limits.
+
+A step that runs a hook, or waits for children, is a coroutine in a task, and keeps the cell BUSY. A
+stop that needs neither is done at once. Steps do not interrupt each other. What becomes due during
+a step is kept in `cell._reason` (a stop) or `LifecycleRecord.steps`, with CONTROL set, and
+`advance` carries it out when the cell is free. A stop replaces all other steps. Only a kill or a
+time limit cancels the step that is running.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from holon_actors.actors.kernel.cells.flags import BUSY, CONTROL, WAITING
+from holon_actors.actors.kernel.cells.rare_fields import Phase
+from holon_actors.actors.kernel.cells.state import State
+from holon_actors.actors.kernel.events import ActorFailed, ActorRestarted
+from holon_actors.actors.kernel.lifecycle.hooks import build, run_hook, run_step
+from holon_actors.actors.kernel.lifecycle.ordering import OrderedRestart, leave_order
+from holon_actors.actors.kernel.lifecycle.overdue import (
+    enforce_limit,
+    limit_if_ending,
+    limit_next_phase,
+    start_limit,
+    youngest_first,
+)
+from holon_actors.actors.kernel.lifecycle.shutdown_limit import (
+    clear_limit,
+    detach,
+    lift_limit,
+    reset_limit,
+)
+from holon_actors.actors.kernel.lifecycle.termination import finish, leave_instance, release_callers
+from holon_actors.actors.kernel.reasons import FAILED, KILLED, STOPPED
+from holon_actors.actors.kernel.signals import ChildFailed
+from holon_actors.actors.kernel.supervision import (
+    Directive,
+    FailureDecision,
+    Strategy,
+    judge,
+    judge_restart,
+)
+
+if TYPE_CHECKING:
+    from holon_actors.actors.kernel.actor import Actor
+    from holon_actors.actors.kernel.cells.cell import Cell
+
+
+def start(cell: Cell) -> None:
+    """Let a newly built actor run its `started` hook before its first message."""
+    assert cell._actor is not None
+    cell._become(State.STARTING)
+    run_step(cell, _first_hook(cell, cell._actor.started))
+    limit_if_ending(cell)
+
+
+async def _first_hook(cell: Cell, hook: Callable[..., Any], *args: Any) -> None:
+    error = await run_hook(cell, hook, *args)
+    if error is not None:
+        fail(cell, error)
+    else:
+        cell._become(State.RUNNING)
+
+
+def defer(cell: Cell) -> None:
+    """Leave a new actor without an instance, until `restart` gives it one."""
+    cell._become(State.STARTING)
+    cell._flags |= WAITING
+    lifecycle = cell._lifecycle
+    lifecycle.is_new = True
+    lifecycle.phase = Phase.RETIRED
+
+
+def make_temporary(cell: Cell) -> None:
+    """Have an actor stop whenever it would restart."""
+    cell._lifecycle.temporary = True
+
+
+def set_own_strategy(cell: Cell, strategy: Strategy) -> None:
+    """Take a top-level actor out of its parent's strategy. `strategy` is a `OneForOne`."""
+    cell._lifecycle.own_strategy = strategy
+
+
+def own_strategy(cell: Cell) -> Strategy | None:
+    """Return the strategy that applies to an actor instead of its parent's, if there is one."""
+    return None if cell._rare is None else cell._rare.lifecycle.own_strategy
+
+
+def due(cell: Cell, step: Callable[[], None] | None = None) -> None:
+    """Have `advance` called when the cell is free, to take a step or to stop."""
+    if step is not None:
+        cell._lifecycle.steps += (step,)
+    cell._flags |= CONTROL
+    if not cell._flags & BUSY:
+        cell._schedule()
+
+
+def advance(cell: Cell) -> None:
+    """Take the steps that are due, until one has to wait. A requested stop replaces them."""
+    rare = cell._rare
+    while (
+        cell._reason is None
+        and rare is not None
+        and rare.lifecycle.steps
+        and not cell._flags & BUSY
+    ):
+        step, rare.lifecycle.steps = rare.lifecycle.steps[0], rare.lifecycle.steps[1:]
+        step()
+    if cell._flags & BUSY:
+        if cell._reason is not None or (rare is not None and rare.lifecycle.steps):
+            cell._flags |= CONTROL
+    elif cell._reason is not None and cell.is_alive:
+        _start_stop(cell)
+
+
+def discard(cell: Cell) -> None:
+    """Remove an actor whose constructor has raised."""
+    cell._reason = STOPPED
+    if cell._children and cell._name is not None and cell._parent is not None:
+        # Children that the constructor has spawned must end first. The name is free at once.
+        siblings = cell._parent._children
+        assert siblings is not None
+        siblings[cell._uid] = siblings.pop(cell._name)
+        cell._name = None
+    _start_stop(cell)
+
+
+# --- failure ---
+
+
+def fail(cell: Cell, error: BaseException, message: Any = None) -> None:
+    """Carry out the supervisor's decision about a failure of `cell`. `message` is the failed
+    message, or None.
+    """
+    if not cell.is_alive or cell._state is State.FAILED:
+        return  # the supervisor has decided already
+    parent = cell._parent
+    lifecycle = cell._lifecycle
+    if parent is None or cell._reason is not None:
+        # The actor is ending anyway. The error is only reported.
+        _report(cell, error, message, Directive.STOP)
+        _note_error(cell, error)
+        return
+    cell._become(State.FAILED)
+    if cell._pass_failure(error, message):
+        return
+    if cell._order.restart is not None:  # it restarts anyway, with a sibling
+        cell._flags |= WAITING
+        _report(cell, error, message, Directive.STOP if lifecycle.temporary else Directive.RESTART)
+        return
+    decision = _decide(cell, parent, error)
+    directive = decision.directive
+    if directive is Directive.RESUME and cell._actor is None:
+        # The constructor of the new instance raised, so there is no instance to resume.
+        directive = Directive.STOP
+    elif directive is Directive.RESUME and cell._limit.has_abandoned_code:
+        directive = Directive.RESTART  # or the instance would run two handlers at once
+    _report(cell, error, message, directive)
+    match directive:
+        case Directive.RESUME:
+            resume(cell)
+        case Directive.RESTART:
+            _restart_failed(cell, error, message, decision.delay_s)
+        case Directive.STOP:
+            if not parent._lifecycle.stops_children:
+                parent._signal(ChildFailed(cell, error))
+            stop_failed(cell, error)
+        case Directive.ESCALATE:
+            _escalate(cell, parent, error)
+
+
+def _restart_failed(cell: Cell, error: BaseException, message: Any, delay_s: float) -> None:
+    parent = cell._parent
+    assert parent is not None
+    cell._lifecycle.cause = (error, message)
+    siblings = [cell]
+    if not (own_strategy(cell) or parent._policy).restarts_only_the_failed:
+        siblings = [each for each in parent._ordered_children() if own_strategy(each) is None]
+    restart_group(siblings, cell, error, delay_s)
+
+
+def _decide(cell: Cell, parent: Cell, error: BaseException) -> FailureDecision:
+    """Ask the parent's strategy, and count the restart."""
+    if cell._lifecycle.temporary:
+        return FailureDecision(Directive.STOP)
+    policy, system = own_strategy(cell) or parent._policy, cell.system
+    decision = judge(policy, error, _past(cell, parent), system.clock(), system.rng)
+    return _count(cell, parent, parent._review(cell, decision))
+
+
+def count_restart(ended: Cell) -> FailureDecision:
+    """Count the replacement of an actor that has ended without a failure, like any restart."""
+    parent, system = ended._parent, ended.system
+    assert parent is not None
+    decision = judge_restart(parent._policy, _past(ended, parent), system.clock(), system.rng)
+    return _count(ended, parent, decision)
+
+
+def inherit_restarts(new: Cell, ended: Cell) -> None:
+    """Let the restarts of an actor count against the limit of the one that replaces it."""
+    new._lifecycle.past = ended._lifecycle.past
+
+
+def _past(cell: Cell, parent: Cell) -> tuple[float, ...]:
+    policy = own_strategy(cell) or parent._policy
+    return cell._lifecycle.past if policy.counts_per_child else parent._lifecycle.group_past
+
+
+def _count(cell: Cell, parent: Cell, decision: FailureDecision) -> FailureDecision:
+    if (own_strategy(cell) or parent._policy).counts_per_child:
+        cell._lifecycle.past = decision.past
+    else:
+        parent._lifecycle.group_past = decision.past
+    return decision
+
+
+def resume(cell: Cell) -> None:
+    """Keep the instance and continue. Children that escalated their failure continue too."""
+    cell._become(State.RUNNING)
+    own = cell._lifecycle
+    escalated, own.escalated_children = own.escalated_children, ()
+    for child in escalated:
+        if _awaits_decision(child):
+            lifecycle = child._lifecycle
+            lifecycle.escalated = False
+            if child._actor is None:  # no instance to resume, as in `fail`
+                stop(child, FAILED)
+            elif child._limit.has_abandoned_code and lifecycle.error is not None:
+                _restart_failed(child, lifecycle.error, None, 0.0)
+            else:
+                lifecycle.error = None
+                resume(child)
+    cell._reschedule()
+
+
+def _awaits_decision(child: Cell) -> bool:
+    lifecycle = child._lifecycle
+    return child._state is State.FAILED and lifecycle.escalated and child._order.restart is None
+
+
+def _report(cell: Cell, error: BaseException, message: Any, directive: Directive) -> None:
+    cell._publish_failure(ActorFailed(cell, error, message, directive))
+
+
+def _note_error(cell: Cell, error: BaseException) -> None:
+    """Keep the first error of an actor that ends."""
+    if cell._lifecycle.error is None:
+        cell._lifecycle.error = error
+
+
+def share_failure(cell: Cell, error: BaseException) -> None:
+    """Let the callers of an actor that stops learn of the failure of its parent."""
+    cell._lifecycle.error = error
+    cell._lifecycle.escalated = True
+
+
+def _escalate(cell: Cell, parent: Cell, error: BaseException) -> None:
+    lifecycle = cell._lifecycle
+    lifecycle.escalated = True
+    lifecycle.error = error
+    if parent._parent is None:
+        stop(cell, FAILED)  # there is no supervisor above the top-level actors
+        return
+    if parent._lifecycle.phase is not Phase.ACTIVE:
+        return  # the parent restarts anyway
+    parent._lifecycle.escalated_children += (cell,)
+    if parent._flags & BUSY:
+        due(parent, partial(_fail_for, parent, cell, error))
+        enforce_limit(parent)
+        start_limit(parent)  # its handler may wait for this child
+    else:
+        fail(parent, error)  # if it has failed already, the decision about it applies
+
+
+def _fail_for(parent: Cell, child: Cell, error: BaseException) -> None:
+    """Let the parent fail for its child, if the child still waits for a decision, or if the
+    parent's code was cancelled for it.
+    """
+    lifecycle = parent._lifecycle
+    if lifecycle.phase is Phase.ACTIVE:
+        was_cancelled = parent._limit.cancelled is not None
+        clear_limit(parent)
+        if was_cancelled or _awaits_decision(child):
+            fail(parent, error)
+
+
+# --- restart ---
+
+
+def restart_group(
+    siblings: Sequence[Cell], failed: Cell, error: BaseException, delay_s: float = 0.0
+) -> None:
+    """Restart the siblings that the strategy restarts with `failed`. Temporary ones stop."""
+    assert failed._parent is not None
+    affected = set((own_strategy(failed) or failed._parent._policy).affected(siblings, failed))
+    cells = [
+        cell
+        for cell in siblings
+        if cell._state is not State.STOPPED and (cell in affected or _waits_for_its_turn(cell))
+    ]
+    if not cells:
+        return
+    for cell in cells:
+        lifecycle = cell._lifecycle
+        lifecycle.cause = lifecycle.cause or (error, None)
+    earlier = [cell for cell in siblings[: siblings.index(cells[0])] if cell.is_alive]
+    is_listed = failed._parent._cls._orders_children
+    restart(cells, delay_s, after=earlier[-1] if earlier and is_listed else None)
+
+
+def _waits_for_its_turn(cell: Cell) -> bool:
+    """Return whether an actor waits in an earlier ordered start. It joins the next restart of its
+    siblings, so that there is one order.
+    """
+    rare = cell._rare
+    if rare is None or rare.order.restart is None:
+        return False
+    assert cell._parent is not None
+    return rare.lifecycle.is_new or not cell._parent._policy.restarts_only_the_failed
+
+
+def restart(cells: Sequence[Cell], delay_s: float = 0.0, *, after: Cell | None = None) -> None:
+    """Give siblings new instances, in order, once `after` is ready. Each has a cause, unless it
+    is deferred.
+    """
+    if cells:
+        ordered = OrderedRestart(cells, delay_s, retire=_retire, start=_start_instance)
+        cells[0].system._start_task(ordered.run(after))
+
+
+def restart_afresh(parent: Cell, cells: Sequence[Cell], error: BaseException) -> None:
+    """Restart children, each by itself, and forget the restarts that count against their limit."""
+    parent._lifecycle.group_past = ()
+    for cell in cells:
+        lifecycle = cell._lifecycle
+        lifecycle.past = ()
+        lifecycle.cause = lifecycle.cause or (error, None)
+        restart([cell])
+
+
+def set_cause(cell: Cell, error: BaseException, message: Any) -> None:
+    """Give the next hooks their arguments, for a restart that another system directs."""
+    cell._lifecycle.cause = (error, message)
+    cell._lifecycle.is_new = False
+
+
+def _retire(cell: Cell) -> None:
+    """End the old instance after its current message."""
+    lifecycle = cell._lifecycle
+    if lifecycle.temporary or cell._reason is not None:
+        stop(cell, STOPPED)
+    elif lifecycle.phase is Phase.ACTIVE:
+        lifecycle.phase = Phase.RETIRING
+        cell._flags |= WAITING
+        due(cell, partial(_call_restarting, cell))
+        limit_if_ending(cell)
+
+
+def _call_restarting(cell: Cell) -> None:
+    if cell._state is not State.RESTARTING:
+        cell._become(State.RESTARTING)
+    old, cell._actor = cell._actor, None
+    due(cell, partial(_leave, cell, old))
+    if old is not None:  # None after a constructor that raised
+        run_step(cell, _restarting(cell, old))
+        limit_next_phase(cell)
+
+
+async def _restarting(cell: Cell, old: Actor) -> None:
+    cause = cell._lifecycle.cause
+    assert cause is not None
+    error = await run_hook(cell, old.restarting, *cause)
+    if error is not None:  # the old instance ends anyway, so the error is only reported
+        _report(cell, error, cause[1], Directive.RESTART)
+
+
+def end_instance(cell: Cell) -> None:
+    """End all that the instance owns, and make what it still sends to itself outdated."""
+    cell._lifecycle.generation += 1
+    leave_instance(cell)
+
+
+def _leave(cell: Cell, old: Actor | None) -> None:
+    lifecycle = cell._lifecycle
+    end_instance(cell)
+    if old is not None and cell._limit.has_abandoned_code:
+        detach(old, cell)
+    due(cell, partial(_retired, cell))
+    if cell._children and not cell._keeps_children():
+        lifecycle.stops_children = True
+        run_step(cell, stop_children(cell))
+        limit_next_phase(cell)
+
+
+def _retired(cell: Cell) -> None:
+    lifecycle = cell._lifecycle
+    reset_limit(cell)
+    lifecycle.phase = Phase.RETIRED
+    lifecycle.escalated = False
+    lifecycle.escalated_children = ()
+    lifecycle.group_past = ()  # the children of the new instance have a new limit
+    lifecycle.error = None
+    cell._context = None
+    cell._become(State.FAILED)
+
+
+def _start_instance(cell: Cell) -> None:
+    lifecycle = cell._lifecycle
+    cause, lifecycle.cause = lifecycle.cause, None
+    lifecycle.phase = Phase.ACTIVE
+    leave_order(cell)
+    if lifecycle.is_new:
+        lifecycle.is_new = False
+        run_step(cell, _first_hook(cell, _build_and_call, cell, "started"))
+    else:
+        assert cause is not None
+        cell._become(State.RESTARTING)
+        run_step(cell, _restarted(cell, *cause))
+
+
+async def _restarted(cell: Cell, error: BaseException, message: Any) -> None:
+    again = await run_hook(cell, _build_and_call, cell, "restarted", error)
+    if again is not None:
+        fail(cell, again, message)
+        return
+    lifecycle = cell._lifecycle
+    lifecycle.restarts += 1
+    cell.system._restarts[cell._cls] += 1
+    cell._become(State.RUNNING)
+    if cell._parent is not None:
+        cell._parent._child_restarted(cell)
+    cell.system.events.publish(ActorRestarted(cell, error, lifecycle.restarts))
+
+
+def _build_and_call(cell: Cell, hook: str, *args: Any) -> Any:
+    return getattr(build(cell), hook)(*args)
+
+
+# --- stop ---
+
+
+def stop(cell: Cell, reason: str) -> None:
+    """End the actor after its current message. `reason` is one of `kernel.reasons`."""
+    if cell._state is State.STOPPED:
+        return
+    if cell._reason is None:
+        cell._reason = reason
+        _note_stop(cell)
+    else:
+        enforce_limit(cell)
+
+
+def request_stop(cell: Cell) -> None:
+    """Stop an actor because the program asks for it. Its code may take as long as it needs, unless
+    the actor has a `shutdown` of its own, or a restart or another stop waits for it.
+    """
+    if cell._reason is not None:
+        return
+    has_code_left = cell._flags & BUSY or cell._current is not None or cell._cls._has_stopped_hook
+    if has_code_left or cell._children:
+        lift_limit(cell)
+    stop(cell, STOPPED)
+
+
+def stop_failed(cell: Cell, error: BaseException) -> None:
+    """Stop an actor for a failure."""
+    cell._lifecycle.error = error
+    stop(cell, FAILED)
+
+
+def _note_stop(cell: Cell) -> None:
+    due(cell)
+    if cell._parent is not None:
+        cell._parent._child_stops(cell)
+    if cell._flags & BUSY:
+        limit_if_ending(cell)
+
+
+def kill(cell: Cell) -> None:
+    """End the actor now. Its children are killed first, then its current handler or hook is
+    cancelled.
+    """
+    if cell._state is State.STOPPED:
+        return
+    enforce_limit(cell)
+    if cell.is_alive:
+        cell._reason = KILLED
+    for child in youngest_first(cell):
+        kill(child)
+    # An actor that waits for its children has nothing else to cancel.
+    if cell._task is not None and not (cell._state is State.STOPPING and cell._children):
+        cell._cancel_task()
+    if cell.is_alive:
+        _note_stop(cell)
+
+
+def _start_stop(cell: Cell) -> None:
+    cell._become(State.STOPPING)
+    if cell._rare is not None:
+        cell._rare.lifecycle.steps = ()
+    if cell._children or (cell._actor is not None and cell._cls._has_stopped_hook):
+        if cell._children:
+            cell._lifecycle.stops_children = True
+            release_callers(cell)
+        run_step(cell, _stop(cell))
+        limit_next_phase(cell)
+    else:
+        finish(cell)
+
+
+async def _stop(cell: Cell) -> None:
+    try:
+        if cell._lifecycle.stops_children:
+            await stop_children(cell)
+            limit_next_phase(cell)
+        actor = cell._actor
+        error = None if actor is None else await run_hook(cell, actor.stopped)
+        if error is not None:  # the actor ends all the same, so the error is only reported
+            _note_error(cell, error)
+            _report(cell, error, None, Directive.STOP)
+    except asyncio.CancelledError:
+        if cell._reason != KILLED:
+            # A supervisor would start a killed child again that it has stopped for a failure.
+            cell._reason = FAILED if cell._reason == FAILED else KILLED
+            raise
+        task = asyncio.current_task()
+        if task is not None:
+            task.uncancel()
+    finally:
+        finish(cell)
+
+
+async def stop_children(cell: Cell) -> None:
+    """Stop the children, youngest first. Where they depend on each other, as below a `Supervisor`
+    or a group strategy, each has stopped before the next is told to.
+    """
+    lifecycle = cell._lifecycle
+    lifecycle.stops_children = True
+    is_ordered = cell._cls._orders_children or not cell._policy.restarts_only_the_failed
+    try:
+        while cell._children:  # the old instance may spawn another meanwhile
+            for child in youngest_first(cell):
+                if cell._limit.is_lifted and cell._keeps_children():
+                    request_stop(child)  # the reference of a pool stands for its workers
+                else:
+                    stop(child, STOPPED)
+                if is_ordered:
+                    await until_gone(child)
+            if cell._children and not is_ordered:
+                await until_gone(next(iter(cell._children.values())))
+                for child in youngest_first(cell):
+                    if child._reason is not None:
+                        await until_gone(child)
+    finally:
+        lifecycle.stops_children = False
+
+
+async def until_gone(cell: Cell) -> None:
+    if cell._state is not State.STOPPED:
+        gone = cell.system.loop.create_future()
+        cell._lifecycle.ended += (gone,)
+        await gone

@@ -1,0 +1,283 @@
+"""Base of `ActorSystem`: event loop, tasks, calls from other threads, and events.
+
+Spawning and other nodes are added by `system.ActorSystem`, which derives from this class.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import os
+from collections import Counter
+from collections.abc import Callable, Coroutine, Iterator
+from concurrent.futures import Future
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from holon_actors.actors.errors import ActorStopped, SystemNotRunning
+from holon_actors.actors.kernel._tasks import HandlerTasks, StartsFirst
+from holon_actors.actors.kernel.asks.thread_asks import AskFuture
+from holon_actors.actors.kernel.cells.cell import Cell
+from holon_actors.actors.kernel.dispatcher import Dispatcher
+from holon_actors.actors.kernel.events import (
+    ActorEvent,
+    ActorFailed,
+    BlockingHandler,
+    DeadLetter,
+    Events,
+    LateAnswer,
+    MailboxHighWater,
+)
+from holon_actors.actors.kernel.inspection.backlog import current_message
+from holon_actors.actors.kernel.inspection.log import KernelLog, is_own
+from holon_actors.actors.kernel.lifecycle import spawning
+from holon_actors.actors.kernel.lifecycle.construction import release_loop
+from holon_actors.actors.kernel.message import DeadLetterSuppression
+from holon_actors.actors.kernel.reasons import FORKED
+from holon_actors.actors.kernel.ref import ActorRef
+
+if TYPE_CHECKING:
+    from holon_actors.actors.kernel.actor import Actor
+    from holon_actors.telemetry.metric_values import Source
+    from holon_actors.telemetry.tracer import Tracer
+
+
+T = TypeVar("T")
+
+
+class SystemBase:
+    """The event loop, the tasks and the events of an actor system."""
+
+    name: str
+    events: Events
+    _loop: asyncio.AbstractEventLoop | None
+    _context: contextvars.Context
+    _dispatcher: Dispatcher
+    _handlers: HandlerTasks
+    _log: KernelLog
+
+    def __init__(self) -> None:
+        self._loop = None
+        self._live = 0
+        self._counts = {"dead_letters": 0, "late_answers": 0, "failures": 0}
+        self._letters: Counter[str] = Counter()  # dead letters by their reason
+        self._restarts: Counter[type] = Counter()  # by the class of the actor
+        # Called for the metrics of what runs on this system.
+        self._metric_sources: dict[Source, None] = {}
+        self._tasks: dict[asyncio.Task[Any], None] = {}
+        self._step_cells: dict[asyncio.Task[Any] | None, Cell] = {}  # by the task of a hook
+        self._abandoned: set[asyncio.Task[Any]] = set()  # they have ignored their cancellation
+        self._made_in = os.getpid()
+        # In a process that was forked from the system's own: all that `forked` has removed.
+        self._left_in_fork: list[Any] | None = None
+        # Called with the cell of each actor that is built, at a spawn or a restart. They may
+        # observe it, see `behaviours`. Compare trio's `Instrument`.
+        self._instruments: tuple[Callable[[Cell], None], ...] = ()
+        self._tracer: Tracer | None = None  # while traces are recorded
+
+    # --- the event loop ---
+
+    @property
+    def loop(self) -> asyncio.AbstractEventLoop:
+        """The event loop that the actors share. Raises `SystemNotRunning` if none is running."""
+        if self._loop is None:
+            self._bind()
+        assert self._loop is not None
+        return self._loop
+
+    def clock(self) -> float:
+        """Return the event loop's monotonic time in seconds. Use it for durations, not for
+        dates.
+        """
+        return self.loop.time()
+
+    def _bind(self) -> None:
+        """Bind the system to the running event loop, unless that has been done."""
+        raise NotImplementedError
+
+    def _running_loop(self) -> asyncio.AbstractEventLoop:
+        """Return the event loop that the system can be bound to. Raises `SystemNotRunning`."""
+        self._check_process()
+        try:
+            return asyncio.get_running_loop()
+        except RuntimeError:
+            raise SystemNotRunning(
+                f"{self.name} needs a running event loop; without one use holon_actors.blocking"
+            ) from None
+
+    def _check_process(self) -> None:
+        """Raise `SystemNotRunning` in a process that was forked after the start of the system."""
+        if self._left_in_fork is not None:
+            raise SystemNotRunning.after_fork(self.name, self._made_in)
+
+    def _roots(self) -> Iterator[Cell]:
+        """Return the roots of the trees of actors: of the users' and, if any, of the system's."""
+        raise NotImplementedError
+
+    def _start_task(
+        self, coroutine: Coroutine[Any, Any, T], context: contextvars.Context | None = None
+    ) -> asyncio.Task[T]:
+        """Run a coroutine in a task. Its exception goes to the event loop's exception handler. The
+        coroutine takes its first step even if the task is cancelled before, and gets the
+        cancellation where it waits.
+        """
+        context = self._context.copy() if context is None else context
+        task = self.loop.create_task(StartsFirst(coroutine), context=context)
+        self._tasks[task] = None
+        task.add_done_callback(self._task_done)
+        return task
+
+    def _start_now(self, coroutine: Coroutine[Any, Any, None]) -> asyncio.Task[None] | None:
+        """Like `_start_task`, but take the first step now. Returns None if the coroutine has ended,
+        as it then needs no task.
+        """
+        task = self._handlers.start(coroutine, self._context.copy())
+        if task is not None:
+            self._tasks[task] = None
+            task.add_done_callback(self._task_done)
+        return task
+
+    def _abandon_task(self, task: asyncio.Task[Any]) -> None:
+        """Note that a task no longer belongs to its actor."""
+        self._step_cells.pop(task, None)
+        self._abandoned.add(task)
+        task.add_done_callback(self._abandoned.discard)
+
+    def _task_done(self, task: asyncio.Task[Any]) -> None:
+        self._tasks.pop(task, None)
+
+    def _on_loop(self, function: Callable[..., object], *args: Any) -> None:
+        """Call a function on the event loop's thread: now if the caller is on it, else soon."""
+        if self._dispatcher.on_loop:
+            function(*args)
+            return
+        loop = self.loop
+        try:
+            loop.call_soon_threadsafe(function, *args)
+        except RuntimeError:
+            if not loop.is_closed():
+                raise
+            # The loop has closed, and all that the call could have changed is gone with it.
+
+    def _from_loop(self, function: Callable[..., T], *args: Any) -> T:
+        """Call a function on the event loop's thread and return its result."""
+        if self._dispatcher.on_loop:
+            return function(*args)
+
+        loop = self.loop
+        result: Future[T] = AskFuture()
+
+        def call() -> None:
+            if result.set_running_or_notify_cancel():
+                try:
+                    result.set_result(function(*args))
+                except BaseException as error:  # noqa: BLE001  # raised again in the calling thread
+                    result.set_exception(error)
+
+        release_loop()
+        try:
+            loop.call_soon_threadsafe(call)
+        except RuntimeError:
+            if not loop.is_closed():
+                raise
+            raise SystemNotRunning(f"the event loop of {self.name} has closed") from None
+        return result.result()
+
+    def _ask_on_loop(
+        self, ref: ActorRef[Any], message: Any, timeout: float | None, sender: Cell
+    ) -> Any:
+        """Ask an actor, and block the event loop. Raises RuntimeError: a blocked loop could never
+        receive the reply. The process of an actor can, as it gets the reply elsewhere.
+        """
+        raise RuntimeError(
+            "ask_blocking is for the thread dispatcher; here use: await self.ask(...)"
+        )
+
+    async def _across(
+        self, cell: Cell, verb: Callable[..., Coroutine[Any, Any, T]], *args: Any, **kwargs: Any
+    ) -> T:
+        """Call `ask` or `send` of a cell on the system's event loop, for a caller on another."""
+        loop = self.loop
+        if loop.is_closed():
+            raise ActorStopped(cell.address, cell._reason or "shutdown", cell._failure)
+        release_loop()
+        crossing = asyncio.run_coroutine_threadsafe(verb(*args, **kwargs), loop)
+        return await asyncio.wrap_future(crossing)
+
+    def _tell_across(self, ref: ActorRef[Any], message: Any, sender: ActorRef[Any] | None) -> None:
+        """Call `ref.tell` on the event loop's thread, for a caller on another. Never raises."""
+        if self._left_in_fork is None:
+            self._on_loop(ref.tell, message, sender)
+        else:
+            self.dead_letter(message, sender, ref, FORKED)
+
+    def _spawn_below(
+        self,
+        parent: Cell,
+        cls: type[Actor],
+        args: tuple[Any, ...],
+        kwargs: dict[str, Any],
+        options: spawning.Options,
+    ) -> Cell:
+        """Make a child of `parent`, for a caller on any thread."""
+        make = spawning.spawn
+        return spawning.constructed(
+            self._from_loop(make, parent, cls, args, kwargs or None, options)
+        )
+
+    # --- events ---
+
+    def _forget(self, cell: Cell) -> None:
+        if self._log.deep:
+            self._log.forget(cell)
+        if cell._parent is not None:
+            self._live -= 1
+
+    def add_metrics(self, source: Source) -> None:
+        """Call `source` at each scrape, to add the metrics of a component of the system."""
+        self._metric_sources[source] = None
+
+    def remove_metrics(self, source: Source) -> None:
+        """Stop calling a source that `add_metrics` was given. An unknown one is ignored."""
+        self._metric_sources.pop(source, None)
+
+    @property
+    def metric_sources(self) -> tuple[Source, ...]:
+        """The sources that were added and not removed, in order."""
+        return tuple(self._metric_sources)
+
+    def dead_letter(
+        self, message: Any, sender: ActorRef[Any] | None, recipient: ActorRef[Any], reason: str
+    ) -> None:
+        """Count, publish and log a dead letter. `reason` is one of `kernel.reasons`."""
+        if isinstance(message, DeadLetterSuppression):
+            return
+        self._counts["dead_letters"] += 1
+        self._letters[reason] += 1
+        dead_letter = DeadLetter(message, sender, recipient, reason)
+        self._log.dead_letter(dead_letter)
+        # Otherwise a subscriber with a full mailbox would make dead letters for ever.
+        if not isinstance(message, ActorEvent):
+            self.events.publish(dead_letter)
+
+    def _late_reply(self, cell: Cell, message: Any) -> None:
+        self._counts["late_answers"] += 1
+        self.events.publish(LateAnswer(cell, message))
+
+    def _publish_failure(self, failed: ActorFailed) -> None:
+        self._counts["failures"] += 1
+        self._log.failure(failed)
+        self.events.publish(failed)
+
+    def _high_water(self, cell: Cell, depth: int) -> None:
+        if not is_own(cell.path) and self._log.high_water(cell, depth):
+            self.events.publish(MailboxHighWater(cell, depth))
+
+    def _blocked(self, cell: Cell, seconds: float, messages: int) -> None:
+        if is_own(cell.path):
+            return
+        message = current_message(cell)
+        message_type = "a hook" if message is None else type(message).__name__
+        blocking = BlockingHandler(cell, message_type, seconds, messages)
+        if not cell._cls.__module__.startswith("holon_actors."):  # an engine names its flows itself
+            self._log.blocking(blocking)
+        self.events.publish(blocking)

@@ -1,0 +1,115 @@
+"""A home as its host sees it during one session: its questions, and its guests.
+
+Only classes that are `@remotable` and already imported are offered. When the session ends, the
+guests stop.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
+
+from holon_actors.actors.placement import wire
+from holon_actors.actors.placement.host_side import ORDERS, Guest
+from holon_actors.actors.remote.envelopes import PLACED
+from holon_actors.actors.remote.error_codec import describe
+from holon_actors.actors.remote.errors import RemoteProtocolError
+from holon_actors.actors.remote.spawning import find_hosted
+
+if TYPE_CHECKING:
+    from holon_actors.actors.kernel.actor import Actor
+    from holon_actors.actors.remote.conversation import Conversation
+
+
+_CLASSES_MAX = 4_096  # that one peer may ask for
+
+
+class Guests:
+    """See the module. `kind_of` returns the class of cells for a dispatcher."""
+
+    def __init__(
+        self, conversation: Conversation, kind_of: Callable[[str], Any], *, is_leaving: bool
+    ) -> None:
+        self.conversation = conversation
+        self.is_leaving = is_leaving
+        self.by_stay: dict[int, Guest] = {}
+        self._kind_of = kind_of
+        self._classes: dict[str, type[Actor] | None] = {}  # that the peer has asked for
+        self._next_look: asyncio.TimerHandle | None = None
+
+    def report(self, kind: int, stay: int, *fields: Any, value: Any = None) -> None:
+        """Send a report, unless the link is lost. Raises `CodecError`."""
+        if not self.conversation.over:
+            self.conversation.outbound.add_own((PLACED, kind, stay, *fields), value)
+
+    def take(self, kind: int, stay: int, value: Any, fields: list[Any]) -> None:
+        """Process an order."""
+        guest = self.by_stay.get(stay)
+        if guest is not None:
+            ORDERS[kind](guest, value, *fields)
+        elif kind == wire.QUERY:
+            self._on_query(*fields)
+        elif kind == wire.OPEN:
+            self._on_open(stay, value, *fields)
+
+    def _on_query(self, name: str) -> None:
+        if type(name) is not str or len(self._classes) >= _CLASSES_MAX:
+            raise RemoteProtocolError("an invalid question for a class")
+        self._classes[name] = find_hosted(name)
+        if self.is_leaving:
+            self.report(wire.LEAVING, 0)
+        else:
+            self._offer(name)
+            self._look_later()
+
+    def _offer(self, name: str) -> None:
+        cls, labels = self._classes[name], sorted(self.conversation.system.labels)
+        self.report(wire.OFFER, 0, name, None if cls is None else cls.__module__, value=labels)
+
+    def _look_later(self) -> None:
+        """Look for the missing classes after a heartbeat, as the program may still import them."""
+        if self._next_look is None and None in self._classes.values():
+            system = self.conversation.system
+            self._next_look = system.loop.call_later(
+                system.heartbeat, self._look, context=system._context
+            )
+
+    def _look(self) -> None:
+        self._next_look = None
+        for name in [name for name, cls in self._classes.items() if cls is None]:
+            self._classes[name] = find_hosted(name)
+            if self._classes[name] is not None:
+                self._offer(name)
+        self._look_later()
+
+    def _on_open(self, stay: int, opening: Any, name: str) -> None:
+        cls = self._classes.get(name)
+        if self.is_leaving:
+            self.report(wire.REFUSED, stay)
+            return
+        if cls is None:
+            raise RemoteProtocolError(f"a guest of the class {name!r:.200}, which was not offered")
+        try:
+            if isinstance(opening, Exception):
+                raise opening  # it could not be decoded
+            opened = wire.Opening(*opening)
+            self.by_stay[stay] = Guest(self, stay, cls, self._kind_of(opened.dispatcher), opened)
+        except Exception as error:  # noqa: BLE001  # for the supervisor at home
+            self.report(wire.REFUSED, stay, value=describe(error))
+        else:
+            self.report(wire.ACCEPTED, stay)
+
+    def leave(self) -> list[Guest]:
+        """Have home move the guests, and return them."""
+        self.is_leaving = True
+        if self._classes:
+            self.report(wire.LEAVING, 0)
+        return list(self.by_stay.values())
+
+    def close(self) -> None:
+        """Stop all guests, as the link is lost."""
+        if self._next_look is not None:
+            self._next_look.cancel()
+        for guest in reversed(tuple(self.by_stay.values())):
+            guest.release()

@@ -1,0 +1,364 @@
+"""One stay as the host sees it: carries out the orders of home, and sends the reports."""
+
+from __future__ import annotations
+
+import math
+from collections import deque
+from collections.abc import Callable
+from functools import partial
+from itertools import repeat, starmap
+from typing import TYPE_CHECKING, Any, Final
+
+from holon_transports import CodecError
+
+from holon_actors.actors.errors import ActorStopped
+from holon_actors.actors.kernel.asks.reject import reject
+from holon_actors.actors.kernel.cells.cell import Cell
+from holon_actors.actors.kernel.cells.guest_cell import GuestCell
+from holon_actors.actors.kernel.component import NEVER_RESTART
+from holon_actors.actors.kernel.events import ActorFailed
+from holon_actors.actors.kernel.lifecycle import spawning, transitions
+from holon_actors.actors.kernel.lifecycle.ordering import is_ready, wait_until_ready
+from holon_actors.actors.kernel.mailbox import Envelope
+from holon_actors.actors.kernel.reasons import CODEC, KILLED, STOPPED
+from holon_actors.actors.kernel.ref import ActorRef
+from holon_actors.actors.kernel.signals import Terminated
+from holon_actors.actors.kernel.supervision import Directive
+from holon_actors.actors.placement import wire
+from holon_actors.actors.placement.decisions import SLOW_S
+from holon_actors.actors.remote.envelopes import PLACED
+from holon_actors.actors.remote.error_codec import describe
+from holon_actors.trace_context import current_trace
+
+if TYPE_CHECKING:
+    from holon_actors.actors.kernel.actor import Actor
+    from holon_actors.actors.placement.home_link import Guests
+
+
+class _Answer:
+    """Stands for the future of an ask at home. It has the methods that the kernel calls."""
+
+    __slots__ = ("_callbacks", "_guest", "is_done", "is_handled", "number")
+
+    def __init__(self, guest: Guest, number: int) -> None:
+        self._guest = guest
+        self._callbacks: tuple[Callable[[Any], object], ...] = ()
+        self.number = number
+        self.is_done = False
+        self.is_handled = False  # its message was, and the reply is deferred
+
+    def done(self) -> bool:
+        return self.is_done
+
+    def set_result(self, value: Any) -> None:
+        try:
+            self._guest.reply(self, wire.REPLY, value)
+        except CodecError as error:
+            self.set_exception(error)
+
+    def set_exception(self, error: BaseException) -> None:
+        self._guest.reply(self, wire.REJECT, describe(error))
+
+    def add_done_callback(self, callback: Callable[[Any], object]) -> None:
+        if self.is_done:
+            callback(self)
+        else:
+            self._callbacks += (callback,)
+
+    def finish(self) -> None:
+        self.is_done = True
+        for callback in self._callbacks:
+            callback(self)
+
+
+class Guest:
+    """See the module. It is the `Home` of its `GuestCell`. Raises the errors of `spawn`."""
+
+    def __init__(
+        self,
+        guests: Guests,
+        stay: int,
+        cls: type[Actor],
+        kind: Callable[..., Cell],
+        opening: wire.Opening,
+    ) -> None:
+        self.ref, self.parent = opening.ref, opening.parent
+        if not all(isinstance(ref, ActorRef) for ref in opening[:2]):
+            raise CodecError("a guest without an address")
+        self.shutdown_s = float(opening.shutdown_s)
+        self.stash_capacity = opening.stash_capacity
+        self._guests, self._stay = guests, stay
+        self._conversation = conversation = guests.conversation
+        self._system = system = conversation.system
+        self._sources = conversation.sources.meanings
+        self._replies: dict[int, _Answer] = {}  # until the ask is both handled and done
+        self._watched = {
+            text: conversation.node.addresses.resolve(text) for text in opening.watched
+        }
+        self._start_serial = 0  # of the present instance
+        self._on_retired: Callable[[], None] | None = None
+        self._has_pipes = False  # as last reported
+        self._is_told_to_end = self._is_stopping = False
+        self._has_successor = False  # the actor continues in another stay
+        self._is_released = False  # home no longer listens
+        options = spawning.Options(
+            supervision=wire.unpacked_strategy(opening.supervision),
+            cell=partial(kind, self),
+            is_deferred=True,
+            own_strategy=NEVER_RESTART,  # so that it restarts with no actor of this system
+        )
+        args, kwargs = wire.unpacked_arguments(conversation, opening.arguments)
+        cell = spawning.spawn(system._user, cls, args, kwargs or None, options)
+        assert isinstance(cell, GuestCell)
+        self.cell = cell
+        for ref in self._watched.values():
+            cell.note_watch(ref)
+
+    def _report(self, kind: int, *fields: Any, value: Any = None) -> None:
+        if not self._is_released:
+            self._guests.report(kind, self._stay, *fields, value=value)
+
+    # --- instances ---
+
+    def _on_start(self, packed: Any, serial: int) -> None:
+        cause = None if packed is None else wire.unpacked_cause(packed, self.ref)
+
+        def start() -> None:
+            self._start_serial = serial
+            self.cell.start_instance(cause)
+
+        self._when_retired(cause, start)
+
+    def _on_retire(self, packed: Any, serial: int) -> None:
+        cause = wire.unpacked_cause(packed, self.ref)
+        self._when_retired(cause, partial(self._report, wire.DONE, serial, False))
+
+    def _when_retired(self, cause: BaseException | None, step: Callable[[], None]) -> None:
+        cell = self.cell
+        self._on_retired = step
+        if cell.is_retired:
+            self.retired()
+        elif cell.stop_reason is None:
+            cell.retire(cause or ActorStopped(cell.address, "restarted"))
+
+    def retired(self) -> None:
+        """See `Home`."""
+        step, self._on_retired = self._on_retired, None
+        if step is not None and self.cell.stop_reason is None:
+            step()
+
+    def started(self) -> None:
+        """See `Home`."""
+        starts_children = not is_ready(self.cell)
+        self._report(wire.DONE, self._start_serial, starts_children)
+        self.progressed()
+        if starts_children:
+            self._system._start_task(self._report_children_ready(self._start_serial))
+
+    async def _report_children_ready(self, serial: int) -> None:
+        await wait_until_ready(self.cell)
+        self._report(wire.CHILDREN_READY, serial)
+
+    def failed(self, error: BaseException, message: Envelope | None, *, is_late: bool) -> None:
+        """See `Home`."""
+        cell = self.cell
+        if self._is_released:
+            failed = ActorFailed(cell, error, message and message[0], Directive.STOP)
+            self._system._publish_failure(failed)
+            return
+        if not cell.is_busy:
+            cell.inbox.finish()
+        self.progressed()
+        if message is not None:
+            try:
+                self._report(wire.FAILED_AT, value=message[0])
+            except CodecError:  # one from this system
+                self._report(wire.FAILED_AT)
+        serial = 0 if is_late else self._start_serial
+        is_left = cell.instance is not None
+        self._report(wire.FAILED, serial, is_left, cell.has_abandoned_code, value=describe(error))
+
+    def _on_resume(self, _: None) -> None:
+        self.cell.resume()
+
+    # --- messages ---
+
+    def _on_tell(self, message: Any, number: int, source: int) -> None:
+        self._take(message, number, source, None)
+
+    def _on_ask(self, message: Any, number: int, source: int) -> None:
+        self._take(message, number, source, _Answer(self, number))
+
+    def _take(self, message: Any, number: int, source: int, reply: _Answer | None) -> None:
+        if self._is_stopping:
+            return  # home still has the message
+        cell = self.cell
+        if isinstance(message, CodecError):
+            self._conversation.node.log.unread(cell, message)
+            self._report(wire.UNREADABLE, number, value=describe(message))
+            return
+        item: tuple[Any, ...] = (message, self._sources[source] if source else None, reply)
+        if reply is not None:
+            self._replies[number] = reply
+        if self._system._tracer is not None and (trace := current_trace.get()) is not None:
+            item = (*item, trace)
+        cell.take(number, item)
+
+    def _on_run(self, run: tuple[list[Any], bool], first: int, source: int) -> None:
+        messages, is_whole = run
+        if is_whole and not self._is_stopping:
+            self.cell.take_all(first, messages, self._sources[source] if source else None)
+        else:
+            for number, message in enumerate(messages, first):
+                self._take(message, number, source, None)
+
+    def _on_drain(self, _: None) -> None:
+        self.cell.drain()
+
+    def progressed(self) -> None:
+        """See `Home`. The reply to an ask has reported it as handled."""
+        inbox = self.cell.inbox
+        has_pipes = self.cell._has_pipes()
+        if not (inbox.handled or inbox.stashed) and has_pipes == self._has_pipes:
+            return
+        handled = _take_all(inbox.handled)  # first: a message is stashed before it is handled
+        stashed = _take_all(inbox.stashed)
+        if self._replies:
+            handled = [number for number in handled if self._note_handled(number)]
+        is_slow, inbox.longest_s = inbox.longest_s >= SLOW_S, 0.0
+        if handled or stashed or is_slow or has_pipes != self._has_pipes:
+            self._has_pipes = has_pipes
+            self._report(wire.PROGRESS, is_slow, has_pipes, value=[handled, stashed])
+
+    def _note_handled(self, number: int) -> bool:
+        """Return whether home has yet to learn that a message is handled."""
+        reply = self._replies.get(number)
+        if reply is None:
+            return True
+        if reply.is_done:
+            del self._replies[number]
+            return False
+        reply.is_handled = True
+        return True
+
+    def reply(self, reply: _Answer, kind: int, value: Any) -> None:
+        """Send the outcome of an ask. Raises `CodecError`."""
+        cell, conversation = self.cell, self._conversation
+        inbox = cell.inbox
+        running_s = conversation.clock() - inbox.began if inbox.current else 0.0
+        is_slow = running_s >= SLOW_S or inbox.longest_s >= SLOW_S
+        if not self._is_released:
+            conversation.outbound.add_own((PLACED, kind, self._stay, reply.number, is_slow), value)
+        if cell.finish_by_reply(reply.number) or reply.is_handled:
+            self._replies.pop(reply.number, None)
+        reply.finish()
+
+    def _on_forget(self, _: None, number: int) -> None:
+        reply = self._replies.pop(number, None)
+        if reply is not None:
+            reply.finish()
+
+    # --- watches ---
+
+    def watch(self, ref: ActorRef[Any]) -> None:
+        """See `Home`."""
+        text = self._conversation.node.addresses.text_of(ref)
+        self._watched[text] = ref
+        self._report(wire.WATCH, text)
+
+    def unwatch(self, ref: ActorRef[Any]) -> None:
+        """See `Home`."""
+        text = self._conversation.node.addresses.text_of(ref)
+        if self._watched.pop(text, None) is not None:
+            self._report(wire.UNWATCH, text)
+
+    def _on_notification(self, _: None, text: str, reason: str) -> None:
+        ref = self._watched.get(text)
+        if ref is not None:
+            self.cell._signal(Terminated(ref, str(reason)), ref)
+
+    # --- the end ---
+
+    def _on_stop(self, has_successor: bool | None) -> None:
+        self._has_successor = has_successor is True
+        self._is_told_to_end = True
+        transitions.stop(self.cell, STOPPED)
+
+    def _on_kill(self, _: None) -> None:
+        self.evict()
+
+    def _on_expire(self, _: None) -> None:
+        self.cell.limit(0.0)
+
+    def _on_release(self, _: None) -> None:
+        self.release()
+
+    def evict(self) -> None:
+        """Kill the guest. Home does not take that for the end of the actor."""
+        self._is_told_to_end = True
+        transitions.kill(self.cell)
+
+    def release(self) -> None:
+        """Stop the guest, whose home is lost or has forgotten it."""
+        self._is_released = True
+        self.cell.release()
+
+    def stopping(self) -> None:
+        """See `Home`."""
+        self._is_stopping = True
+        self.progressed()
+        if not self._is_told_to_end:
+            self._report(wire.STOPPING, self.cell.stop_reason == KILLED)
+        elif (self._guests.is_leaving or self._has_successor) and not self._is_released:
+            for envelope in self.cell.take_local_messages():
+                self._send_home(*envelope)
+
+    def _send_home(self, message: Any, sender: ActorRef[Any] | None, reply: Any) -> None:
+        """Let the next instance have an unread message from this system."""
+        if reply is not None:
+            self._system._start_now(self._ask_home(message, sender, reply))
+            return
+        source = 0 if sender is None else self._conversation.outbound.source(sender)
+        try:
+            self._report(wire.RETURN, source, value=message)
+        except CodecError:
+            self._system.dead_letter(message, sender, self.cell, CODEC)
+
+    async def _ask_home(self, message: Any, sender: ActorRef[Any] | None, reply: Any) -> None:
+        try:
+            value = await self.ref.ask(message, math.inf, sender=sender)
+        except Exception as error:  # noqa: BLE001  # for the asker
+            reject(reply, error)
+        else:
+            if not reply.done():
+                reply.set_result(value)
+
+    def stopped(self) -> None:
+        """See `Home`. Home fails the asks that have no reply."""
+        self._report(wire.ENDED)
+        self._is_released = True
+        self._replies.clear()
+        del self._guests.by_stay[self._stay]
+
+
+def _take_all(numbers: deque[int]) -> list[int]:
+    """Empty a deque to which another thread may append."""
+    return list(starmap(numbers.popleft, repeat((), len(numbers)))) if numbers else []
+
+
+# Each is called with the guest, the value, and the fields.
+ORDERS: Final[dict[int, Callable[..., None]]] = {
+    wire.START: Guest._on_start,
+    wire.TELL: Guest._on_tell,
+    wire.ASK: Guest._on_ask,
+    wire.RUN: Guest._on_run,
+    wire.FORGET: Guest._on_forget,
+    wire.NOTICE: Guest._on_notification,
+    wire.DRAIN: Guest._on_drain,
+    wire.RESUME: Guest._on_resume,
+    wire.RETIRE: Guest._on_retire,
+    wire.STOP: Guest._on_stop,
+    wire.KILL: Guest._on_kill,
+    wire.EXPIRE: Guest._on_expire,
+    wire.RELEASE: Guest._on_release,
+}
