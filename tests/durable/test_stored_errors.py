@@ -260,3 +260,25 @@ def test_an_attribute_may_contain_its_own_exception():
     (restored,) = load_error(dump_error(load_error(dump_error(outer)))).by_field["name"]
     assert restored.args == ("too long",)
     assert restored.problems[0] is restored
+
+
+class Throttled(Exception):
+    pass
+
+
+class _ThrottledOverHttp(Throttled, ConnectionError):
+    """It has the name of its public base, as the errors of pydantic-ai do."""
+
+    __qualname__ = "Throttled"
+
+
+@pytest.mark.parametrize("cls", [Throttled, _ThrottledOverHttp])
+def test_an_error_keeps_its_class_although_another_one_has_the_same_name(cls):
+    assert type(copied(cls("slow down"))) is cls
+    assert type(copied(copied(cls("slow down")))) is cls
+
+
+def test_classes_that_one_function_makes_are_told_apart_by_their_bases():
+    classes = [type("Made", (base,), {}) for base in (KeyError, ValueError, OSError)]
+    stored = [dump_error(cls()) for cls in classes]
+    assert [type(load_error(data)) for data in stored] == classes

@@ -1,7 +1,8 @@
 """Names the class of a stored exception, and finds it again among the classes that are loaded.
 
 A class of Python, Holon or an installed package is found only within that package. A class of the
-user's own files is also found if its file is run in another way, or has moved.
+user's own files is also found if its file is run in another way, or has moved. Classes that share a
+name are told apart by their *lineage*: the class itself and its bases.
 """
 
 from __future__ import annotations
@@ -37,39 +38,69 @@ def identity_of(cls: type) -> list[list[Any]]:
     whether it is from the user's own files.
     """
     name = stored_name(cls)
-    if not _is_bound(cls) and (same := _with_name(name)):
-        _LAST_STORED[name] = cls
-        _NEWEST_THEN[name] = same[-1]
+    if not _is_bound(cls):
+        namesakes = _with_name(name)
+        if namesakes:
+            _LAST_STORED[name] = cls
+            _NEWEST_THEN[name] = namesakes[-1]
+    return [[stored_name(base), base.__qualname__, _is_own(base)] for base in _lineage(cls)]
+
+
+def find_class(identity: list[list[Any]]) -> type | None:
+    """Return the loaded class that a result of `identity_of` means, or None."""
+    name, qualified, is_own = identity[0]
+    by_name = _find_by_name(name, qualified, is_own=is_own)
+    if by_name is None or has_lineage(by_name, identity):
+        return by_name
+
+    # A library may give a private subclass the name of its public base, as pydantic-ai does.
+    for namesake in reversed(_with_name(name)):
+        if has_lineage(namesake, identity):
+            return namesake
+
+    # The bases of the class have changed since the exception was stored.
+    return by_name
+
+
+def has_lineage(cls: type, identity: list[list[Any]]) -> bool:
+    """Return whether a class and its bases have the qualified names in an `identity_of`."""
+    stored_names = [qualified for _, qualified, _ in identity]
+    return [base.__qualname__ for base in _lineage(cls)] == stored_names
+
+
+def _lineage(cls: type) -> list[type]:
     bases = [base for base in cls.__mro__ if issubclass(base, BaseException)]
-    kept = [base for base in bases if base not in (Exception, BaseException)][:_BASES_MAX]
-    return [[stored_name(base), base.__qualname__, _is_own(base)] for base in kept or [cls]]
+    specific = [base for base in bases if base not in (Exception, BaseException)]
+    return [*specific[:_BASES_MAX]] or [cls]
 
 
-def find_class(identity: list[Any]) -> type | None:
-    """Return the loaded class that an item of `identity_of` means, or None."""
-    name, qualified, is_own = identity
-    module = name.removesuffix(f".{qualified}")
-    bound = _bound_to(module, qualified)
+def _find_by_name(name: str, qualified: str, *, is_own: bool) -> type | None:
+    bound = _bound_to(name.removesuffix(f".{qualified}"), qualified)
     if isinstance(bound, type) and issubclass(bound, BaseException):
         return bound
-    found = _with_name(name)
-    if not found:
+
+    candidates = _with_name(name)
+    if not candidates:
         load_own_classes(name)
-        found = _with_name(name)
-    if not found:
-        alike = [cls for cls in _loaded() if cls.__qualname__ == qualified]
-        if is_own:
-            found = same_named(name, filter(_is_own, alike))
-        else:
-            package = name.partition(".")[0]
-            found = [cls for cls in alike if cls.__module__.partition(".")[0] == package]
-        # A file may be an installed module in one process, and the script in another.
-        found = found or [cls for cls in alike if _is_same_file(name, cls)]
-    if not found:
+        candidates = _with_name(name) or _in_other_module(name, qualified, is_own=is_own)
+    if not candidates:
         return None
-    if _NEWEST_THEN.get(name) is found[-1] and not _is_bound(found[-1]):
-        return _LAST_STORED.get(name, found[-1])
-    return next(filter(_is_bound, found), found[-1])
+
+    newest = candidates[-1]
+    if _NEWEST_THEN.get(name) is newest and not _is_bound(newest):
+        return _LAST_STORED.get(name, newest)
+    return next(filter(_is_bound, candidates), newest)
+
+
+def _in_other_module(name: str, qualified: str, *, is_own: bool) -> list[type]:
+    """Return the classes that a stored one may have become, if its module has another name now."""
+    alike = [cls for cls in _loaded() if cls.__qualname__ == qualified]
+    if is_own:
+        moved = same_named(name, filter(_is_own, alike))
+    else:
+        moved = [cls for cls in alike if _package_of(cls.__module__) == _package_of(name)]
+    # A file may be an installed module in one process, and the script in another.
+    return moved or [cls for cls in alike if _is_same_file(name, cls)]
 
 
 def _loaded() -> list[type]:
@@ -80,19 +111,31 @@ def _with_name(name: str) -> list[type]:
     return [cls for cls in _loaded() if stored_name(cls) == name or name in former_names(cls)]
 
 
+def _package_of(dotted_name: str) -> str:
+    package, _, _ = dotted_name.partition(".")
+    return package
+
+
 def _is_same_file(name: str, cls: type) -> bool:
-    names = name, stored_name(cls)
-    modules = [each.removesuffix(f".{cls.__qualname__}").rstrip(")") for each in names]
-    files = {module.replace("/", ".").rpartition(".")[2] for module in modules}
-    return len(files) == 1 and any(each.startswith("__main__(") for each in names)
+    """Return whether a stored name and a class are from one file, of which one is the script."""
+    loaded_name = stored_name(cls)
+    if not name.startswith("__main__(") and not loaded_name.startswith("__main__("):
+        return False
+    return _file_in(name, cls.__qualname__) == _file_in(loaded_name, cls.__qualname__)
+
+
+def _file_in(name: str, qualified: str) -> str:
+    module = name.removesuffix(f".{qualified}").rstrip(")")
+    _, _, file = module.replace("/", ".").rpartition(".")
+    return file
 
 
 def _bound_to(module: str, qualified: str) -> object:
     """Return what a loaded module has under a name. A lazy module's `__getattr__` is not called."""
-    found: object = sys.modules.get(module)
+    owner: object = sys.modules.get(module)
     for part in qualified.split("."):
-        found = getattr(found, "__dict__", {}).get(part)
-    return found
+        owner = getattr(owner, "__dict__", {}).get(part)
+    return owner
 
 
 def _is_bound(cls: type) -> bool:
@@ -100,7 +143,7 @@ def _is_bound(cls: type) -> bool:
 
 
 def _is_own(cls: type) -> bool:
-    package = cls.__module__.partition(".")[0]
+    package = _package_of(cls.__module__)
     if package in ("builtins", "holon_actors", "holon_transports"):
         return False
     module = sys.modules.get(cls.__module__) or sys.modules.get(package)

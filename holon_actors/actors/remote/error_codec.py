@@ -13,7 +13,7 @@ and send: its class, and its plain arguments and attributes.
 from __future__ import annotations
 
 import builtins
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import Any, TypeVar
 
@@ -22,7 +22,7 @@ from holon_transports.codec import dumps, loads
 
 from holon_actors.actors.errors import InvalidAddress, RemoteError
 from holon_actors.actors.kernel.address import Address
-from holon_actors.actors.remote.error_classes import STAND_IN, identity_of
+from holon_actors.actors.remote.error_classes import STAND_IN, has_lineage, identity_of
 from holon_actors.actors.remote.error_records import RECORD, ErrorRecord, Reader, Writer
 from holon_actors.errors import ConfigError, HolonError, Rejected, builtin_base, rejection_class
 from holon_actors.util.secret_errors import without_secrets
@@ -127,7 +127,7 @@ class _Reader(Reader):
 
     def _of_best_class(self, record: ErrorRecord, members: list[Exception]) -> Exception:
         error, text = None, str(record["text"])
-        if (cls := _find(record.get("name", ""))) is not None:
+        if (cls := _find(record.get("name", ""), record.get("classes"))) is not None:
             error = self._of_class(cls, record, members, is_own=True)
         elif (cls := _find(record.get("rejection", ""))) is not None:
             error = self._made(cls, record, [])
@@ -234,24 +234,34 @@ def _wire_name(cls: type[BaseException]) -> str | None:
     return stable_name(cls) if known else None
 
 
-def _find(name: str) -> type[BaseException] | None:
+def _find(name: str, identity: list[list[Any]] | None = None) -> type[BaseException] | None:
+    """Return the class with a wire name. Of several, prefer the one with the same bases."""
     if "." not in name:
         return getattr(builtins, name) if name in _BUILTINS else None
-    # Only classes that exist already: a peer must not cause an import.
+
+    spellings = set(other_spellings(name))
+    namesake = None
+    with_other_spelling = None
+    for cls in _loaded_classes():
+        if _wire_name(cls) == name or name in former_names(cls):
+            if identity is None or has_lineage(cls, identity):
+                return cls
+            namesake = namesake or cls
+        elif _wire_name(cls) in spellings:
+            with_other_spelling = cls
+    return namesake or with_other_spelling
+
+
+def _loaded_classes() -> Iterator[type[BaseException]]:
+    """Yield the exception classes that exist already, as a peer must not cause an import."""
     pending: list[type[BaseException]] = [HolonError, Exception]
     seen = set()
-    spellings, alike = set(other_spellings(name)), None
     while pending:
         cls = pending.pop()
-        if cls in seen or STAND_IN in vars(cls):
-            continue
-        seen.add(cls)
-        if _wire_name(cls) == name or name in former_names(cls):
-            return cls
-        if _wire_name(cls) in spellings:
-            alike = cls
-        pending.extend(cls.__subclasses__())
-    return alike
+        if cls not in seen and STAND_IN not in vars(cls):
+            seen.add(cls)
+            yield cls
+            pending.extend(cls.__subclasses__())
 
 
 def _is_fact(key: str, value: Any) -> bool:

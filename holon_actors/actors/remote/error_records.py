@@ -308,7 +308,9 @@ class Reader:
 
     def _of_best_class(self, record: ErrorRecord, members: list[Exception]) -> Exception:
         """Return the exception as one of its own class, or of the nearest base that is loaded."""
-        for at, base in enumerate(map(error_classes.find_class, record["classes"])):
+        identity = record["classes"]
+        for at in range(len(identity)):
+            base = error_classes.find_class(identity[at:])
             if base is not None and Exception in base.__mro__:
                 error = self._of_class(base, record, members, is_own=at == 0)
                 if error is not None:

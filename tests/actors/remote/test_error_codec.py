@@ -147,3 +147,9 @@ def test_the_error_of_a_file_names_the_file() -> None:
     error = FileNotFoundError(2, "No such file or directory", "orders.csv")
     found = rebuild(describe(error))
     assert (type(found), str(found), found.args) == (type(error), str(error), error.args)
+
+
+def test_registered_classes_with_one_name_are_told_apart_by_their_bases() -> None:
+    classes = [register_error(type("Namesake", (base,), {})) for base in (KeyError, ValueError)]
+    received = [rebuild(loads(dumps(describe(cls("failed"))))) for cls in classes]
+    assert [type(error) for error in received] == classes
