@@ -73,6 +73,10 @@ class Recorder(IdleProbe):
     def note_closure(self, result_hint: Any) -> None:
         """Note that the next step is that of a `flows.record`."""
 
+    def new_id(self) -> str:
+        """Return 32 hexadecimal digits that differ in each call, and are the same in a replay."""
+        raise NotImplementedError
+
     def expect_await(self, made: Any, name: str) -> None:
         """Note the coroutine of a new step, or the body of a new wait."""
 

@@ -299,6 +299,14 @@ class Program(Recorder):
         values.allow_type(result_hint)
         self.head.needs_0_4 = True
 
+    def new_id(self) -> str:
+        """Derive an id from the code's position. It is numbered like a step, but has no record."""
+        position = current_position.get()
+        call = JobCall("step", "<new id>", b"", False, position, _ABSENT)
+        self.replay.number(call)
+        text = ascii((position.salt, call.loop, call.scope, call.number))
+        return blake2b(text.encode(), digest_size=16).hexdigest()
+
     def expect_await(self, made: Any, name: str) -> None:
         """Warn at the end of the job if a step or a wait is still unused."""
         self.unawaited.add(made, name)
