@@ -8,6 +8,7 @@ import os
 from collections.abc import Callable
 from contextlib import suppress
 from contextvars import ContextVar, copy_context
+from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from itertools import count
 from typing import Any, NamedTuple, get_origin
@@ -113,6 +114,21 @@ class RetryAfter(HolonError):
     def until(self) -> datetime | None:
         """The time of the next attempt, if one was given."""
         return None if self.holon_until is None else datetime.fromisoformat(self.holon_until)
+
+
+@dataclass(frozen=True)
+class RetryOnWithWait:
+    """A `retry_on` for the errors of a library, which may say how long to wait before a retry.
+
+    Unlike `RetryAfter`, it leaves the error as it is, and `retry_on` still decides on the retry.
+    """
+
+    retry_on: RetryOn
+    least_wait_s: Callable[[Exception], float]
+
+    def __call__(self, error: Exception) -> bool:
+        """Return whether the error is retried."""
+        return is_covered(error, self.retry_on)
 
 
 def asked_backoff(error: BaseException | None, layer: object = None) -> RetryWait | None:
