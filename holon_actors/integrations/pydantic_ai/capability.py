@@ -1,75 +1,27 @@
-"""Makes the agents of pydantic-ai durable. It needs the extra `agents`."""
+"""`HolonDurability`: connects the hooks that pydantic-ai has for durable engines with a job.
+
+The agent's own loop runs in the job's code, and so again in every replay. Each model request and
+tool call is a step. For a replay to repeat the same steps, the run takes its ids and its clock from
+the job.
+"""
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterable, Awaitable, Callable, Iterator, Mapping
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, nullcontext, suppress
-from contextvars import Context, ContextVar, copy_context
-from copy import deepcopy
-from datetime import timedelta
-from functools import partial
-from math import isfinite
+from collections.abc import Awaitable, Callable, Mapping
+from datetime import datetime
 from typing import Any
+from uuid import UUID
 
-from pydantic import ConfigDict, TypeAdapter
+from pydantic_ai import RunContext, durable_exec
+from pydantic_ai.models import Model
+from pydantic_ai.toolsets import AbstractToolset
 
 from holon_actors import flows
-from holon_actors.errors import MissingExtra
-
-try:
-    from pydantic_ai import Agent, RunContext, RunUsage, durable_exec, messages
-    from pydantic_ai.models import Model
-except ImportError as error:
-    raise MissingExtra("agents", "HolonDurability") from error
-
-__all__ = ["HolonDurability"]
-
-_Options = Mapping[str, Any]
-
-_USAGE = "holon_usage_1"  # in the stored result or error of a tool
-_TOOL_RESULTS = ("tool_return", "tool_content_result", "tool_return_with_raw_content")
-_RUN_USAGE = TypeAdapter(RunUsage)
-
-_model_of_run: ContextVar[object] = ContextVar("holon_model_of_run", default=None)
-_before_run: ContextVar[Context] = ContextVar("holon_before_run")
-_IN_PLACE = ThreadPoolExecutor()  # the loop of a job ignores it
-
-
-class _Codec:
-    """Writes what the `JSON_CODEC` of pydantic-ai does, but keeps infinity and NaN, and writes the
-    result of a tool as the model gets it without a job.
-    """
-
-    def __init__(self) -> None:
-        self._adapters: dict[tuple[Any, bool], TypeAdapter[Any]] = {}
-
-    def dump(self, tp: Any, value: Any) -> Any:
-        is_result = getattr(value, "kind", None) in _TOOL_RESULTS
-        if (adapter := self._adapters.get((tp, is_result))) is None:
-            config = ConfigDict(ser_json_inf_nan="constants")
-            config["ser_json_bytes"] = "base64" if is_result else "utf8"
-            # In a list, as the adapter of a dataclass takes no config.
-            adapter = self._adapters[tp, is_result] = TypeAdapter(list[tp], config=config)
-        dump = partial(adapter.dump_python, [value], by_alias=is_result or None)
-        written = dump(mode="json")
-        with suppress(TypeError):  # a set of models has only a JSON form
-            written = _with_floats(written, dump(warnings=False))
-        return written[0]
-
-    def load(self, tp: Any, payload: Any) -> Any:
-        return durable_exec.JSON_CODEC.load(tp, payload)
-
-
-def _with_floats(written: Any, exact: Any) -> Any:
-    """Put back the infinities and NaNs that a model has written as None, by its own config."""
-    if isinstance(written, dict) and isinstance(exact, dict) and len(written) == len(exact):
-        return dict(zip(written, map(_with_floats, written.values(), exact.values()), strict=True))
-    if isinstance(written, list) and isinstance(exact, list | tuple) and len(written) == len(exact):
-        return list(map(_with_floats, written, exact))
-    return (
-        exact if written is None and isinstance(exact, float) and not isfinite(exact) else written
-    )
+from holon_actors.flows.probe import Recorder, active_probe
+from holon_actors.integrations.pydantic_ai import sessions, steps, streaming
+from holon_actors.integrations.pydantic_ai.clock import timestamps_of_job
+from holon_actors.integrations.pydantic_ai.codec import Codec
+from holon_actors.integrations.pydantic_ai.threads import without_threads
 
 
 class HolonDurability(durable_exec.BaseDurabilityCapability[Any]):
@@ -77,9 +29,11 @@ class HolonDurability(durable_exec.BaseDurabilityCapability[Any]):
     if the agent runs in a durable function. Elsewhere the agent runs as usual.
 
     Args:
-        model_options: options of `flow` for model requests, such as `{"retries": 3}`.
+        model_options: options of `flow` for model requests, such as `{"retries": 3}`. A retry
+            waits as long as the provider's `Retry-After` asks, up to an hour.
         tool_options: the same for tools and MCP. A tool's `metadata={"holon": {...}}` adds to them.
-        stream: stream the model's responses, and emit their text for `job.stream()`.
+        stream: stream the model's responses, and emit their text for `job.stream()`. A
+            `FallbackModel` is not streamed: its text is emitted when it has accepted a response.
         event_stream_handler: receives the events in place of that. It runs in steps.
         models: further models that a run may choose, by an id.
         name: the prefix of the steps' names. By default it is the agent's name.
@@ -92,11 +46,10 @@ class HolonDurability(durable_exec.BaseDurabilityCapability[Any]):
         engine_name="Holon",
         durable_unit_noun="step",
         durable_container_noun="job",
-        codec=_Codec(),
-        # Each step opens its own MCP session, as a job may leave memory between two steps.
+        codec=Codec(),
         toolset_lifecycles={
             "function": "enter-always",
-            "mcp": "enter-outside-durable",
+            "mcp": "enter-in-durable-unit",
             "dynamic": "enter-never",
         },
         # The tools of a toolset that is passed to a run would not be steps.
@@ -108,19 +61,21 @@ class HolonDurability(durable_exec.BaseDurabilityCapability[Any]):
     def __init__(
         self,
         *,
-        model_options: _Options | None = None,
-        tool_options: _Options | None = None,
+        model_options: Mapping[str, Any] | None = None,
+        tool_options: Mapping[str, Any] | None = None,
         stream: bool = True,
         event_stream_handler: Callable[..., Awaitable[None]] | None = None,
         models: Mapping[str, Model] | None = None,
         name: str | None = None,
     ) -> None:
         self._emits_text = stream and event_stream_handler is None
-        handler = _emit_text if self._emits_text else event_stream_handler
-        super().__init__(models=models, event_stream_handler=handler, name=name)
-        self._model_options, self._tool_options = model_options or {}, tool_options or {}
-        for options in (self._model_options, self._tool_options):
-            _with_options(_emit_text, options)
+        if self._emits_text:
+            event_stream_handler = streaming.emit_text
+        super().__init__(models=models, event_stream_handler=event_stream_handler, name=name)
+        self._model_options = model_options or {}
+        self._tool_options = tool_options or {}
+        steps.check_options(self._model_options)
+        steps.check_options(self._tool_options)
 
     @property
     def in_durable_context(self) -> bool:
@@ -132,31 +87,76 @@ class HolonDurability(durable_exec.BaseDurabilityCapability[Any]):
         """True if the model's responses are streamed."""
         if not self._emits_text:
             return super().has_wrap_run_event_stream
-        return self.in_durable_context and _can_stream(_model_of_run.get())
+        if not self.in_durable_context:
+            return False
+        model = streaming.model_of_run.get()
+        return streaming.can_stream(model) and not streaming.has_fallback(model)
+
+    def get_default_run_id(self) -> str | None:
+        """In a job, return an id that is the same in every replay."""
+        job = active_probe.get()
+        if not isinstance(job, Recorder):
+            return None
+        return str(UUID(job.new_id(), version=4))
+
+    def get_default_conversation_id(self, run_id: str) -> str | None:
+        """In a job, return an id that follows from the run's."""
+        if not self.in_durable_context:
+            return None
+        return durable_exec.conversation_id_from_run_id(run_id)
+
+    def get_run_clock(self) -> Callable[[], datetime] | None:
+        """In a job, return the job's clock, so that a replay does not renew the run's `timeout`."""
+        return flows.now if self.in_durable_context else None
 
     async def wrap_run(self, ctx: RunContext[Any], *, handler: Any) -> Any:
-        """Run the agent. In a job, its sync instruction functions and validators need no thread."""
-        token = _model_of_run.set(ctx.model)
+        """Run the agent. In a job, it gets the job's clock, and starts threads only in steps."""
+        if not self.in_durable_context:
+            return await super().wrap_run(ctx, handler=handler)
+
+        token = streaming.model_of_run.set(ctx.model)
         try:
-            with _without_threads() if self.in_durable_context else nullcontext():
+            with without_threads(), timestamps_of_job(), sessions.tracking_step_loop():
                 return await super().wrap_run(ctx, handler=handler)
         finally:
-            _model_of_run.reset(token)
+            streaming.model_of_run.reset(token)
+
+    def get_wrapper_toolset(self, toolset: AbstractToolset[Any]) -> AbstractToolset[Any] | None:
+        """Return the toolsets whose calls are steps. In a job, a run keeps its MCP sessions."""
+        make_durable = super().get_wrapper_toolset
+        if not self.in_durable_context:
+            return make_durable(toolset)
+
+        def for_job(leaf: AbstractToolset[Any]) -> AbstractToolset[Any]:
+            return sessions.with_session(leaf, make_durable(leaf) or leaf)
+
+        return toolset.visit_and_replace(for_job)
 
     def get_durable_operation_backend(self) -> durable_exec.DurableOperationBackend[Any]:
         """Return what runs the agent's operations as steps."""
         config = durable_exec.RoleBasedOperationConfig[Any](
             model=self._model_options,
-            event=None if self._emits_text else {},  # the other events have no text
+            # Text is emitted within a model request, so the other events need no steps for it.
+            event=None if self._emits_text else {},
             capability={},
             tool=self._tool_options,
             resolve_tool=self._options_of_tool,
         )
-        return _Steps(agent_name=self.name, default_model_id=self.default_model_id, config=config)
+        return steps.StepBackend(
+            agent_name=self.name,
+            default_model_id=self.default_model_id,
+            config=config,
+            emits_text=self._emits_text,
+        )
 
     def _options_of_tool(self, operation: object, tool: Any, name: str) -> Any:
-        own = ((tool and tool.tool_def.metadata) or {}).get("holon", {})
-        return own if own is False else {**self._tool_options, **own}
+        """Return the options of a tool's step, or False for a tool that is no step."""
+        if tool is None or not tool.tool_def.metadata:
+            return self._tool_options
+        own_options = tool.tool_def.metadata.get("holon", {})
+        if own_options is False:
+            return False
+        return {**self._tool_options, **own_options}
 
     async def durable_sleep(self, seconds: float) -> None:
         """Wait without a process."""
@@ -164,144 +164,4 @@ class HolonDurability(durable_exec.BaseDurabilityCapability[Any]):
 
     def external_event_waiter(self) -> durable_exec.ExternalEventWaiter:
         """Return what waits for a resume token: the name of an event for the running job."""
-        return _Waiter()
-
-
-@contextmanager
-def _without_threads() -> Iterator[None]:
-    """Have pydantic-ai pass its sync functions to the job's loop, which runs them in place."""
-    token = _before_run.set(_before_run.get(copy_context()))
-    try:
-        with flows.inline_executor(), Agent.using_thread_executor(_IN_PLACE):
-            yield
-    finally:
-        _before_run.reset(token)
-
-
-async def _with_threads(body: Callable[[], Awaitable[Any]]) -> Any:
-    """Run a step with the threads that it would have without a job."""
-    for variable, value in copy_context().items():
-        if value is _IN_PLACE:
-            variable.set(_before_run.get().get(variable))
-    return await body()
-
-
-class _Steps(durable_exec.JournalCallableOperationBackend[_Options | None]):
-    async def execute(
-        self,
-        *,
-        operation_id: durable_exec.DurableOperationId,
-        name: str,
-        body: Callable[[], Awaitable[object]],
-        cache_key: tuple[object, ...],
-        config: _Options | None,
-    ) -> object:
-        if config is None:
-            return await body()
-        body = partial(_with_threads, body)
-        # Messages cannot identify a step, as they have timestamps and random ids.
-        contexts = [each for each in cache_key if isinstance(each, RunContext)]
-        key = [c.tool_call_id or _key_of(c.prompt) for c in contexts]
-        tool_call = next((each for each in contexts if each.tool_call_id), None)
-        step = body if tool_call is None else _with_usage(body, tool_call)
-        step = _with_options(step, config) if config else step
-        if tool_call is None:
-            return await flows.record(name, step, key=key)
-        usage = tool_call.usage
-        try:
-            result = await flows.record(name, step, key=key)
-        except Exception as error:
-            usage.incr(_RUN_USAGE.validate_python(vars(error).pop(_USAGE, {})))
-            raise
-        if isinstance(result, dict) and _USAGE in result:
-            usage.incr(_RUN_USAGE.validate_python(result[_USAGE]))
-            return result["result"]
-        return result
-
-    def execution_attempt(self) -> int:
-        return flows.current_call().attempt
-
-
-class _Waiter(durable_exec.ExternalEventWaiter):
-    async def wait(
-        self, name: str, *, ask: Callable[[str], Awaitable[Any]], timeout: timedelta | None
-    ) -> Any:
-        async def hand_over() -> list[Any]:
-            token = flows.idempotency_key()
-            return [token, await ask(token)]
-
-        token, reply = await flows.record(name, partial(_with_threads, hand_over))
-        try:
-            return await flows.wait_for_event(token, timeout=timeout) if reply is None else reply
-        except flows.FlowTimeout as error:
-            raise durable_exec.ExternalEventError(f"the wait {name!r} has timed out") from error
-
-
-def _with_usage(
-    body: Callable[[], Awaitable[object]], tool_call: RunContext[Any]
-) -> Callable[[], Awaitable[object]]:
-    """Put what a tool's attempts add to `ctx.usage` into its result or error, so that a replay
-    adds it too.
-    """
-    of_run = tool_call.usage
-    added = RunUsage()
-
-    async def attempt() -> object:
-        before = deepcopy(of_run) + added
-        own = tool_call.usage = deepcopy(before)
-        try:
-            return await body()
-        finally:
-            tool_call.usage = of_run
-            if own != before:
-                added.incr(own - before)
-
-    def stored() -> dict[str, object]:
-        return {} if added == RunUsage() else {_USAGE: _RUN_USAGE.dump_python(added, mode="json")}
-
-    async def call() -> object:
-        try:
-            result = await attempt()
-        except Exception as error:
-            vars(error).update(stored())
-            raise
-        return {"result": result, **usage} if (usage := stored()) else result
-
-    return call
-
-
-def _key_of(prompt: Any) -> object:
-    """Return the texts of a prompt, and the identifiers of its files."""
-    if isinstance(prompt, list | tuple):
-        return [_key_of(each) for each in prompt]
-    if isinstance(prompt, str):
-        return prompt
-    return getattr(prompt, "identifier", None) or getattr(prompt, "content", None)
-
-
-def _with_options(function: Callable[..., Any], options: _Options) -> Any:
-    defaults: _Options = {"retry_on": _may_pass} if options.get("retries") else {}
-    return flows.flow(function, **{**defaults, **options})
-
-
-def _may_pass(error: Exception) -> bool:
-    return not durable_exec.is_non_retryable(error)
-
-
-def _can_stream(model: Any) -> bool:
-    """A model of a test often cannot."""
-    if (inner := getattr(model, "wrapped", None)) is not None:
-        return _can_stream(inner)
-    has_method = getattr(type(model), "request_stream", None) is not Model.request_stream
-    has_function = getattr(model, "stream_function", True) is not None
-    return has_method and has_function and all(map(_can_stream, getattr(model, "models", ())))
-
-
-async def _emit_text(context: object, events: AsyncIterable[object]) -> None:
-    async for event in events:
-        match event:
-            case (
-                messages.PartStartEvent(part=messages.TextPart(content=text))
-                | messages.PartDeltaEvent(delta=messages.TextPartDelta(content_delta=text))
-            ) if text:
-                flows.emit(text)
+        return steps.EventWaiter()
