@@ -57,6 +57,7 @@ EXTRAS = {
     "postgres": {"psycopg": "psycopg"},
     "django": {"django": "django"},
     "agents": {"pydantic-ai-slim": "pydantic_ai"},
+    "openai-agents": {"openai-agents": "agents"},
     "viz": {
         "aiohttp": "aiohttp",
         "prometheus-client": "prometheus_client",
@@ -86,6 +87,7 @@ USES = {
     "postgres": "durable flows with their store in PostgreSQL",
     "django": "jobs in a Django project",
     "agents": "durable agents of pydantic-ai",
+    "openai-agents": "durable agents of openai-agents",
     "viz": "`holon top`, `holon dashboard`, traces for OpenTelemetry",
     "yaml": "input in YAML",
     "testing": "strategies and stateful tests for Hypothesis",

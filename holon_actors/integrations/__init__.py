@@ -1,1 +1,1 @@
-"""Integrations with other systems: HTTP, gRPC, Kafka, Redis, Django and pydantic-ai."""
+"""Integrations with other systems: HTTP, gRPC, Kafka, Redis, Django and libraries for agents."""

@@ -11,12 +11,21 @@ from tests.examples.pages import blocks
 
 pytestmark = pytest.mark.system
 
+HERE = Path(__file__).parent
+ENVIRONMENT = {
+    "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
+    "LANGSMITH_TRACING": "false",
+    "OPENAI_AGENTS_DISABLE_TRACING": "1",
+    "NO_PROXY": "127.0.0.1",
+    "no_proxy": "127.0.0.1",
+}
+
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("file", ["check_conformance.py", "check_libraries.py"])
+@pytest.mark.parametrize("file", sorted(path.name for path in HERE.glob("check_*.py")))
 def test_agents_run_in_jobs(file, tmp_path):
     for block in blocks():
-        if block.page == "docs/how-to/other-agents.md":
+        if block.page.endswith("agents.md") and block.saved_as:
             (tmp_path / block.saved_as).write_text(block.text)
     options = ["-q", "--tb=short", "-p", "anyio", "-o", f"pythonpath={tmp_path}", "--noconftest"]
     done = subprocess.run(
@@ -31,8 +40,8 @@ def test_agents_run_in_jobs(file, tmp_path):
             *options,
             file,
         ],
-        cwd=Path(__file__).parent,
-        env=os.environ | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "LANGSMITH_TRACING": "false"},
+        cwd=HERE,
+        env=os.environ | ENVIRONMENT,
         capture_output=True,
         text=True,
         check=False,

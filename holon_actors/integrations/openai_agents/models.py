@@ -1,0 +1,93 @@
+"""Makes each request of a model a step, which has the name of the agent."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Iterator
+from contextlib import contextmanager
+from functools import cached_property
+from typing import Any
+
+import agents
+import openai
+from agents.items import TResponseStreamEvent
+
+from holon_actors import flows
+from holon_actors.integrations.openai_agents import responses
+from holon_actors.integrations.openai_agents.proxy import Proxy
+
+_RETRY_HEADERS = ("retry-after", "retry-after-ms", "x-should-retry")
+
+
+@agents.Model.register
+class DurableModel(Proxy):
+    """The model of a durable agent. `choice` is a model, its name, or None for the default."""
+
+    def __init__(
+        self,
+        agent: agents.Agent[Any],
+        choice: agents.Model | str | None,
+        provider: agents.ModelProvider | None,
+    ) -> None:
+        self.durable_agent = agent
+        self.choice = choice
+        self.chosen_provider = provider
+
+    @cached_property
+    def original(self) -> agents.Model:
+        """The real model. A name is looked up late, as a program may set its API key after it has
+        defined its agents.
+        """
+        if isinstance(self.choice, agents.Model):
+            return self.choice
+        provider = self.chosen_provider or agents.MultiProvider()
+        return provider.get_model(self.choice)
+
+    async def get_response(self, *args: Any, **kwargs: Any) -> agents.ModelResponse:
+        """Return a whole response."""
+        if not flows.in_durable_function():
+            return await self.original.get_response(*args, **kwargs)
+
+        async def request() -> Any:
+            with _keeping_retry_headers():
+                response = await self.original.get_response(*args, **kwargs)
+            return responses.dump_response(response)
+
+        return responses.load_response(await flows.record(self.durable_agent.name, request))
+
+    def stream_response(self, *args: Any, **kwargs: Any) -> AsyncIterator[TResponseStreamEvent]:
+        """Stream a response. In a job, its text is emitted as it arrives, and the events follow
+        when the response is stored.
+        """
+        if not flows.in_durable_function():
+            return self.original.stream_response(*args, **kwargs)
+        return self._stream_in_step(*args, **kwargs)
+
+    async def _stream_in_step(
+        self, *args: Any, **kwargs: Any
+    ) -> AsyncIterator[TResponseStreamEvent]:
+        async def request() -> Any:
+            events = []
+            with _keeping_retry_headers():
+                async for event in self.original.stream_response(*args, **kwargs):
+                    events.append(event)
+                    if event.type == "response.output_text.delta":
+                        flows.emit(event.delta)
+            return responses.dump_stream(events)
+
+        for event in responses.load_stream(await flows.record(self.durable_agent.name, request)):
+            yield event
+
+
+@contextmanager
+def _keeping_retry_headers() -> Iterator[None]:
+    """Copy the headers that the library's retry policies read into an attribute of the error.
+
+    These policies run in the job's code and get the stored error, which has lost its `response`.
+    """
+    try:
+        yield
+    except openai.APIStatusError as error:
+        headers = error.response.headers
+        kept = {name: headers[name] for name in _RETRY_HEADERS if name in headers}
+        vars(error)["response_headers"] = kept
+        raise

@@ -1,0 +1,147 @@
+"""Makes each call of a tool a step, which has the name of the tool and the call's id as its key.
+
+An agent can be the tool of another one, through `as_tool`. If the inner agent is durable, the tool
+is no step: the inner run is a part of the job's code, and has steps of its own. Otherwise the whole
+inner run is one step. That cannot wait for an approval, because the library keeps an interrupted
+run only in memory.
+"""
+
+from __future__ import annotations
+
+import inspect
+from copy import copy
+from functools import partial
+from typing import Any, get_type_hints
+
+import agents
+from agents.tool import get_function_tool_origin
+from agents.tool_context import ToolContext
+from holon_transports import CodecError
+
+from holon_actors import flows
+from holon_actors.durable.codec import values
+from holon_actors.errors import ConfigError
+from holon_actors.integrations.openai_agents import responses
+from holon_actors.integrations.openai_agents.proxy import Proxy
+
+_Invocable = agents.FunctionTool | agents.CustomTool
+
+# In the stored result of an inner run. Another form needs another name.
+_STORED_USAGE = "holon_usage_1"
+_STRUCTURED_OUTPUT = agents.ToolOutputText | agents.ToolOutputImage | agents.ToolOutputFileContent
+_TOOLS_WITH_LOCAL_EFFECTS = (agents.ComputerTool, agents.LocalShellTool, agents.ApplyPatchTool)
+
+
+def durable_tool(tool: agents.Tool) -> agents.Tool:
+    """Return a tool whose calls are steps. Raises `ConfigError` if they cannot be."""
+    is_local_shell = isinstance(tool, agents.ShellTool) and tool.executor is not None
+    if is_local_shell or isinstance(tool, _TOOLS_WITH_LOCAL_EFFECTS):
+        raise ConfigError(
+            f"durable() does not support {type(tool).__name__}, whose actions every replay would"
+            " repeat: use a function tool"
+        )
+    if not isinstance(tool, _Invocable):
+        return tool  # It runs on the model's server, as a part of the request.
+    if isinstance(tool.on_invoke_tool, _Invoker):
+        return tool
+    if _is_agent_tool(tool):
+        return _with_invoker(tool, _InnerRunInvoker(tool))
+    return _with_invoker(tool, _StepInvoker(tool))
+
+
+def tool_of_durable_agent(agent: agents.Agent[Any], *args: Any, **kwargs: Any) -> Any:
+    """Replaces `as_tool` of a durable agent. `durable_tool` leaves the result as it is."""
+    tool = type(agent).as_tool(agent, *args, **kwargs)
+    return _with_invoker(tool, _Invoker(tool))
+
+
+def _is_agent_tool(tool: agents.Tool) -> bool:
+    if not isinstance(tool, agents.FunctionTool):
+        return False
+    origin = get_function_tool_origin(tool)
+    return origin is not None and origin.type == agents.ToolOriginType.AGENT_AS_TOOL
+
+
+def _with_invoker(tool: _Invocable, invoker: _Invoker) -> _Invocable:
+    changed = copy(tool)
+    changed.on_invoke_tool = invoker
+    return changed
+
+
+class _Invoker(Proxy):
+    """Replaces the `on_invoke_tool` of a tool. This base class only passes the call on."""
+
+    def __init__(self, tool: _Invocable) -> None:
+        self.original = tool.on_invoke_tool
+        self._tool = tool
+
+    @property  # type: ignore[misc]
+    def __class__(self) -> type:
+        # `inspect` would fail on an object that only claims to be a function.
+        if inspect.isroutine(self.original) or isinstance(self.original, partial):
+            return type(self)
+        return type(self.original)
+
+    async def __call__(self, context: ToolContext[Any], arguments: str) -> Any:
+        if flows.in_durable_function():
+            return await self._call_in_job(context, arguments)
+        return await self._call(context, arguments)
+
+    async def _call_in_job(self, context: ToolContext[Any], arguments: str) -> Any:
+        return await self._call(context, arguments)
+
+    async def _call(self, context: ToolContext[Any], arguments: str) -> Any:
+        result = self.original(context, arguments)
+        # The function of a `CustomTool` may be sync.
+        return await result if inspect.isawaitable(result) else result
+
+
+class _StepInvoker(_Invoker):
+    """Calls a function in a step."""
+
+    async def _call_in_job(self, context: ToolContext[Any], arguments: str) -> Any:
+        async def call() -> Any:
+            return _storable(await self._call(context, arguments))
+
+        values.allow_type(_STRUCTURED_OUTPUT)
+        values.allow_type(_return_hint(self._tool))
+        return await flows.record(self._tool.name, call, key=context.tool_call_id)
+
+
+class _InnerRunInvoker(_Invoker):
+    """Runs an agent that is not durable in one step, and stores its usage with its result."""
+
+    async def _call_in_job(self, context: ToolContext[Any], arguments: str) -> Any:
+        async def run() -> Any:
+            inner_context = copy(context)
+            inner_context.usage = agents.Usage()
+            result = await self._call(inner_context, arguments)
+            if result is None:  # It is the library's result of an interrupted run.
+                raise ConfigError(
+                    f"the agent behind the tool {self._tool.name!r} has stopped for an approval,"
+                    " which a replay would lose: make the tool with durable(agent).as_tool(...)"
+                )
+            usage = responses.dump_usage(inner_context.usage)
+            return {"result": _storable(result), _STORED_USAGE: usage}
+
+        stored = await flows.record(self._tool.name, run, key=context.tool_call_id)
+        if not (isinstance(stored, dict) and _STORED_USAGE in stored):
+            return stored  # The recipe in the manual of Holon 0.4 has stored it.
+        context.usage.add(responses.load_usage(stored[_STORED_USAGE]))
+        return stored["result"]
+
+
+def _return_hint(tool: Any) -> Any:
+    try:
+        return get_type_hints(tool.__wrapped__).get("return", Any)
+    except (AttributeError, NameError, TypeError):  # The tool has no function with valid hints.
+        return Any
+
+
+def _storable(result: Any) -> Any:
+    """Return a tool's result, or else its `str`, which is what the library sends to the model."""
+    try:
+        values.dump(result)
+    except CodecError:
+        return str(result)
+    return result
