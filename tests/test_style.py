@@ -333,6 +333,7 @@ READERS = {
     "hints_of": {
         "flows/contract.py",
         "actors/remote/error_classes.py",  # of an exception's constructor
+        "integrations/openai_agents/tools.py",  # of a tool, which is no flow
         "durable/entities/states.py",  # of an entity's handler
     },
     "with_real_defaults": {"flows/contract.py"},

@@ -24,7 +24,8 @@ def test_every_requirement_and_extra_of_the_package_is_checked():
     assert set(REQUIREMENTS) == names(PYPROJECT["dependencies"]) - names(extras["raft"])
     assert set(EXTRAS) == set(extras) - {"all", "dev", "bench", "search"}
     for extra, modules in EXTRAS.items():
-        assert set(modules) == names(extras[extra]), extra
+        # Holon does not import anyio. The extras only bound the version that their libraries get.
+        assert set(modules) == names(extras[extra]) - {"anyio"}, extra
 
 
 def test_every_extra_has_a_use_and_something_imports_its_packages():

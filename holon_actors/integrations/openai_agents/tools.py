@@ -11,7 +11,7 @@ from __future__ import annotations
 import inspect
 from copy import copy
 from functools import partial
-from typing import Any, get_type_hints
+from typing import Any
 
 import agents
 from agents.tool import get_function_tool_origin
@@ -23,6 +23,7 @@ from holon_actors.durable.codec import values
 from holon_actors.errors import ConfigError
 from holon_actors.integrations.openai_agents import responses
 from holon_actors.integrations.openai_agents.proxy import Proxy
+from holon_actors.typed_values.hints import hints_of
 
 _Invocable = agents.FunctionTool | agents.CustomTool
 
@@ -132,10 +133,11 @@ class _InnerRunInvoker(_Invoker):
 
 
 def _return_hint(tool: Any) -> Any:
-    try:
-        return get_type_hints(tool.__wrapped__).get("return", Any)
-    except (AttributeError, NameError, TypeError):  # The tool has no function with valid hints.
+    # Only a tool that `function_tool` has made reveals its function.
+    function = getattr(tool, "__wrapped__", None)
+    if function is None:
         return Any
+    return hints_of(function).get("return", Any)
 
 
 def _storable(result: Any) -> Any:
