@@ -28,7 +28,7 @@ def durable(
     durable too.
 
     A tool's result keeps its class if the tool's return hint names it. A result that Holon cannot
-    store is replaced by its `str`, which is what the model gets anyway.
+    store is replaced by the text that the model gets for it.
 
     Args:
         agent: an agent of openai-agents. It is not changed.

@@ -17,6 +17,7 @@ import agents
 from agents.tool import get_function_tool_origin
 from agents.tool_context import ToolContext
 from holon_transports import CodecError
+from pydantic_core import to_json
 
 from holon_actors import flows
 from holon_actors.durable.codec import values
@@ -27,7 +28,8 @@ from holon_actors.typed_values.hints import hints_of
 
 _Invocable = agents.FunctionTool | agents.CustomTool
 
-# In the stored result of an inner run. Another form needs another name.
+# Keys of a stored result that has more than the tool's own. Another form needs another key.
+_STORED_FLAGS = "holon_flags_1"
 _STORED_USAGE = "holon_usage_1"
 _STRUCTURED_OUTPUT = agents.ToolOutputText | agents.ToolOutputImage | agents.ToolOutputFileContent
 _TOOLS_WITH_LOCAL_EFFECTS = (agents.ComputerTool, agents.LocalShellTool, agents.ApplyPatchTool)
@@ -102,11 +104,18 @@ class _StepInvoker(_Invoker):
 
     async def _call_in_job(self, context: ToolContext[Any], arguments: str) -> Any:
         async def call() -> Any:
-            return _storable(await self._call(context, arguments))
+            flags_before = _flags_of(context)
+            result = _storable(await self._call(context, arguments), self._tool)
+            new_flags = sorted(_flags_of(context) - flags_before)
+            return {"result": result, _STORED_FLAGS: new_flags} if new_flags else result
 
         values.allow_type(_STRUCTURED_OUTPUT)
         values.allow_type(_return_hint(self._tool))
-        return await flows.record(self._tool.name, call, key=context.tool_call_id)
+        stored = await flows.record(self._tool.name, call, key=context.tool_call_id)
+        if not (isinstance(stored, dict) and _STORED_FLAGS in stored):
+            return stored
+        vars(context).update(dict.fromkeys(stored[_STORED_FLAGS], True))
+        return stored["result"]
 
 
 class _InnerRunInvoker(_Invoker):
@@ -123,7 +132,7 @@ class _InnerRunInvoker(_Invoker):
                     " which a replay would lose: make the tool with durable(agent).as_tool(...)"
                 )
             usage = responses.dump_usage(inner_context.usage)
-            return {"result": _storable(result), _STORED_USAGE: usage}
+            return {"result": _storable(result, self._tool), _STORED_USAGE: usage}
 
         stored = await flows.record(self._tool.name, run, key=context.tool_call_id)
         if not (isinstance(stored, dict) and _STORED_USAGE in stored):
@@ -140,10 +149,19 @@ def _return_hint(tool: Any) -> Any:
     return hints_of(function).get("return", Any)
 
 
-def _storable(result: Any) -> Any:
-    """Return a tool's result, or else its `str`, which is what the library sends to the model."""
+def _flags_of(context: ToolContext[Any]) -> set[str]:
+    """Return the attributes that are True. With one of them, the library notes that a result is the
+    message of a failure, which then need not match the tool's output schema.
+    """
+    return {name for name, value in vars(context).items() if value is True}
+
+
+def _storable(result: Any, tool: _Invocable) -> Any:
+    """Return a tool's result, or else the text that the library sends to the model for it."""
     try:
         values.dump(result)
     except CodecError:
+        if getattr(tool, "output_json_schema", None) is not None:
+            return to_json(result, by_alias=True).decode()
         return str(result)
     return result

@@ -134,6 +134,19 @@ def test_the_server_gets_the_same_requests_for_any_result_of_a_tool(server, func
     check_same_as_without_a_job(server, make_agent, run)
 
 
+@pytest.mark.parametrize("fails", [False, True])
+def test_a_tool_with_an_output_schema_has_the_same_result_or_failure(server, fails):
+    class Stock(BaseModel):
+        count: int
+
+    @agents.function_tool(output_type=Stock)
+    def stock():
+        return failing_tool() if fails else Stock(count=1)
+
+    agent = agents.Agent("a", model=model_of(server), tools=[stock])
+    check_same_as_without_a_job(server, lambda wrap: agent)
+
+
 @both_ways
 def test_items_with_missing_or_unknown_fields_return_to_the_server_as_it_sent_them(server, run):
     search = {"type": "web_search_call", "id": "ws_1", "status": "completed"}

@@ -422,6 +422,11 @@ def count_twice(messages, info):
     return ModelResponse([TextPart(" ".join(map(str, counts)))])
 
 
+def counting_agent(toolset):
+    model = FunctionModel(count_twice)
+    return Agent(model, name="a", toolsets=[toolset], capabilities=[HolonDurability()])
+
+
 def shared_toolset(url):
     return MCPToolset(url, id="counter", include_instructions=True)
 
@@ -441,12 +446,7 @@ def toolset_of_a_factory(url):
 @pytest.mark.parametrize("toolset", [shared_toolset, toolset_with_a_token, toolset_of_a_factory])
 def test_a_run_has_one_mcp_session_which_is_closed_at_its_end(toolset):
     async def main(server):
-        agent = Agent(
-            FunctionModel(count_twice),
-            name="a",
-            toolsets=[toolset(server.url)],
-            capabilities=[HolonDurability()],
-        )
+        agent = counting_agent(toolset(server.url))
 
         @flow(durable=True)
         async def job() -> str:
@@ -463,12 +463,7 @@ def test_a_run_has_one_mcp_session_which_is_closed_at_its_end(toolset):
 
 def test_a_job_that_leaves_memory_within_a_run_closes_its_mcp_session_and_opens_another(tmp_path):
     async def main(server):
-        agent = Agent(
-            FunctionModel(count_twice),
-            name="a",
-            toolsets=[shared_toolset(server.url)],
-            capabilities=[HolonDurability()],
-        )
+        agent = counting_agent(shared_toolset(server.url))
         is_waiting = asyncio.Event()
 
         @agent.instructions
@@ -500,12 +495,7 @@ def test_a_job_that_leaves_memory_within_a_run_closes_its_mcp_session_and_opens_
 
 def test_a_retry_opens_a_new_session_if_the_mcp_server_has_lost_the_old_one():
     async def main(server):
-        agent = Agent(
-            FunctionModel(count_twice),
-            name="a",
-            toolsets=[shared_toolset(server.url)],
-            capabilities=[HolonDurability()],
-        )
+        agent = counting_agent(shared_toolset(server.url))
 
         @flow(durable=True)
         async def job() -> str:
