@@ -2,8 +2,8 @@
 handles.
 
 All slots of a cell are here, and are few, because an idle actor must be small. Fields that few
-actors need are in `rare_fields`. Only the kernel uses the fields. Other packages use the properties and
-methods of a cell, and the functions of `backlog`.
+actors need are in `rare_fields`. Only the kernel uses the fields. Other packages use the
+properties and methods of a cell, and the functions of `backlog`.
 """
 
 from __future__ import annotations
