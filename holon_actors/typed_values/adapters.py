@@ -11,7 +11,16 @@ import re
 import sys
 import types
 from collections import deque
-from collections.abc import Callable, Container, Generator, Iterable, Iterator, Mapping, MappingView
+from collections.abc import (
+    Callable,
+    Collection,
+    Container,
+    Generator,
+    Iterable,
+    Iterator,
+    Mapping,
+    MappingView,
+)
 from contextlib import suppress
 from dataclasses import is_dataclass
 from datetime import UTC, datetime, timedelta
@@ -184,9 +193,10 @@ _READERS: dict[str, Callable[[Any], Any]] = {
 # Lets a list stay a list under the hint `Iterable[...]`, of which pydantic makes an iterator.
 #
 # An iterator can be read only once, so it could not be stored, sent or passed to a retry. The items
-# of a built-in collection are therefore validated at once. Any other iterable, which may be
-# endless, is still validated while it is read.
+# of a collection are therefore validated at once, or those of a long range or array each time that
+# it is read. Any other iterable, which may be endless, is still validated while it is read.
 
+_EAGER_ITEMS_MAX = 100_000
 _READ_ITEMS = ("list", "tuple", "set", "frozenset", "generator")
 
 
@@ -231,10 +241,33 @@ def _of_union(schema: dict[str, Any]) -> Any:
     return check if reading and reading[0] != "generator" and (as_is or reading[1:]) else None
 
 
+class ValidatedCollection:
+    """A long collection, whose items are validated each time that it is read."""
+
+    def __init__(self, items: Collection[Any], validate: Callable[[Any], Any]) -> None:
+        self._items = items
+        self._validate = validate
+
+    def __len__(self) -> int:
+        return len(self._items)
+
+    def __iter__(self) -> Iterator[Any]:
+        yield from self._validate(self._items)
+
+    def unread_items(self) -> Iterator[Any]:
+        """Return all items, for `lazy_items.with_lists`."""
+        return iter(self)
+
+
 def _iterable(value: Any, validate: Callable[[Any], Any]) -> Any:
     lazy = validate(value)
     if not isinstance(value, list | tuple | set | frozenset | deque | dict | MappingView):
-        return lazy
+        # The progress bar of tqdm is a collection too, although it may wrap an iterator.
+        is_collection = isinstance(value, Collection) and not hasattr(value, "close")
+        if not is_collection or isinstance(value, Iterator):
+            return lazy
+        if len(value) > _EAGER_ITEMS_MAX:
+            return ValidatedCollection(value, validate)
     items = list(lazy)
     if type(value) in (tuple, set, frozenset):  # as a list, a set would get an arbitrary order
         with suppress(TypeError):  # the validated items are not hashable

@@ -19,7 +19,7 @@ from typing import Any
 from holon_actors.util.core_schemas import schemas_in
 
 _ITEMS_MAX = 1_000_000  # of a generator, which may be endless
-_LAZY = ("ValidatorIterator", "SerializationIterator", "LazyReader")
+_LAZY = ("ValidatorIterator", "SerializationIterator", "LazyReader", "ValidatedCollection")
 _REWINDABLE: tuple[type, ...] = (type(iter([])), type(iter(())))
 _SIMPLE = frozenset({type(None), bool, int, float, str, bytes})
 
