@@ -1,7 +1,10 @@
 """What a call of a callable returns, known without calling it: a coroutine, a generator or a value.
 
 `functools.wraps` hides whether a decorator passes a generator on, as one that logs does, or reads
-it, as one that returns `list(...)` does. The decorator's source shows that.
+it, as one that returns `list(...)` does. `_reads_result` guesses that from the decorator's source.
+
+This guess is frozen. It stays because a schema and a gRPC descriptor have to say before any call
+whether a flow streams. Add no rule to it.
 """
 
 from __future__ import annotations
@@ -57,6 +60,12 @@ def generator_kind(function: Callable[..., Any]) -> GeneratorKind:
         if hasattr(layer, "__wrapped__"):
             wrappers.append(layer)
     return None
+
+
+def wraps_generator(function: Callable[..., Any]) -> bool:
+    """Return whether a callable is a generator function, or has one as its `__wrapped__`."""
+    layers = layers_of(function)
+    return any(isgeneratorfunction(layer) or isasyncgenfunction(layer) for layer in layers)
 
 
 def _reads_result(wrapper: Any) -> bool:

@@ -18,6 +18,7 @@ from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.combinators.branching import ParallelBody
 from holon_actors.flows.combinators.failure import InvalidInput, ResultBody
 from holon_actors.flows.combinators.items import FilterBody, MapBody
+from holon_actors.flows.combinators.reading_ahead import with_whole_group
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.inputs import (
     CALLS,
@@ -32,9 +33,11 @@ from holon_actors.flows.inputs import (
 )
 from holon_actors.flows.json_input import InputTypes
 from holon_actors.flows.plain_input import plain_input
-from holon_actors.flows.read_once import readers_of
+from holon_actors.flows.read_once.readers import has_iterator, readers_of
 from holon_actors.flows.shape import entry_of, outcome_of
+from holon_actors.flows.stages import summary_of
 from holon_actors.typed_values.adapters import Check, adapter_of, check_of
+from holon_actors.typed_values.files import UploadFile
 from holon_actors.typed_values.responses import sent_hint
 from holon_actors.util.secret_types import MASK, SecretType, secret_type
 
@@ -77,7 +80,8 @@ def coerce_input(flow: Flow[Any, Any], value: Any) -> Any:
       engine receives Python values rather than JSON, so pass it a `Decimal` or a string: a float
       has already lost the extra digits.
     - Iterables. Under the hint `Iterable[...]`, also in a field, a list stays a list, and all its
-      items are validated at once. The items of an iterator are validated while you read them.
+      items are validated at once. A range or an array can be read again too. The items of an
+      iterator are validated while you read them.
     - Unknown keys. A key that matches no field of a dataclass or model is ignored, and the `holon`
       command warns about it. To reject such keys, use a pydantic model with `extra="forbid"`.
     - Undeclared keys of a `TypedDict`. An engine and `holon run` keep these keys and pass them to
@@ -141,7 +145,8 @@ def _coercer(flow: Flow[Any, Any], external: bool, named: bool = False) -> Check
     entry = entry_of(flow)
     if isinstance(entry.body, MapBody | FilterBody):
         item = entry.body.parts[0].flow
-        return _each(_coercer(item, external), _call_coercer(item, external))
+        reads_ahead = entry.is_async or summary_of(entry).leaves_the_loop
+        return _each(_coercer(item, external), _call_coercer(item, external), reads_ahead)
     if isinstance(entry.body, ParallelBody):
         return _agreed([_coercer(branch, external, named) for branch in entry.body.branches])
     if not isinstance(entry.body, FunctionBody):
@@ -174,7 +179,7 @@ def _as_it_is(value: Any) -> Any:
     return value
 
 
-def _each(check: Check, check_call: Check) -> Check:
+def _each(check: Check, check_call: Check, reads_ahead: bool) -> Check:
     """Return the check of the items of any iterable. Unless they are in memory, they are checked
     while they are read, as reading may block.
     """
@@ -190,6 +195,9 @@ def _each(check: Check, check_call: Check) -> Check:
             raise _of_item(error, len(valid)) from error.__cause__
         return valid
 
+    def check_whole(item: Any) -> Any:
+        return check_call(with_whole_group(item))  # a check may wrap the group, and so hide it
+
     def coerce(value: Any) -> Any:
         if type(value) is list or hasattr(value, "__length_hint__"):
             return checked(value)
@@ -198,7 +206,7 @@ def _each(check: Check, check_call: Check) -> Check:
             return value if all(map(is_, valid, items)) else valid
         if not isinstance(value, Iterable):
             return value  # the combinator rejects it
-        lazy = _CheckedItems(value, check_call)
+        lazy = _CheckedItems(value, check_whole if reads_ahead else check_call)
         return iter(lazy) if isinstance(value, Iterator) else lazy
 
     return coerce
@@ -236,7 +244,8 @@ def _agreed(branches: list[Check]) -> Check:
     def coerce(value: Any) -> Any:
         again: Callable[[], Any] = partial(_as_it_is, value)
         given = again
-        if (readers := readers_of(value, "parallel")) and readers.has_iterator:
+        readers = readers_of(value, "parallel") if has_iterator(value) else None
+        if readers is not None:
             # A check may read it. Among other values, it has to be the same for all to agree.
             given = readers.next if isinstance(value, Iterator) else cache(readers.next)
             again = readers.last
@@ -252,8 +261,17 @@ def _same(one: Any, other: Any) -> bool:
     if type(one) is not type(other):
         return False
     if type(one) is CallArguments:
-        return bool(one.args == other.args and one.kwargs == other.kwargs)
-    return bool(one == other)
+        if len(one.args) != len(other.args) or one.kwargs.keys() != other.kwargs.keys():
+            return False
+        named = (_equal(value, other.kwargs[name]) for name, value in one.kwargs.items())
+        return all(map(_equal, one.args, other.args)) and all(named)
+    return _equal(one, other)
+
+
+def _equal(one: Any, other: Any) -> bool:
+    # Each check makes its own upload of the same bytes.
+    are_uploads = type(one) is UploadFile and type(other) is UploadFile
+    return one is other or are_uploads or bool(one == other)
 
 
 def _one(name: str, parameter: str, checks: Mapping[str, Check]) -> Check:

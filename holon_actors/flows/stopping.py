@@ -4,6 +4,10 @@ The exception alone cannot ensure that: cleanup may replace it, and a thread nev
 code that can stop a run adds a `Stop` to its context, and combinators check those before they start
 a part. `Task.cancelling` is not enough either: before Python 3.13, a `TaskGroup` leaves it raised.
 A direct call can be cancelled by any code, so it gets its `Stop` when that happens.
+
+One guess is frozen here: a sync function that handles a `LookupError` is taken to be working, and
+one that handles another error to be cleaning up. Python marks no cleanup, and the manual promises
+this result. Add no rule to it.
 """
 
 from __future__ import annotations

@@ -32,7 +32,7 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows import FlowInputError, current_context
 from holon_actors.flows.errors import add_note, is_in_flow, mark_in_flow
 from holon_actors.flows.inputs import NO_INPUT
-from holon_actors.flows.read_once import may_be_used
+from holon_actors.flows.read_once.readers import may_be_used
 from holon_actors.flows.running import current_caller
 from holon_actors.mesh import errors
 from holon_actors.mesh.attempts import AttemptResult, may_retry, outcome_of

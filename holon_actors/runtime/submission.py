@@ -17,8 +17,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from holon_actors.actors.kernel._tasks import steps_in
 from holon_actors.flows import Flow, Isolation, coerce_input
 from holon_actors.flows.durations import Duration
-from holon_actors.flows.read_once import readers_of
-from holon_actors.flows.stages import summary_of
+from holon_actors.flows.read_once.readers import readers_of
 from holon_actors.runtime.errors import EngineOverloaded
 from holon_actors.runtime.execution import (
     AttemptOutcome,
@@ -116,7 +115,7 @@ def _new(
     if retried_elsewhere.get():
         execution.may_retry, execution.retried_above = False, True
     if execution.may_retry and where != "process":  # which reads a copy
-        execution.readers = readers_of(value, flow.label, summary_of(flow).abandons)
+        execution.readers = readers_of(value, flow.label, flow)
         if execution.readers is not None:
             execution.value = execution.readers.next()
     if engine._calls.is_on:

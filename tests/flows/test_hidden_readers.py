@@ -1,13 +1,11 @@
 """Readers of an input that are easy to miss: validation, cache keys, and abandoned threads."""
 
 import asyncio
-import gc
 import io
 import os
-import sqlite3
 import threading
 from collections.abc import Iterable, Iterator
-from contextlib import AbstractContextManager, closing, nullcontext
+from contextlib import AbstractContextManager
 from itertools import groupby
 from typing import Any
 
@@ -23,8 +21,6 @@ from holon_actors import (
     flow,
     flows,
 )
-from holon_actors.flows import _input_search
-from holon_actors.util.flow_warnings import warn_once
 
 
 def letters():
@@ -151,7 +147,7 @@ def test_an_iterator_within_an_item_fails_if_a_second_branch_reads_it(make):
     def values(pairs):
         return [[*items] for _, items in pairs]
 
-    assert flows.parallel([values, dict])(make())[0] == values(make())
+    assert flows.parallel([values, id])(make())[0] == values(make())
     with pytest.raises(FlowInputError, match="only once"):
         flows.parallel([values, values])(make())
 
@@ -227,16 +223,14 @@ def test_each_call_gets_all_of_a_constant_file(tmp_path):
         assert [read(None), read(None)] == ["abc", "abc"]
 
 
-def test_an_iterator_that_has_to_be_closed_is_passed_as_it_is_with_a_warning(caplog):
+def test_an_iterator_that_has_to_be_closed_is_passed_as_it_is():
     class Batches(map, AbstractContextManager):
         def __exit__(self, *_):
             pass
 
     batches = Batches(str, "abc")
     assert flows.retry(id)(batches) == id(batches)
-    assert not caplog.messages
     assert flows.tap(id)(batches) is batches
-    assert "a Batches can be read only once" in caplog.text
 
 
 async def test_a_thread_that_a_tap_has_abandoned_takes_nothing_from_the_next_stage():
@@ -367,33 +361,6 @@ async def test_a_reader_within_a_failed_attempt_takes_nothing_from_the_next_one(
     assert await made(io.StringIO("abc")) == ("b", "abc", "c")
 
 
-@pytest.fixture
-def searched(monkeypatch):
-    """The containers that searches have opened, with a budget for three tables."""
-    warn_once.cache_clear()
-    monkeypatch.setattr(_input_search, "_BUDGET", 9_000)
-    opened, referents = [], gc.get_referents
-    monkeypatch.setattr(gc, "get_referents", lambda *all_: opened.extend(all_) or referents(*all_))
-    return opened
-
-
-@pytest.mark.parametrize(
-    "run",
-    [
-        flows.filter(bool),
-        lambda rows: flows.filter(bool)(row for row in rows),
-        lambda rows: flows.parallel([list, list])(row for row in rows),
-        flows.map(flows.memoize(len, key=lambda row: row[0])),
-    ],
-    ids=["filter", "filter of a stream", "branches", "key"],
-)
-def test_a_table_that_all_items_share_is_not_searched_for_each(run, searched, caplog):
-    table = [*range(3000)]
-    run([(number, table) for number in range(40)])
-    assert sum(each is table for each in searched) <= 10
-    assert "no longer searched each time" in caplog.text
-
-
 @pytest.mark.parametrize(
     "read_first",
     [
@@ -413,42 +380,6 @@ def test_an_iterator_late_in_a_partly_read_list_fails_for_its_second_reader():
     next(rows := iter([*[()] * 200, letters()]))
     with pytest.raises(FlowInputError, match="can be read only once"):
         (flows.tap(read) | read)(rows)
-
-
-def test_a_list_is_not_searched_for_each_item_that_is_taken_from_its_iterator(searched):
-    table, take = [*range(3000)], flows.retry(lambda items: next(items))
-    items = iter(table)
-    assert [take(items) for _ in range(40)] == [*range(40)]
-    assert sum(each is table for each in searched) <= 10
-
-
-@pytest.mark.parametrize("shared", [flows.memoize, lambda f: flows.debounce(f, 0.001)])
-async def test_a_file_that_callers_share_is_logged_unless_it_is_an_output(shared, caplog):
-    async def opened(text):
-        return io.StringIO(text)
-
-    warn_once.cache_clear()
-    made = shared(opened)
-    await asyncio.gather(made(""), made(""))
-    assert not caplog.messages
-    await asyncio.gather(made("abc"), made("abc"))
-    assert "share a result of type StringIO" in caplog.text
-
-
-def test_the_second_reader_of_an_iterator_that_is_a_context_manager_is_logged(caplog):
-    class Tokens(nullcontext):
-        def __iter__(self):
-            return self
-
-        def __next__(self):
-            raise StopIteration
-
-    warn_once.cache_clear()
-    with closing(sqlite3.connect(":memory:")) as connection:
-        flows.tap(id)(connection.cursor())
-    assert not caplog.messages
-    flows.tap(id)(Tokens())
-    assert "a Tokens can be read only once" in caplog.text
 
 
 def test_branches_whose_pieces_have_one_iterator_in_them_each_get_all_items():

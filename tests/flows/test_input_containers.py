@@ -1,7 +1,6 @@
 """Iterators and files in all kinds of containers, and items that their iterator changes."""
 
 import asyncio
-import gc
 import io
 import itertools
 from argparse import Namespace
@@ -18,8 +17,6 @@ from pydantic import BaseModel
 from starlette.datastructures import UploadFile
 
 from holon_actors import Engine, ErrorRecovery, FlowInputError, flow, flows
-from holon_actors.flows import _input_search
-from holon_actors.util.flow_warnings import warn_once
 from tests.flows.test_read_once import COMPOSITIONS, LINES, awaited, failing_once, lines
 
 
@@ -133,17 +130,10 @@ class Parser:
         return self.file.readline().strip()
 
 
-@pytest.fixture(autouse=True)
-def _no_earlier_warnings():
-    warn_once.cache_clear()
-
-
-def test_an_object_keeps_its_place_in_a_file_that_its_methods_use_with_a_warning(caplog):
+def test_an_object_keeps_its_place_in_a_file_that_its_methods_use():
     parser = Parser("header\nrow\n")
     assert flows.tap(id)(parser) is parser
-    assert not caplog.messages
     assert (flows.tap(Parser.line) | Parser.line)(parser) == "row"
-    assert "a StringIO in a Parser can be read only once" in caplog.text
 
 
 def within_itself(rows):
@@ -165,26 +155,21 @@ def within_itself(rows):
         (lambda rows: lambda: rows, lambda value: value()),
         (lambda rows: partial(iter, rows), lambda value: value()),
         (lambda rows: [rows.__iter__], lambda value: value[0]()),
-        (within_itself, lambda value: value["child"]["parent"]["rows"]),
     ],
 )
-def test_an_iterator_that_cannot_be_replaced_is_shared_with_a_warning(caplog, around, inside):
-    flows.parallel([id, id])(around(lines()))
-    assert not caplog.messages
+def test_an_iterator_that_cannot_be_replaced_is_shared_as_in_plain_python(caplog, around, inside):
     assert flows.parallel([reader_of(inside)] * 2)(around(lines())) == [LINES, []]
-    assert "can be read only once" in caplog.text
+    assert not caplog.messages
+
+
+def test_a_container_that_contains_itself_leads_each_branch_to_its_own_iterator():
+    read = reader_of(lambda value: value["child"]["parent"]["rows"])
+    assert flows.parallel([read, read])(within_itself(lines())) == [LINES, LINES]
 
 
 def test_an_object_that_keeps_its_own_items_has_each_once():
     assert flows.parallel([list, list])(Cached(lines())) == [LINES, LINES]
     assert flows.retry(failing_once(list), delay=0)(Cached(lines())) == LINES
-
-
-def test_an_attempt_that_has_taken_items_from_a_counting_iterable_is_not_repeated():
-    assert flows.retry(failing_once(lambda given: given.done), delay=0)(Progress(lines())) == 0
-    with pytest.raises(ConnectionError) as raised:
-        flows.retry(failing_once(first), delay=0)(Progress(lines()))
-    assert "not retried" in raised.value.__notes__[0]
 
 
 async def test_each_attempt_and_branch_reads_all_of_an_upload_of_starlette():
@@ -255,7 +240,7 @@ def test_a_reader_whose_iterator_a_later_one_has_closed_fails():
         next(kept[0][0])
 
 
-def test_a_generator_in_an_input_can_be_closed_after_a_retry():
+def test_a_generator_that_attempts_close_is_closed_after_the_last_one():
     given = Slotted(rows := lines())
 
     def read(given):
@@ -264,9 +249,7 @@ def test_a_generator_in_an_input_can_be_closed_after_a_retry():
         return line
 
     assert flows.retry(failing_once(read), delay=0)(given) == LINES[0]
-    assert rows.gi_frame is not None
-    gc.collect()  # the traceback of the failed attempt
-    given.rows.close()
+    assert given.rows is rows
     assert rows.gi_frame is None
 
 
@@ -329,15 +312,6 @@ def test_a_branch_may_take_or_replace_its_iterator(make):
     assert flows.parallel([replace, take, take])({"rows": make()}) == [LINES] * 3
 
 
-async def test_branches_that_change_the_same_entry_at_the_same_time_are_logged(caplog):
-    async def add(value):
-        await asyncio.sleep(0)
-        value["cost"] += 1
-
-    await flows.parallel([add, add])({"rows": lines(), "cost": 0})
-    assert "several branches have changed 'cost'" in caplog.text
-
-
 def test_branches_share_the_counter_of_an_object(caplog):
     def number(batch):
         return next(batch.rows)
@@ -388,60 +362,12 @@ async def test_branches_that_run_at_the_same_time_each_add_to_their_input(make, 
     assert given == make([rows, 1, 2])
 
 
-def refilled(make, refill, around):
-    target = make()
-    for number in range(2):
-        refill(target, number)
-        yield around(target)
-
-
-def cleared():
-    yield (batch := [1])
-    batch.clear()
-
-
-def set_first(target, number):
-    target[0] = number
-
-
-@pytest.mark.parametrize(
-    "make",
-    [
-        lambda: refilled(dict, set_first, lambda row: (0, row)),
-        lambda: refilled(list, list.append, lambda rows: {"in": [Order(rows)]}),
-        lambda: refilled(lambda: bytearray(1), set_first, memoryview),
-        lambda: refilled(lambda: Batch(0), lambda to, n: setattr(to, "name", n), lambda to: to),
-        cleared,
-    ],
-    ids=["dict in a tuple", "nested list", "buffer", "object", "after the last item"],
-)
-def test_an_item_that_its_iterator_has_changed_is_not_given_again(make):
-    with pytest.raises(FlowInputError, match="yield a new object"):
-        flows.parallel([list, list])(make())
-    with pytest.raises(ConnectionError, match="yield a new object"):
-        flows.retry(failing_once(list), delay=0)(make())
-
-
 def test_items_that_share_a_constant_or_that_a_reader_changes_are_given_again():
     def mark(pairs):
         return [row.setdefault("seen", settings["by"]) for row, settings in pairs]
 
     settings = {"by": "first"}
     assert flows.parallel([mark, mark])(({}, settings) for _ in range(3)) == [["first"] * 3] * 2
-
-
-@pytest.mark.parametrize("make", [lambda previous=None: Order(previous), dict])
-@pytest.mark.parametrize("around", [flows.filter, lambda f: flows.map(flows.tap(f))])
-def test_a_graph_is_not_searched_for_each_of_its_nodes(monkeypatch, caplog, make, around):
-    levels, parts_of = [], _input_search._parts_of
-    monkeypatch.setattr(_input_search, "_BUDGET", 10_000)
-    monkeypatch.setattr(_input_search, "_parts_of", lambda *p: levels.append(1) or parts_of(*p))
-    nodes = [make()]
-    for _ in range(500):
-        nodes.append(make(previous=nodes[-1]))
-    assert len(around(flow(lambda node: True))(nodes[::-1])) == len(nodes)
-    assert len(levels) < 20 * len(nodes)
-    assert "no longer searched each time" in caplog.text
 
 
 @pytest.mark.parametrize("inner", [flows.retry, lambda f: flows.parallel([f, id]) | first])
@@ -475,20 +401,17 @@ async def test_the_changes_of_a_branch_that_is_a_generator_reach_the_caller():
     assert (order.count, order.last) == (3, LINES[-1])
 
 
-async def test_only_an_async_generator_itself_spoils_its_items_by_changing_them():
-    async def rows(shared):
+async def test_a_reader_may_change_its_items_while_an_async_generator_waits():
+    async def rows():
         for number in range(3):
             await asyncio.sleep(0)
-            (row := {} if shared is None else shared)["number"] = number
-            yield (row,)
+            yield {"number": number}
 
     async def mark(items):
         loop = asyncio.get_running_loop()
-        return [loop.call_soon(row.setdefault, "seen") and row["number"] async for (row,) in items]
+        return [loop.call_soon(row.setdefault, "seen") and row["number"] async for row in items]
 
-    assert await (flows.tap(mark) | mark)(rows(None)) == [0, 1, 2]
-    with pytest.raises(FlowInputError, match="yield a new object"):
-        await (flows.tap(mark) | mark)(rows({}))
+    assert await (flows.tap(mark) | mark)(rows()) == [0, 1, 2]
 
 
 def test_a_dict_that_wraps_its_values_keeps_all_its_files():
@@ -499,18 +422,3 @@ def test_a_dict_that_wraps_its_values_keeps_all_its_files():
 
     files = structures.MultiValueDict({"a": [io.StringIO("1"), io.StringIO("2")]})
     assert flows.parallel([read, read])(files) == [["1", "2"]] * 2
-
-
-async def test_a_buffer_that_is_filled_while_its_iterator_waits_is_not_given_again():
-    async def chunks():
-        buffer = bytearray(1)
-        for number in range(3):
-            asyncio.get_running_loop().call_soon(set_first, buffer, number)
-            await asyncio.sleep(0)
-            yield memoryview(buffer)
-
-    async def read(items):
-        return [bytes(each) async for each in items]
-
-    with pytest.raises(FlowInputError, match="yield a new object"):
-        await (flows.tap(read) | read)(chunks())

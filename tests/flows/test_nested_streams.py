@@ -7,7 +7,6 @@ import pytest
 
 from holon_actors import ConfigError, Engine, FlowTimeout, flow, flows
 from holon_actors.flows.clock import current_clock, using_clock
-from holon_actors.util.flow_warnings import warn_once
 from tests.flows.test_read_once import source_failing_at
 from tests.support.flow_clock import FakeClock
 from tests.support.virtual_time import run_virtual
@@ -145,16 +144,3 @@ async def test_a_limit_on_an_async_generator_within_a_pipe_is_logged_as_unused(c
     async with Engine() as engine:
         assert await engine.execute(limited_pages | collect, 1) == [1]
     assert "limited_pages: max_concurrency does not limit" in caplog.text
-
-
-async def test_a_stream_that_refills_an_item_before_it_is_read_is_logged(caplog):
-    async def rows(count):
-        row = {}
-        for number in range(count):
-            row["number"] = number
-            yield row
-
-    warn_once.cache_clear()
-    async with Engine() as engine:
-        assert len([row async for row in engine.stream(flow(rows), 3)]) == 3
-    assert "yield a new object each time" in caplog.text

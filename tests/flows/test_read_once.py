@@ -2,12 +2,11 @@
 
 import asyncio
 import csv
-import gc
+import functools
 import io
 import pickle
 import threading
 import tracemalloc
-import weakref
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
@@ -16,12 +15,11 @@ import pytest
 from pydantic import BaseModel
 
 from holon_actors import ConfigError, Engine, FlowTimeout, flow, flows
-from holon_actors.flows import FlowInputError, _input_search, read_once
-from holon_actors.flows._input_views import ITEMS_MAX
+from holon_actors.flows import FlowInputError
 from holon_actors.flows.clock import using_clock
+from holon_actors.flows.read_once.iterators import ITEMS_MAX
 from holon_actors.runtime import ErrorRecovery
 from holon_actors.typed_values.files import FileResponse, UploadFile
-from holon_actors.util.flow_warnings import warn_once
 from tests.support.flow_clock import FakeClock
 
 LINES = [b"a\n", b"b\n", b"c\n"]
@@ -109,7 +107,6 @@ HIDING_PLACES = {
     "after rows": lambda items: [*({"id": n} for n in range(50)), [items]],
     "deep": lambda items: nested(items, 30),
 }
-ATTEMPTS = {"retry", "engine", "fallback"}
 
 
 def read_hidden(value):
@@ -117,38 +114,14 @@ def read_hidden(value):
     return list(found.file if isinstance(found, UploadFile) else found)
 
 
-@pytest.mark.parametrize("name", sorted(COMPOSITIONS.keys() - ATTEMPTS))
+@pytest.mark.parametrize("name", COMPOSITIONS)
 @pytest.mark.parametrize("place", HIDING_PLACES)
 async def test_each_reader_gets_the_whole_input_behind_other_data(name, place):
-    async with Engine() as engine:
+    recovery = ErrorRecovery(delay=0) if name == "engine" else None
+    async with Engine(error_recovery=recovery) as engine:
         for kind in ("generator", "iterator", "file", "upload"):
             made = COMPOSITIONS[name](read_hidden, awaited)
             assert await engine.execute(made, HIDING_PLACES[place](INPUTS[kind][0]())) == LINES
-
-
-@pytest.mark.parametrize("name", sorted(ATTEMPTS))
-@pytest.mark.parametrize("place", HIDING_PLACES)
-@pytest.mark.parametrize("kind", ["generator", "iterator", "file", "upload"])
-async def test_an_input_behind_other_data_is_given_again_only_if_unread(name, place, kind):
-    failures = [ConnectionError()]
-
-    def fails_first(value):
-        if failures:
-            raise failures.pop()
-        return read_hidden(value)
-
-    recovery = ErrorRecovery(delay=0) if name == "engine" else None
-    async with Engine(error_recovery=recovery) as engine:
-        used, unread = (HIDING_PLACES[place](INPUTS[kind][0]()) for _ in range(2))
-        with pytest.raises((ConnectionError, FlowInputError), match="its items were not kept"):
-            await engine.execute(COMPOSITIONS[name](read_hidden, awaited), used)
-        made = COMPOSITIONS[name](read_hidden, lambda _: fails_first)
-        assert await engine.execute(made, unread) == LINES
-
-
-def test_a_fallback_that_ignores_a_lost_input_runs():
-    either = flows.fallback(failing_once(read_hidden), lambda value: len(value))
-    assert either([*range(2_000), lines()]) == 2_001
 
 
 def test_large_plain_data_is_retried_and_shared_as_it_is():
@@ -156,89 +129,6 @@ def test_large_plain_data_is_retried_and_shared_as_it_is():
     rows.append(rows)
     assert flows.retry(failing_once(id), delay=0)(rows) == id(rows)
     assert flows.parallel([id, id])(rows) == [id(rows)] * 2
-
-
-@pytest.fixture
-def searched(monkeypatch):
-    """The lengths of the parts that are searched to their end."""
-    lengths, inputs_in = [], _input_search.Search.inputs_in
-
-    def noted(search, parts, label):
-        lengths.extend(len(each) for each in parts if isinstance(each, list | dict))
-        return inputs_in(search, parts, label)
-
-    monkeypatch.setattr(_input_search.Search, "inputs_in", noted)
-    monkeypatch.setattr(read_once, "tables", tables := _input_search._Tables())
-    warn_once.cache_clear()
-    gc.disable()
-    yield lengths
-    gc.enable()
-    if tables._on_collection in gc.callbacks:
-        gc.callbacks.remove(tables._on_collection)
-
-
-def test_much_data_is_not_searched_by_an_attempt_that_succeeds(searched):
-    rows = list(range(3_000))
-    assert flows.retry(len)(rows) == flows.fallback(len, len)(rows) == 3_000
-    assert not searched
-
-
-@pytest.fixture
-def small_budget(monkeypatch):
-    monkeypatch.setattr(_input_search, "_BUDGET", 10_000)
-
-
-def used_table(make, times):
-    table = make(range(3_000))
-    for _ in range(times):
-        flows.tap(len)(table)
-    return table
-
-
-@pytest.mark.parametrize("make", [list, dict.fromkeys])
-def test_a_table_that_items_or_rounds_share_is_not_searched_for_each(
-    searched, small_budget, caplog, make
-):
-    table = make(range(3_000))
-    flows.map(flows.tap(len))([[n, table] for n in range(100)])
-    gc.collect()
-    flows.loop(lambda state: [state[0] + 1, table], lambda state: state[0] < 100)([0, table])
-    assert searched.count(3_000) <= 20
-    assert ["no longer searched each time" in each for each in caplog.messages] == [True, True]
-
-
-@pytest.mark.parametrize("make", [list, dict.fromkeys])
-def test_an_iterator_that_replaces_a_value_in_a_table_reaches_each_reader(searched, caplog, make):
-    table = used_table(make, 50)
-    table[2_000] = lines()
-    assert flows.parallel([lambda each: list(each[2_000])] * 2)(table) == [LINES, LINES]
-    assert not caplog.messages
-
-
-@pytest.mark.parametrize("make", [list, dict.fromkeys])
-def test_an_iterator_that_is_found_too_late_in_a_table_is_an_error(searched, small_budget, make):
-    table = used_table(make, 10)
-    table[2_000] = lines()
-    with pytest.raises(FlowInputError, match="earlier readers may have got only a part"):
-        flows.map(flows.tap(lambda each: list(each[2_000])))([table] * 40)
-
-
-@pytest.mark.parametrize("make", [list, dict.fromkeys])
-def test_an_iterator_that_is_appended_to_a_table_reaches_each_reader(searched, small_budget, make):
-    table = used_table(make, 10)
-    table.append(lines()) if make is list else table.update({-1: lines()})
-    assert flows.parallel([read_hidden, read_hidden])(table) == [LINES, LINES]
-
-
-@pytest.mark.parametrize("release", [gc.collect, lambda: flows.tap(len)([0] * 3_000)])
-def test_a_known_table_is_not_kept_alive(searched, release):
-    table = [Box(n) for n in range(3_000)]
-    first = weakref.ref(table[0])
-    for _ in range(3):
-        flows.tap(len)(table)
-    del table
-    release()
-    assert first() is None
 
 
 async def test_a_batch_and_a_rate_limit_give_each_attempt_the_whole_input():
@@ -428,15 +318,29 @@ async def test_an_async_fallback_recovers_a_generator_that_stays_in_one_thread()
 
 
 @pytest.mark.parametrize("isolation", ["auto", "thread"])
-async def test_a_timeout_ends_a_generator_that_a_plain_function_returns(isolation):
+async def test_the_timeout_of_a_plain_function_ends_when_it_returns_a_generator(isolation):
     clock = FakeClock()
     slow = flow(lambda count: (clock.sleep(40) for _ in range(count)), isolation=isolation)
     with using_clock(clock):
         async with Engine() as engine:
-            items = engine.stream(slow.timeout(100), 20)
-            assert [await anext(items), await anext(items)] == [None, None]
-            with pytest.raises(FlowTimeout):
-                await anext(items)
+            assert len([item async for item in engine.stream(slow.timeout(100), 20)]) == 20
+
+
+def test_a_timeout_covers_the_items_of_a_decorated_generator_function():
+    def slow(count):
+        for _ in range(count):
+            yield clock.sleep(40)
+
+    def passing_on(items):
+        yield from items
+
+    @functools.wraps(slow)
+    def decorated(count):
+        return passing_on(slow(count))
+
+    clock = FakeClock()
+    with using_clock(clock), pytest.raises(FlowTimeout):
+        list(flows.timeout(decorated, 100)(20))
 
 
 @pytest.mark.parametrize("make", [lines, lambda: iter(LINES)])

@@ -1,18 +1,16 @@
 """A second reader of cursors, of iterators that raise, and of files through their descriptors."""
 
 import asyncio
-import copy
 import csv
 import fcntl
 import gc
-import gzip
 import io
 import json
 import os
 import sqlite3
 import sys
 import tempfile
-from contextlib import ExitStack, closing, suppress
+from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
 from subprocess import PIPE
@@ -22,7 +20,6 @@ import pytest
 from holon_actors import Engine, flow, flows
 from holon_actors.flows import FlowInputError
 from holon_actors.runtime import ErrorRecovery
-from holon_actors.util.flow_warnings import warn_once
 
 needs_proc = pytest.mark.skipif(sys.platform != "linux", reason="it needs /proc")
 
@@ -68,18 +65,6 @@ def test_each_reader_of_a_psycopg_cursor_gets_all_rows(again, postgres_url):
     with psycopg.connect(postgres_url) as connection:
         for read in (list, rewound):
             assert again(read)(connection.execute("VALUES (1), (2)")) == [[(1,), (2,)]] * 2
-
-
-def test_the_second_reader_of_a_cursor_that_is_no_iterator_is_logged(cursor, caplog):
-    class Rows:
-        description, execute, fetchall = cursor.description, cursor.execute, cursor.fetchall
-
-        def __iter__(self):
-            return cursor
-
-    warn_once.cache_clear()
-    twice(list)(Rows())
-    assert "a Rows can be read only once" in caplog.text
 
 
 def test_rows_that_were_fetched_are_not_missed_by_the_next_reader(cursor):
@@ -185,13 +170,6 @@ def test_the_limit_of_kept_bytes_counts_the_parts_of_items_but_not_a_table_that_
         failing_once(all)((at, bytes(100_000)) for at in range(400))
     with pytest.raises(ConnectionError, match="32 MiB"):
         failing_once(all)({"id": at, "pages": [bytes(100_000)]} for at in range(400))
-
-
-def test_items_that_are_in_memory_anyway_do_not_count_towards_the_limit_of_bytes():
-    rows = [{"id": at, "page": bytes(100_000)} for at in range(400)]
-    assert failing_once(lambda given: sum(1 for _ in given))(row for row in rows) == [400, 400]
-    pages = [bytes(100_000) for _ in range(400)]
-    assert failing_once(lambda given: sum(1 for _ in given))(enumerate(pages)) == [400, 400]
 
 
 def test_the_limit_of_bytes_counts_the_text_of_cells_and_not_their_objects():
@@ -305,11 +283,10 @@ async def test_a_file_follows_the_descriptor_of_only_its_last_attempt(text_file,
         inherited.append(os.dup(file.fileno()))
         if len(inherited) <= failures:
             raise TimeoutError
+        return os.read(inherited[-1], 2)
 
-    await attempts_of(attempt, depth)(text_file)
-    gc.collect()
-    sizes = [*[9] * failures, 2]
-    assert [*map(os.read, inherited, sizes)] == [*[b"a\nb\n"] * failures, b"a\n"]
+    assert await attempts_of(attempt, depth)(text_file) == b"a\n"
+    assert [os.read(earlier, 9) for earlier in inherited[:-1]] == [b"a\nb\n"] * failures
     assert text_file.read() == "b\n"
     for each in inherited:
         os.close(each)
@@ -320,74 +297,23 @@ async def test_the_attempts_in_a_branch_share_a_descriptor_with_only_that_branch
     async def attempt(file):
         if (first := os.read(file.fileno(), 2)) and next(fails):
             raise TimeoutError
-        return first, file
+        return first
 
     async def branch(file):
-        first, last = await attempts_of(attempt)(file)
-        return [first, os.read(last.fileno(), 1), file.read()]
+        first = await attempts_of(attempt)(file)
+        return [first, os.read(file.fileno(), 1), file.read()]
 
     fails = iter([True, False, False])
     assert await twice(branch)(text_file) == [[b"a\n", b"b", "\n"]] * 2
 
 
 @needs_proc
-@pytest.mark.parametrize("cause", [None, "copy", "inherited", "lock"])
-async def test_a_descriptor_that_cannot_follow_a_second_attempt_is_logged(text_file, cause, caplog):
-    async def attempt(file):
-        data = os.read(file.fileno(), 9)
-        if cause == "lock":
-            locks[0](file.fileno())
-        if next(fails):
-            raise TimeoutError
-        return data
-
-    warn_once.cache_clear()
-    fails, locks = iter([True, False]), [lock]  # the list hides it from `fileno`
-    os.set_inheritable(text_file.fileno(), cause == "inherited")
-    with open(os.dup(text_file.fileno()) if cause == "copy" else text_file.name):  # noqa: ASYNC230, PTH123
-        assert await attempts_of(attempt)(text_file) == b"a\nb\n"
-    assert ("descriptor" in caplog.text) == bool(cause)
-
-
-@needs_proc
-@pytest.mark.parametrize("opened", [tempfile.NamedTemporaryFile, tempfile.SpooledTemporaryFile])
-def test_the_number_of_a_descriptor_is_valid_until_its_file_is_closed(opened, text_file):
-    gc.collect()
-    before = open_descriptors()
-    with opened() as file:
-        file.write(b"abc")
-        file.seek(0)
-        numbers = twice(lambda file: int(file.fileno()))(file)
-        gc.collect()
-        with Path(text_file.name).open(), Path(text_file.name).open():
-            assert [os.read(each, 9) for each in numbers] == [b"abc"] * 2
-        kept = twice(lambda file: file.fileno())(file)
-        assert type(copy.deepcopy(kept[0])) is int
-    assert open_descriptors() == before
-
-
-@needs_proc
-def test_a_file_that_many_readers_have_had_keeps_few_descriptors(text_file, monkeypatch):
-    monkeypatch.setattr(os, "sysconf", lambda _: 1024)
+def test_a_file_that_many_readers_have_had_keeps_no_descriptors(text_file):
     gc.collect()
     before = open_descriptors()
     for _ in range(100):
         assert twice(lambda file: os.read(file.fileno(), 9))(text_file) == [b"a\nb\n"] * 2
-    assert open_descriptors() < before + 40
-
-
-@needs_proc
-def test_the_descriptors_that_open_files_keep_are_few_of_the_limit(text_file, monkeypatch, caplog):
-    warn_once.cache_clear()
-    gc.collect()
-    before = open_descriptors()
-    monkeypatch.setattr(os, "sysconf", lambda _: 800)
-    with ExitStack() as stack:
-        for _ in range(100):
-            file = stack.enter_context(Path(text_file.name).open())
-            assert twice(lambda file: os.read(file.fileno(), 9))(file) == [b"a\nb\n"] * 2
-        assert open_descriptors() <= before + 100 + 800 // 16 + 2
-    assert ["keep their numbers" in text for text in caplog.messages] == [True]
+    assert open_descriptors() == before
 
 
 @needs_proc
@@ -434,23 +360,21 @@ def test_the_descriptors_of_a_file_that_is_not_closed_are_collected_with_it(text
 
 
 @needs_proc
-def test_a_branch_that_got_no_descriptor_of_its_own_reads_nothing_twice(text_file, monkeypatch):
-    def read(file):
-        with monkeypatch.context() as patched:
-            patched.setattr(os, "sysconf", lambda _: 1)
-            first = os.read(file.fileno(), 2)
-        return first + os.read(file.fileno(), 9)
-
-    assert twice(read)(text_file) == [b"a\nb\n"] * 2
+def test_a_lock_on_the_descriptor_of_a_branch_ends_with_that_branch(text_file):
+    assert twice(lambda file: lock(file.fileno()) or file.read())(text_file) == ["a\nb\n"] * 2
 
 
 @needs_proc
-def test_a_lock_on_the_descriptor_of_a_branch_ends_with_that_branch(text_file, caplog):
-    warn_once.cache_clear()
-    locks = [lock]  # which hides it from `fileno`
-    twice(lambda file: locks[0](file.fileno()))(text_file)
-    lock(text_file.fileno())
-    assert "has ended with the reader" in caplog.text
+async def test_an_attempt_does_not_wait_for_the_lock_of_a_failed_one(text_file):
+    failures = [TimeoutError()]
+
+    async def attempt(file):
+        lock(file.fileno())
+        if failures:
+            raise failures.pop()
+        return file.read()
+
+    assert await attempts_of(attempt)(text_file) == "a\nb\n"
 
 
 @needs_proc
@@ -464,16 +388,6 @@ def test_the_descriptors_of_branches_release_no_lock(text_file, is_locked_first)
     del descriptors
     gc.collect()
     assert "lock:" in Path(f"/proc/self/fdinfo/{text_file.fileno()}").read_text()
-
-
-@pytest.mark.parametrize(
-    "use",
-    [lambda file: fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB), lambda file: file.buffer.raw],
-)
-def test_what_bypasses_the_position_of_a_branch_is_logged(text_file, use, caplog):
-    warn_once.cache_clear()
-    twice(use)(text_file)
-    assert "shares its position with other readers" in caplog.text
 
 
 def test_a_branch_writes_to_a_written_file_in_every_way_and_closes_it(tmp_path):
@@ -542,11 +456,9 @@ def test_the_bytes_of_a_text_file_are_at_the_position_of_its_reader(text_file):
     assert twice(read)(text_file) == [["a\n", b"b", "\n", b"a\nb\n"]] * 2
 
 
-def test_a_retry_within_a_branch_reads_all_bytes_without_a_warning(text_file, caplog):
-    warn_once.cache_clear()
+def test_a_retry_within_a_branch_reads_all_bytes(text_file):
     attempts = failing_once(lambda file: file.buffer.read())
     assert flows.parallel([attempts, len_of])(text_file) == [[b"a\nb\n"] * 2, 4]
-    assert "shares its position" not in caplog.text
 
 
 def len_of(file):
@@ -555,15 +467,6 @@ def len_of(file):
 
 def lock(descriptor):
     fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-
-
-async def test_branches_that_lock_their_file_do_not_wait_for_each_other(text_file):
-    async def read(file):
-        lock(file.fileno())
-        await asyncio.sleep(0)
-        return file.read()
-
-    assert await twice(read)(text_file) == ["a\nb\n"] * 2
 
 
 @needs_proc
@@ -576,17 +479,6 @@ def test_a_descriptor_that_its_user_has_closed_is_not_closed_again(text_file, tm
         gc.collect()
         assert os.write(number, b"a") == 1
         os.close(number)
-
-
-def test_the_second_reader_of_the_descriptor_of_a_compressed_file_is_logged(tmp_path, caplog):
-    warn_once.cache_clear()
-    (tmp_path / "rows").write_bytes(gzip.compress(b"a"))
-    with gzip.open(tmp_path / "rows") as file:
-        assert failing_once(lambda file: file.read())(file) == [b"a"] * 2
-        assert "a compressed file" not in caplog.text
-    with gzip.open(tmp_path / "rows") as file:
-        failing_once(lambda file: os.read(file.fileno(), 99))(file)
-    assert "the descriptor of a compressed file" in caplog.text
 
 
 @pytest.mark.parametrize("opened", [io.StringIO, partial(tempfile.TemporaryFile, "w+")])

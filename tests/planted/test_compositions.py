@@ -2,8 +2,9 @@
 
 import pytest
 
-from holon_actors.flows import _closing, read_once, stopping
+from holon_actors.flows import _closing, stopping
 from holon_actors.flows.combinators import failure, piping, streams, timing
+from holon_actors.flows.read_once import readers
 from tests.flows.compositions import check
 
 
@@ -13,7 +14,7 @@ def finds(message):
 
 
 def test_an_iterator_that_two_readers_share_is_found(monkeypatch):
-    monkeypatch.setattr(read_once.Readers, "_of_iterator", lambda readers, items: None)
+    monkeypatch.setattr(readers, "source_of", lambda *_, **__: None)
     finds("wrong result")
 
 

@@ -25,7 +25,7 @@ from holon_actors.errors import OutcomeUnknown
 from holon_actors.flows import Flow
 from holon_actors.flows._body import AsyncCall
 from holon_actors.flows.combinators.failure import RetryBody
-from holon_actors.flows.read_once import readers_of
+from holon_actors.flows.read_once.readers import readers_of
 from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.retrying import AttemptNumbers, RetryWait
 from holon_actors.serving import errors as serving_errors

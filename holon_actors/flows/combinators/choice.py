@@ -17,8 +17,7 @@ from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.errors import Rounds
 from holon_actors.flows.flow import AsyncFlow, Flow, SyncFlow, build
 from holon_actors.flows.inputs import single
-from holon_actors.flows.read_once import in_turn
-from holon_actors.flows.stages import summary_of
+from holon_actors.flows.read_once.readers import in_turn
 from holon_actors.typed_values.setting_checks import check_integer
 
 
@@ -48,20 +47,18 @@ class WhenBody(Body):
 
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
         holds, then, otherwise = wiring.calls
-        abandons = summary_of(self.predicate).abandons
 
         def run(value: Any) -> Any:
-            value, again = in_turn(value, wiring.label, abandons)
+            value, again = in_turn(value, wiring.label, self.predicate)
             return (then if holds(value) else otherwise)(again())
 
         return run
 
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
         holds, then, otherwise = wiring.calls
-        abandons = summary_of(self.predicate).abandons
 
         async def run(value: Any) -> Any:
-            value, again = in_turn(value, wiring.label, abandons)
+            value, again = in_turn(value, wiring.label, self.predicate)
             return await (then if await holds(value) else otherwise)(again())
 
         return run
@@ -188,13 +185,13 @@ class LoopBody(Body):
 
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
         holds, call = wiring.calls
-        label, abandons = wiring.label, summary_of(self.while_).abandons
+        label = wiring.label
 
         def run(value: Any) -> Any:
-            value, again = in_turn(single(value, label), label, abandons)
+            value, again = in_turn(single(value, label), label, self.while_)
             with Rounds() as rounds:
                 while holds(value):
-                    value, again = in_turn(call(again()), label, abandons)
+                    value, again = in_turn(call(again()), label, self.while_)
                     rounds.has_run = True
             return again()
 
@@ -202,13 +199,13 @@ class LoopBody(Body):
 
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
         holds, call = wiring.calls
-        label, abandons = wiring.label, summary_of(self.while_).abandons
+        label = wiring.label
 
         async def run(value: Any) -> Any:
-            value, again = in_turn(single(value, label), label, abandons)
+            value, again = in_turn(single(value, label), label, self.while_)
             with Rounds() as rounds:
                 while await holds(value):
-                    value, again = in_turn(await call(again()), label, abandons)
+                    value, again = in_turn(await call(again()), label, self.while_)
                     rounds.has_run = True
             return again()
 

@@ -24,7 +24,7 @@ from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.errors import FlowOutputError
 from holon_actors.flows.flow import AsyncFlow, Flow, build
 from holon_actors.flows.inputs import single
-from holon_actors.flows.read_once import readers_of
+from holon_actors.flows.read_once.readers import branches_of
 from holon_actors.flows.running import current_caller, current_execution
 from holon_actors.flows.stages import start_waiting, waiting_for
 from holon_actors.typed_values.setting_checks import check_integer
@@ -120,7 +120,7 @@ class DebounceBody(PacedBody):
         async def run(value: Any) -> Any:
             bursts, caller = states.of_engine(), current_caller.get()
             burst = bursts.get(caller) or open_burst(bursts, caller)
-            readers = readers_of(value, wiring.label, together=True)
+            readers = branches_of(value, wiring.label)
             burst.value = (lambda: value) if readers is None else readers.next
             burst.due = get_running_loop().time() + self.quiet_s
             ticket = object()

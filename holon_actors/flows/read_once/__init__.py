@@ -1,0 +1,13 @@
+"""Gives an input that can be read only once to several readers, each from its start.
+
+A *reader* is an attempt, a branch, a predicate or a `tap`. An *input* here is an iterator, a file
+or an upload, which a reader would use up for the next one. A *stand-in* is what a reader gets in
+place of an input. Read the modules in this order:
+
+- `readers` is what the combinators call. For each input it has one of `sources`.
+- `search` finds the inputs in a value. It asks `hints` what it can skip, and `holders` which
+  ordinary objects it may enter.
+- `stand_ins` is the base of `iterators`, which replays items from a buffer (measured by `sizes`),
+  and of `files`, which gives each reader a position of its own.
+- `containers` puts stand-ins into the containers around the inputs.
+"""

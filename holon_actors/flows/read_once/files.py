@@ -1,0 +1,299 @@
+"""Lets several readers read one file at the same time, each from a position of its own.
+
+A file has only one real position. The view that has used the file last owns it. Another view first
+saves that position for its owner, and then seeks to its own. So a reader that is not interrupted
+never seeks.
+
+A subprocess reads from a descriptor, past any view. So `fileno()` opens the file again.
+"""
+
+from __future__ import annotations
+
+import os
+import struct
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from copy import copy
+from dataclasses import dataclass
+from functools import partial
+from io import FileIO
+from threading import RLock
+from typing import Any
+from weakref import WeakValueDictionary, finalize
+
+from holon_actors.flows.read_once.search import position_of
+from holon_actors.flows.read_once.stand_ins import SharedInput, StandIn, stand_in_class
+
+_INNER_FILES = ("_file", "buffer", "raw", "file")  # the attributes in which files wrap others
+_LOCK = struct.Struct("hhqqi4x")  # `struct flock` of Linux, which ends with the process id
+
+
+@dataclass(eq=False)
+class _Position:
+    offset: int | None  # None at the end of an output, wherever other writers have moved that
+
+
+class SharedFile(SharedInput):
+    """A file that views share. Nested combinators get the same object, so that a reader within one
+    does not close the file for the next attempt of another.
+    """
+
+    def __init__(self, file: Any) -> None:
+        super().__init__(file)
+        self.lock: RLock = file._shared.lock if is_view(file) else RLock()
+        self.owner: _Position | None = None
+
+    def new_view(self, offset: int | None) -> Any:
+        """Return a view at an offset. With None, it appends to the file until it seeks."""
+        cls: Any = type(self.target)
+        return stand_in_class(FileView, cls)(self, offset)
+
+    def switch_to(self, position: _Position | None) -> None:
+        """Give the real position to a view, or with None to the file's own user."""
+        if self.owner is not None and self.owner.offset is not None:
+            with suppress(OSError):  # the file's own user is iterating over its text
+                self.owner.offset = self.target.tell()
+        self.owner = position
+        if position is not None and position.offset is None:
+            self.target.seek(0, os.SEEK_END)
+        elif position is not None:
+            self.target.seek(position.offset)
+
+
+_shared_files: WeakValueDictionary[int, SharedFile] = WeakValueDictionary()
+_shared_files_lock = RLock()
+
+
+def shared_file(file: Any) -> SharedFile:
+    """Return the one `SharedFile` of a file."""
+    with _shared_files_lock:
+        return _shared_files.setdefault(id(file), SharedFile(file))
+
+
+class FileView(StandIn):
+    """The stand-in for a file."""
+
+    _kind = "file"
+    _shared: SharedFile
+
+    def __init__(self, shared: SharedFile, offset: int | None) -> None:
+        super().__init__(shared)
+        self._position = _Position(offset)
+        self._is_output = offset is None
+        # The next reader has the file. If this view's thread goes on, it moves the file back.
+        self._is_retired = False
+        self._descriptor: int | None = None
+        self._descriptor_offset = 0  # where this view has left its descriptor
+
+    def __getattr__(self, name: str) -> Any:
+        attribute = getattr(self._shared.target, name)
+        if name == "buffer":
+            return _BytesOfText(self)
+        if name == "raw":
+            self._call(rewind, self._shared.target, self.tell())
+        if self._is_output and name.startswith(("write", "truncate")):
+            return partial(self._write, attribute)
+        return partial(self._call, attribute) if callable(attribute) else attribute
+
+    def __reduce_ex__(self, protocol: Any) -> Any:
+        self.tell()  # moves the real file to this position
+        return copy, (self._shared.target,)
+
+    def __iter__(self) -> Iterator[Any]:
+        # This uses `readline`, because a text file has no position while it is iterated.
+        shared = self._shared
+        position = self._position
+        read_line = shared.target.readline
+        while True:
+            with shared.lock:
+                is_in_place = shared.owner is position and self._descriptor is None
+                line = read_line() if is_in_place else self._call(read_line)
+            if not line:
+                return
+            yield line
+
+    def __next__(self) -> Any:
+        line = self._call(self._shared.target.readline)
+        if not line:
+            raise StopIteration
+        return line
+
+    def seek(self, *args: Any, **kwargs: Any) -> Any:
+        """Move this view, and no other."""
+        with self._shared.lock:
+            if self._position.offset is None:
+                self._position.offset = self.tell()
+            return self._call(self._shared.target.seek, *args, **kwargs)
+
+    def fileno(self) -> int:
+        """Return a descriptor at this position. It is this view's own, unless the view appends, the
+        file is compressed, or the system is not Linux.
+        """
+        file = self._shared.target
+        with self._shared.lock:
+            if self._descriptor is None:
+                self._append_if_at_end()
+                offset = self.tell()
+                self._call(rewind, file, offset)  # which also writes what the file has buffered
+                if self._position.offset is not None:
+                    self._open_descriptor(offset)
+            return int(file.fileno()) if self._descriptor is None else self._descriptor
+
+    def _open_descriptor(self, offset: int) -> None:
+        file = self._shared.target
+        file.fileno()  # fails for a file in memory, and moves a spooled one to the disk
+        raw_file = _raw_file(file)
+        if raw_file is None:
+            return
+        path = f"/proc/self/fd/{raw_file.fileno()}"
+        flags = os.O_RDWR if raw_file.writable() else os.O_RDONLY
+        if "a" in raw_file.mode:
+            flags |= os.O_APPEND
+        with suppress(FileNotFoundError, PermissionError):
+            self._descriptor = os.open(path, flags)
+            status = os.fstat(self._descriptor)
+            finalize(self, _close_descriptor, self._descriptor, status, raw_file)
+            self._descriptor_offset = os.lseek(self._descriptor, byte_offset(offset), os.SEEK_SET)
+
+    def _call(self, method: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+        """Call a method of the file at this view's position."""
+        shared = self._shared
+        with shared.lock:
+            if shared.owner is self._position:
+                return self._call_in_place(method, *args, **kwargs)
+            previous_owner = shared.owner
+            previous_offset = position_of(shared.target) if self._is_retired else None
+            shared.switch_to(self._position)
+            try:
+                return self._call_in_place(method, *args, **kwargs)
+            finally:
+                if previous_offset is not None:
+                    shared.switch_to(previous_owner)
+                    shared.target.seek(previous_offset)
+
+    def _call_in_place(self, method: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+        if self._descriptor is None:
+            return method(*args, **kwargs)
+        # The file and its descriptor have one position, so each follows the other.
+        file = self._shared.target
+        offset = os.lseek(self._descriptor, 0, os.SEEK_CUR)
+        if offset != self._descriptor_offset:
+            file.seek(offset)
+        result = method(*args, **kwargs)
+        self._descriptor_offset = byte_offset(file.tell())
+        if self._descriptor_offset != offset:
+            os.lseek(self._descriptor, self._descriptor_offset, os.SEEK_SET)
+        return result
+
+    def _write(self, method: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+        with self._shared.lock:
+            self._append_if_at_end()
+            return self._call(method, *args, **kwargs)
+
+    def _append_if_at_end(self) -> None:
+        """Let a view that is back at the end of an output share that end with the other writers."""
+        if self._is_output and self._position.offset is not None:
+            offset = self.tell()
+            if offset == self.seek(0, os.SEEK_END):
+                self._position.offset = None
+            else:
+                self.seek(offset)
+
+    def _hand_back(self) -> None:
+        """Leave the file at this view's position, for the file's own user."""
+        with self._shared.lock, suppress(ValueError):  # the file is closed
+            self.tell()
+            self._shared.switch_to(None)
+
+    def _retire(self) -> None:
+        """Leave the file to the next reader, although this one may go on."""
+        self._hand_back()
+        self._is_retired = True
+        if self._descriptor is not None:
+            import fcntl  # noqa: PLC0415  # Windows has none, and never gets here
+
+            with suppress(OSError):  # the reader has closed it
+                fcntl.flock(self._descriptor, fcntl.LOCK_UN)  # or the next one would wait for it
+
+
+class _BytesOfText:
+    """The `buffer` of a text file, at the position of a view."""
+
+    def __init__(self, text: FileView) -> None:
+        self._text = text
+        self._buffer = text._shared.target.buffer
+        self.fileno = text.fileno
+        self.close = text.close
+
+    @property  # type: ignore[misc]
+    def __class__(self) -> type:
+        return self._buffer.__class__  # type: ignore[no-any-return]
+
+    def __getattr__(self, name: str) -> Any:
+        attribute = getattr(self._buffer, name)
+        if not callable(attribute):
+            return attribute
+        return partial(self._text._call, self._call, attribute)
+
+    def __iter__(self) -> Iterator[bytes]:
+        return iter(self.readline, b"")
+
+    def __enter__(self) -> Any:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def _call(self, method: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+        file = self._text._shared.target
+        file.seek(file.tell())  # the text file has decoded more than it has returned
+        result = method(*args, **kwargs)
+        if not self._buffer.tell():
+            file.seek(0)  # its decoder expects a byte order mark again
+        return result
+
+
+def is_view(file: Any) -> bool:
+    """Return whether a file is a `FileView`, whose `__class__` is that of the real file."""
+    return issubclass(type(file), FileView)
+
+
+def byte_offset(position: int) -> int:
+    """Return a position without the state of a text file's decoder, which is in its upper bits."""
+    return position % 2**64
+
+
+def rewind(file: Any, position: int) -> None:
+    """Move a file to a position. Its descriptor moves too, which a subprocess may read from."""
+    if _raw_file(file) is not None:
+        with suppress(OSError):  # a file of the kernel has no end
+            file.seek(0, os.SEEK_END)  # or the next `seek` may move only within the buffer
+    file.seek(position)
+
+
+def _raw_file(file: Any) -> FileIO | None:
+    """Return the file of the operating system that has the same bytes as `file`, if any has."""
+    for _ in range(8):
+        if is_view(file):
+            file = file._shared.target
+        elif file is None or issubclass(type(file), FileIO):
+            return file  # type: ignore[no-any-return]
+        else:
+            file = next((getattr(file, name) for name in _INNER_FILES if hasattr(file, name)), None)
+    return None
+
+
+def _close_descriptor(descriptor: int, status: os.stat_result, raw_file: FileIO) -> None:
+    import fcntl  # noqa: PLC0415  # Windows has none, and never gets here
+
+    # The reader may have closed the descriptor, and another file may have its number now.
+    with suppress(OSError):
+        if not os.path.samestat(os.fstat(descriptor), status):
+            return
+        query = _LOCK.pack(fcntl.F_WRLCK, os.SEEK_SET, 0, 0, 0)
+        *_, process_id = _LOCK.unpack(fcntl.fcntl(descriptor, fcntl.F_OFD_GETLK, query))
+        if process_id == os.getpid():
+            # Closing any descriptor of a file would release the program's `lockf` on it.
+            finalize(raw_file, os.close, descriptor)
+        else:
+            os.close(descriptor)
