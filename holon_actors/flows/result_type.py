@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
-from typing import TYPE_CHECKING, Any, Union, get_args, get_origin
+from typing import Any, Union, get_args, get_origin
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows._function import NO_DURABLE_RESPONSE, FunctionBody
@@ -14,14 +14,12 @@ from holon_actors.flows.combinators.failure import FallbackBody, HandledBody, Ma
 from holon_actors.flows.combinators.items import FilterBody, MapBody
 from holon_actors.flows.combinators.piping import PipeBody
 from holon_actors.flows.combinators.waiting import SleepBody
+from holon_actors.flows.flow import Flow, build
+from holon_actors.flows.meta import FlowMeta
 from holon_actors.flows.results import Ok
 from holon_actors.flows.shape import outcome_of
 from holon_actors.typed_values.responses import is_response_hint, mentions_response, sent_hint
 from holon_actors.typed_values.results import ResultEncoder
-
-if TYPE_CHECKING:
-    from holon_actors.flows.flow import Flow
-
 
 _LISTS = (list, set, frozenset, Sequence, Collection, Iterable)
 
@@ -43,6 +41,20 @@ def result_hint(flow: Flow[Any, Any]) -> Any:
     if isinstance(last, FunctionBody) and last.is_generator:
         return sent_hint(last.contract.item_hint)
     return sent_hint(_hint_of(flow, Any))
+
+
+def item_reader(flow: Flow[Any, Any]) -> tuple[Flow[Any, Any], ResultEncoder]:
+    """For a flow that returns a generator without being a generator function, return a flow that
+    reads that generator as its input, and the encoder of the items.
+    """
+    if "_item_reader" not in flow.__dict__:
+        reader = build(identity.body, FlowMeta(name=flow.meta.name), flow.settings)
+        last = outcome_of(flow).body
+        hint = last.contract.item_hint if isinstance(last, FunctionBody) else Any
+        encoder = ResultEncoder(sent_hint(hint), has_responses=_has_responses(flow))
+        flow.__dict__["_item_reader"] = (reader, encoder)
+    reader_and_encoder: tuple[Flow[Any, Any], ResultEncoder] = flow.__dict__["_item_reader"]
+    return reader_and_encoder
 
 
 def check_job_result(flow: Flow[Any, Any]) -> None:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from holon_actors.errors import MissingExtra, ResultNotJson
 from holon_actors.flows.durations import Duration
 from holon_actors.flows.inputs import NO_INPUT, Args
-from holon_actors.flows.read_once import may_be_used
+from holon_actors.flows.read_once.readers import may_be_used
 from holon_actors.integrations.closing import ClosedByBlock
 from holon_actors.integrations.grpc.errors import GrpcCallError, GrpcCallTimeout
 from holon_actors.integrations.grpc.proto_file import SERVICE

@@ -9,14 +9,16 @@ import hashlib
 import logging
 from collections.abc import Mapping
 from contextlib import ExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import lru_cache, partial
 from math import inf
+from types import AsyncGeneratorType, GeneratorType
 from typing import Any
 from urllib.parse import unquote
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows.inputs import NO_INPUT, NamedInput
+from holon_actors.flows.result_type import item_reader
 from holon_actors.flows.stages import is_durable
 from holon_actors.integrations.content import UNTYPED, ContentError
 from holon_actors.integrations.http import jobs
@@ -258,8 +260,25 @@ class FlowApp:
             answer, results = await quiet_shield(running), UNTYPED
         if answer.code is not Code.OK:
             return _problem(endpoint, request, call, answer)
+        if type(answer.value) in (GeneratorType, AsyncGeneratorType):
+            return await self._stream_returned(endpoint, request, call, answer.value, files)
         value = answer.value if call.idempotency_key is None else from_stored(answer.value)
         return await self._result(endpoint, request, writing, results, value)
+
+    async def _stream_returned(
+        self, endpoint: Endpoint, request: Request, call: Call, items: Any, files: ExitStack | None
+    ) -> Response:
+        """Stream the generator that a plain function or a decorator has returned. That was not
+        known before the call, so a second execution reads it.
+        """
+        reader, results = item_reader(endpoint.served.flow)
+        served = replace(endpoint.served, flow=reader, streams=True)
+        timeout = inf if call.timeout is None else call.timeout
+        reading = replace(call, input=items, served=served, timeout=timeout, trace=call.span)
+        failed = partial(_problem, endpoint, request, reading)
+        owned = None if files is None else files.pop_all()
+        streaming = replace(endpoint, served=served, results=results)
+        return await event_stream(self.server, reading, streaming, request, failed, owned)
 
     async def _respond_with_job(
         self, endpoint: Endpoint, request: Request, call: Call, writing: Format

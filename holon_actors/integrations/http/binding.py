@@ -48,7 +48,7 @@ class Binding:
     def __init__(self, flow: Flow[Any, Any], route: Route | None) -> None:
         self.is_declared = route is not None
         self.in_path = () if route is None else route.fields
-        body = _first_function(flow, in_branches=self.is_declared)
+        body = _first_function(flow, in_branches=self.is_declared or _takes_upload(flow))
         self.is_opaque = body is None  # such as a `map`: there is one input, and it has no name
         self.parameters = parameters = _NONE if body is None else body.parameters
         self.is_named = parameters.shape == "many"
@@ -234,6 +234,12 @@ def _first_function(flow: Flow[Any, Any], *, in_branches: bool) -> FunctionBody 
         found = (_first_function(branch, in_branches=True) for branch in body.branches)
         return next((each for each in found if each not in (None, identity.body)), None)
     return body if isinstance(body, FunctionBody) else None
+
+
+def _takes_upload(flow: Flow[Any, Any]) -> bool:
+    body = _first_function(flow, in_branches=True)
+    hints = {} if body is None else body.contract.hints
+    return any(mentions(hint, UploadFile) for name, hint in hints.items() if name != "return")
 
 
 def _allows_null(schema: Mapping[str, Any]) -> bool:

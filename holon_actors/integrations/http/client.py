@@ -15,7 +15,7 @@ from holon_actors.errors import ConfigError, MissingExtra, ResultNotJson
 from holon_actors.flows.durations import Duration
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.inputs import NO_INPUT, Args
-from holon_actors.flows.read_once import may_be_used
+from holon_actors.flows.read_once.readers import may_be_used
 from holon_actors.flows.route import METHODS
 from holon_actors.integrations.closing import ClosedByBlock
 from holon_actors.integrations.content import packed_input
