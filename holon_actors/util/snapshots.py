@@ -34,7 +34,7 @@ def snapshot(item: Any, *, is_result: bool = False) -> Any:
     """
     if type(item) in IMMUTABLE:
         return item
-    if type(item) is dict and _is_flat(item):
+    if type(item) is dict and is_flat(item):
         return item.copy()
     try:
         return _Copier(shares_large_private=is_result).copy(item)
@@ -78,7 +78,7 @@ class _Copier:
 
     def _copy_dict(self, value: dict[Any, Any]) -> dict[Any, Any]:
         copied = self._copies[id(value)] = value.copy()
-        if not _is_flat(value):
+        if not is_flat(value):
             copied.clear()
             copied |= {self.copy(key): self.copy(item) for key, item in value.items()}
         return copied
@@ -135,7 +135,8 @@ class _Copier:
         return value
 
 
-def _is_flat(value: dict[Any, Any]) -> bool:
+def is_flat(value: dict[Any, Any]) -> bool:
+    """Return whether a dict holds only immutable values, so that `dict.copy` is a snapshot."""
     return IMMUTABLE.issuperset(map(type, (*value, *value.values())))
 
 

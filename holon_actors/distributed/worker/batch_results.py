@@ -2,8 +2,10 @@
 
 A flow may refill one array or dict for each of its inputs, but the results of a batch are sent
 together at its end. So each result is encoded as soon as the flow returns it, and those bytes are
-its copy. Results that cannot change wait as they are, since encoding them together is faster. So
-do the results that come from a worker process, which are copies already.
+its copy.
+
+Scalars and flat dicts are encoded together at the end instead, which is twice as fast for them. So
+are the results that come from a worker process, which are copies already.
 """
 
 from __future__ import annotations
@@ -21,7 +23,7 @@ from holon_actors.distributed.packed import FEW_BUFFERS, PART_BYTES, Packed, pac
 from holon_actors.flows import Err
 from holon_actors.mesh.plain_results import without_classes
 from holon_actors.util.secret_errors import without_secrets
-from holon_actors.util.snapshots import IMMUTABLE
+from holon_actors.util.snapshots import IMMUTABLE, is_flat
 
 # A part ends once it has this many buffers. With those of its last result, which `FEW_BUFFERS`
 # limits, that is still few enough for a node of an older release.
@@ -62,6 +64,8 @@ class BatchResults:
             # After one encoded result all are encoded, or each change would need a new message.
             if part is None and type(result) in IMMUTABLE:
                 return result
+            if part is None and type(result) is dict and is_flat(result):
+                return result.copy()
             if part is None or part.size >= PART_BYTES or len(part.buffers) >= _PART_BUFFERS:
                 part = ListEncoder(FEW_BUFFERS, role="value")
             return self._encode(result, part)

@@ -37,7 +37,7 @@ def received(parts):
 
 
 def test_results_get_the_bytes_of_their_whole_list():
-    results = [{"a": 1}, Frame([1]), None, Frame(np.ones(5_000), Color.RED), "text", *[[]] * 20]
+    results = [{"a": [1]}, Frame([1]), None, Frame(np.ones(5_000), Color.RED), "text", *[[]] * 20]
     ((packed, count),) = parts_of(results)
     whole = pack(results)
     assert (packed.content, count) == (whole.content, len(results))
@@ -53,6 +53,16 @@ def test_a_flow_may_refill_the_array_that_it_has_returned(size):
             yield frame
 
     assert [frame.pixels[0] for frame in received(parts_of(refilled()))] == list(range(200))
+
+
+def test_a_flow_may_refill_the_dict_that_it_has_returned():
+    def refilled():
+        row = {}
+        for cell in (1, 2, [3], 4):
+            row["cell"] = cell
+            yield row
+
+    assert [row["cell"] for row in received(parts_of(refilled()))] == [1, 2, [3], 4]
 
 
 def test_immutable_results_before_the_first_mutable_one_keep_their_place():
