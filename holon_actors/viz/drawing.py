@@ -1,7 +1,7 @@
-"""A diagram independent of its format: boxes in nested frames, and arrows between boxes.
+"""A diagram that is independent of its format: boxes in nested frames, and arrows between boxes.
 
-`flow_drawing` makes it from flows, `system_drawing` from running systems; `dot` and `mermaid` write
-it.
+`flow_drawing` makes one from a flow, and `system_drawing` from a running system. `graph` writes it
+as DOT, and `mermaid` as a Mermaid flowchart.
 """
 
 from __future__ import annotations
@@ -57,5 +57,11 @@ class Drawing:
 
 def one_line(text: str) -> str:
     """Return the text as a line of printable characters, cut to `LINE_LIMIT`."""
-    shown = "".join(c if c.isprintable() else " " for c in text)
-    return shown if len(shown) <= LINE_LIMIT else f"{shown[: LINE_LIMIT - 3]}..."
+    line = "".join(map(_printable, text))
+    if len(line) <= LINE_LIMIT:
+        return line
+    return f"{line[: LINE_LIMIT - 3]}..."
+
+
+def _printable(character: str) -> str:
+    return character if character.isprintable() else " "

@@ -11,14 +11,14 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
-from typing import TypeAlias
+from typing import Literal, NamedTuple
 
 from holon_actors.flows import FlowGraph, FlowNode
 from holon_actors.runtime import Span
 from holon_actors.viz.drawing import Arrow, Box, Drawing, Item, Subgraph, one_line
 from holon_actors.viz.node_times import NodeTime, node_times
 
-# The fill of a box that took at least this share of the time.
+# Each pair is a share of the whole time, and the fill of a box that took at least that share.
 _HEAT = ((0.5, "#ff9966"), (0.2, "#ffcc99"), (0.05, "#fff0d9"))
 _NOT_RUN = "#e6e6e6"
 
@@ -27,23 +27,29 @@ def draw(graph: FlowGraph, spans: Sequence[Span] | None = None) -> Drawing:
     """Return the diagram of `graph`, with the times of `spans` if they are given. The ids are
     numbered in the order of its nodes.
     """
-    times = None if spans is None else {each.path: each for each in node_times(spans)}
-    artist = _Artist(graph, times)
-    item, _ends = artist.place(graph.root)
-    return Drawing(one_line(graph.root.name), item, tuple(artist.arrows))
+    times = None
+    if spans is not None:
+        times = {time.path: time for time in node_times(spans)}
+    layout = _Layout(graph, times)
+    root = layout.place(graph.root)
+    return Drawing(one_line(graph.root.name), root.item, tuple(layout.arrows))
 
 
-# The box where values enter an item, and the box where they leave.
-Ends: TypeAlias = tuple[str, str]
+class _Placed(NamedTuple):
+    """The item that shows a node, and the ids of the boxes where values enter and leave it."""
+
+    item: Item
+    entry: str
+    exit: str
 
 
-class _Artist:
+class _Layout:
     """Places nodes from the root down, and collects the arrows on the way back."""
 
     def __init__(self, graph: FlowGraph, times: dict[str, NodeTime] | None) -> None:
         self.arrows: list[Arrow] = []
         self._times = times
-        self._all_s = sum(each.own_s for each in (times or {}).values())
+        self._total_s = sum(time.own_s for time in (times or {}).values())
         self._ids = {node.id: f"n{number}" for number, node in enumerate(graph.nodes)}
         self._chained = {(edge.source, edge.target) for edge in graph.edges}
         self._parts: defaultdict[str, list[FlowNode]] = defaultdict(list)
@@ -51,74 +57,74 @@ class _Artist:
             if node.parent is not None:
                 self._parts[node.parent].append(node)
 
-    def place(self, node: FlowNode) -> tuple[Item, Ends]:
-        """Return the item for `node`, and its ends."""
-        name = self._ids[node.id]
+    def place(self, node: FlowNode) -> _Placed:
+        """Return the item for `node`, with its entry and exit."""
         parts = self._parts[node.id]
         if not parts:
-            return self._leaf(node, _leaf_lines(node)), (name, name)
+            box = self._box(node, _leaf_lines(node), "leaf")
+            return _Placed(box, box.id, box.id)
         if node.kind in ("when", "loop"):
             return self._decide(node, parts)
 
-        placed = [self.place(part) for part in parts]
-        items = [item for item, _ends in placed]
-        ends = [ends for _item, ends in placed]
+        placed_parts = [self.place(part) for part in parts]
         if len(parts) > 1 and not self._is_chain(parts):
-            return self._fork(node, parts, items, ends)
-        for (_, leaves), (enters, _) in pairwise(ends):
-            self.arrows.append(Arrow(leaves, enters))
-        return self._frame(node, items), (ends[0][0], ends[-1][1])
+            return self._fork(node, parts, placed_parts)
+        for earlier, later in pairwise(placed_parts):
+            self.arrows.append(Arrow(earlier.exit, later.entry))
+        frame = self._frame(node, [placed.item for placed in placed_parts])
+        return _Placed(frame, placed_parts[0].entry, placed_parts[-1].exit)
 
     def _is_chain(self, parts: list[FlowNode]) -> bool:
         return all((a.id, b.id) in self._chained for a, b in pairwise(parts))
 
-    def _fork(
-        self, node: FlowNode, parts: list[FlowNode], items: list[Item], ends: list[Ends]
-    ) -> tuple[Item, Ends]:
+    def _fork(self, node: FlowNode, parts: list[FlowNode], placed_parts: list[_Placed]) -> _Placed:
+        """Draw parts side by side, between a point where they fork and one where they join."""
         name = self._ids[node.id]
-        fork, join = Box(f"{name}in", shape="point"), Box(f"{name}out", shape="point")
-        for part, (enters, leaves) in zip(parts, ends, strict=True):
-            self.arrows.append(Arrow(fork.id, enters, one_line(part.role.strip(".[]"))))
-            self.arrows.append(Arrow(leaves, join.id))
-        return self._frame(node, [fork, *items, join]), (fork.id, join.id)
+        fork = Box(f"{name}in", shape="point")
+        join = Box(f"{name}out", shape="point")
+        for part, placed in zip(parts, placed_parts, strict=True):
+            self.arrows.append(Arrow(fork.id, placed.entry, one_line(part.role.strip(".[]"))))
+            self.arrows.append(Arrow(placed.exit, join.id))
+        items = [fork, *(placed.item for placed in placed_parts), join]
+        return _Placed(self._frame(node, items), fork.id, join.id)
 
-    def _decide(self, node: FlowNode, parts: list[FlowNode]) -> tuple[Item, Ends]:
+    def _decide(self, node: FlowNode, parts: list[FlowNode]) -> _Placed:
         """Draw a predicate as a decision between the other parts, or between a part and the end."""
         name = self._ids[node.id]
         join = Box(f"{name}out", shape="point")
-        predicate, (enters, asked) = self.place(parts[0])
-        items = [predicate]
-        if isinstance(predicate, Box):
-            items = [self._leaf(parts[0], _leaf_lines(parts[0])[:1], "decision")]
+        predicate_node, *branches = parts
+        predicate = self.place(predicate_node)
+        items: list[Item]
+        if isinstance(predicate.item, Box):
+            # A predicate that is one function is drawn as the decision itself, with only its name.
+            decision = self._box(predicate_node, _leaf_lines(predicate_node)[:1], "decision")
+            items = [decision]
         else:
-            items.append(Box(f"{name}if", ("true?",), "decision"))
-            self.arrows.append(Arrow(asked, f"{name}if"))
-            asked = f"{name}if"
-        for part, reply in zip(parts[1:], ("yes", "no"), strict=False):
-            item, (begins, ends) = self.place(part)
-            items.append(item)
-            self.arrows.append(Arrow(asked, begins, reply))
-            self.arrows.append(Arrow(ends, enters if node.kind == "loop" else join.id))
-        if node.kind == "loop":
-            self.arrows.append(Arrow(asked, join.id, "no"))
-        return self._frame(node, [*items, join]), (enters, join.id)
+            decision = Box(f"{name}if", ("true?",), "decision")
+            items = [predicate.item, decision]
+            self.arrows.append(Arrow(predicate.exit, decision.id))
 
-    def _leaf(self, node: FlowNode, lines: list[str], shape: str = "leaf") -> Box:
+        after_branch = predicate.entry if node.kind == "loop" else join.id
+        for branch, label in zip(branches, ("yes", "no"), strict=False):
+            placed = self.place(branch)
+            items.append(placed.item)
+            self.arrows.append(Arrow(decision.id, placed.entry, label))
+            self.arrows.append(Arrow(placed.exit, after_branch))
+        if node.kind == "loop":
+            self.arrows.append(Arrow(decision.id, join.id, "no"))
+        return _Placed(self._frame(node, [*items, join]), predicate.entry, join.id)
+
+    def _box(self, node: FlowNode, lines: list[str], shape: Literal["leaf", "decision"]) -> Box:
+        """Return the box of a leaf. With a trace, it has the leaf's time and a colour for that."""
+        name = self._ids[node.id]
         if self._times is None:
-            found, fill = [], ""
-        elif node.id not in self._times:
-            found, fill = ["not run"], _NOT_RUN
-        else:
-            time = self._times[node.id]
-            share = time.own_s / self._all_s if self._all_s else 0.0
-            found = [f"{_time_text(time)}, {share:.0%}"]
-            fill = next((colour for least, colour in _HEAT if share >= least), "")
-        return Box(
-            self._ids[node.id],
-            (*lines, *found),
-            "decision" if shape == "decision" else "leaf",
-            fill,
-        )
+            return Box(name, tuple(lines), shape)
+        if node.id not in self._times:
+            return Box(name, (*lines, "not run"), shape, _NOT_RUN)
+        time = self._times[node.id]
+        share = time.own_s / self._total_s if self._total_s else 0.0
+        fill = next((colour for least, colour in _HEAT if share >= least), "")
+        return Box(name, (*lines, f"{_time_text(time)}, {share:.0%}"), shape, fill)
 
     def _frame(self, node: FlowNode, items: list[Item]) -> Subgraph:
         time = (self._times or {}).get(node.id)
@@ -140,14 +146,17 @@ def _leaf_lines(node: FlowNode) -> list[str]:
 def _leaf_texts(node: FlowNode) -> Iterator[str]:
     yield node.name
     if node.kind == "function":
-        yield f"async {node.signature}" if node.is_async else node.signature
+        prefix = "async " if node.is_async else ""
+        yield prefix + node.signature
     elif node.details:
         yield _details(node)
 
 
 def _title(node: FlowNode) -> str:
-    name = node.name if node.name == node.kind else f"{node.name}: {node.kind}"
-    return one_line(f"{name} {_details(node)}" if node.details else name)
+    title = node.name if node.name == node.kind else f"{node.name}: {node.kind}"
+    if node.details:
+        title += f" {_details(node)}"
+    return one_line(title)
 
 
 def _details(node: FlowNode) -> str:

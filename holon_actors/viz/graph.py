@@ -55,25 +55,25 @@ def visualize(
     Raises `ConfigError` for an unsupported format or subject. For "svg" it raises `GraphvizMissing`
     if Graphviz is not installed, and `GraphvizFailed` if it does not produce an image.
     """
-    known = get_args(Format)
-    if format not in known:
-        raise ConfigError(f"visualize(format={format!r}): expected one of {', '.join(known)}")
+    formats = get_args(Format)
+    if format not in formats:
+        raise ConfigError(f"visualize(format={format!r}): expected one of {', '.join(formats)}")
     if trace is not None and not isinstance(flow, Flow):
         raise ConfigError("visualize(trace=...): only a flow can have a trace")
     if not isinstance(flow, Flow):
-        from holon_actors.viz.system_views import view_of  # noqa: PLC0415  # loads the whole mesh
+        from holon_actors.viz.system_views import view_of  # noqa: PLC0415  # it imports the mesh
 
         return render(*view_of(flow), format)
     graph = flow.graph()
     if trace is None:
         return render(draw(graph), graph.to_dict(), format)
     spans = list(trace)
-    times = [asdict(each) for each in node_times(spans)]
+    times = [asdict(time) for time in node_times(spans)]
     return render(draw(graph, spans), graph.to_dict() | {"times": times}, format)
 
 
 def render(drawing: Drawing, data: Any, form: Format) -> str:
-    """Return a diagram in a format; `data` is what it shows, for "json"."""
+    """Return a diagram in a format. For "json" that is `data`, the facts behind the diagram."""
     match form:
         case "dot":
             return to_dot(drawing)
@@ -118,7 +118,7 @@ def _add_item(graph: Digraph, item: Item) -> None:
 
 def _literal(*lines: str) -> str:
     """Return `lines` as one label, in which Graphviz finds no escape, entity or HTML."""
-    from graphviz import escape, nohtml  # noqa: PLC0415  # as above
+    from graphviz import escape, nohtml  # noqa: PLC0415  # only for DOT and SVG
 
     label: str = nohtml("\\n".join(escape(line.replace("&", "&amp;")) for line in lines))
     return label

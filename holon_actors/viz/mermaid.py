@@ -9,7 +9,8 @@ from holon_actors.viz.drawing import Arrow, Box, Drawing, Item, Subgraph
 
 # All other characters below U+0080 may have a meaning in Mermaid, Markdown or HTML.
 PLAIN = frozenset(" .,:()=-+/'")
-# Some versions read labels as Markdown: the start of a list, or of a link.
+# Some versions of Mermaid read a label as Markdown. This matches the start of a list or of a link.
+# Each alternative has two groups: the text before the character to mask, and that character.
 LIST_OR_LINK = re.compile(r"(^ *\d*)([-+.)])(?= |<|$)|()(:)(?=//)|([wW]{3})(\.)")
 
 
@@ -29,8 +30,8 @@ def quote(*lines: str) -> str:
     return '"' + LIST_OR_LINK.sub(_masked, text) + '"'
 
 
-def _masked(found: re.Match[str]) -> str:
-    before, character = (each for each in found.groups() if each is not None)
+def _masked(match: re.Match[str]) -> str:
+    before, character = (group for group in match.groups() if group is not None)
     return f"{before}#{ord(character)};"
 
 

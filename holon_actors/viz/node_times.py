@@ -1,7 +1,7 @@
 """Sums up the spans of a trace per node of the flow, to show where the time went.
 
-Pure: spans in, records out. A node's own time is the time in which none of its parts was running.
-Parts that overlap count once, so own times never exceed the elapsed time.
+A *span* is one run of a node. A node's *own time* is the time in which none of its parts was
+running. Parts that overlap count once, so own times never exceed the elapsed time.
 """
 
 from __future__ import annotations
@@ -35,21 +35,24 @@ def node_times(spans: Sequence[Span]) -> list[NodeTime]:
         groups[span.path].append(span)
     own_s = _own_times(spans)
     parents = _parent_paths(spans)
-    return [
-        NodeTime(
+    times = []
+    for path, depth in _in_tree_order(groups, parents):
+        runs = groups[path]
+        time = NodeTime(
             path=path,
             label=_label(path, parents.get(path)),
             depth=depth,
-            calls=len(groups[path]),
-            failed=sum(span.status == "failed" for span in groups[path]),
-            total_s=sum(span.duration for span in groups[path]),
-            own_s=sum(own_s[span.id] for span in groups[path]),
+            calls=len(runs),
+            failed=sum(span.status == "failed" for span in runs),
+            total_s=sum(span.duration for span in runs),
+            own_s=sum(own_s[span.id] for span in runs),
         )
-        for path, depth in _in_tree_order(groups, parents)
-    ]
+        times.append(time)
+    return times
 
 
 def _own_times(spans: Iterable[Span]) -> dict[int, float]:
+    """Return the own time of each span, by its id."""
     inside: defaultdict[int, list[tuple[float, float]]] = defaultdict(list)
     for span in spans:
         if span.parent is not None:
@@ -59,7 +62,8 @@ def _own_times(spans: Iterable[Span]) -> dict[int, float]:
 
 def _covered(intervals: list[tuple[float, float]]) -> float:
     """Return the time that is covered by at least one interval."""
-    covered, reached = 0.0, float("-inf")
+    covered = 0.0
+    reached = float("-inf")  # the latest end of the intervals so far
     for start, end in sorted(intervals):
         covered += max(end - max(start, reached), 0.0)
         reached = max(reached, end)
@@ -92,5 +96,5 @@ def _label(path: str, parent: str | None) -> str:
     """Return the part of `path` that its parent does not have, such as `[1] slug` for
     `[1]/slug`.
     """
-    own = path if parent is None else path.removeprefix(parent)
-    return own.replace("/", " ", 1).strip()
+    suffix = path if parent is None else path.removeprefix(parent)
+    return suffix.replace("/", " ", 1).strip()

@@ -11,8 +11,10 @@ from typing import Any, Protocol
 
 from holon_actors.viz.drawing import Arrow, Box, Drawing, Subgraph, one_line
 
-_ACTORS_MAX = 500  # more fit on no picture
-_GOOD, _BUSY, _BAD = "#d9f2d9", "#fff0d9", "#ffb3b3"
+_ACTORS_MAX = 500  # A picture with more actors or services would be unreadable.
+_GOOD = "#d9f2d9"
+_BUSY = "#fff0d9"
+_BAD = "#ffb3b3"
 
 
 class ActorFacts(Protocol):
@@ -34,45 +36,52 @@ def draw_actors(
     """Return the supervision tree: an arrow leads from each parent to its children. `strategies`
     has the supervision of parents, by their paths.
     """
-    ids = {"": "n0"}
-    boxes, arrows = [Box("n0", (one_line(system),))], []
+    ids = {"": "n0"}  # The ids of the boxes, by path. The system itself has the empty path.
+    boxes = [Box("n0", (one_line(system),))]
+    arrows = []
+
+    def add_box(path: str, lines: Iterable[str], fill: str = "") -> None:
+        parent = path.rpartition("/")[0]
+        ids[path] = f"n{len(ids)}"
+        boxes.append(Box(ids[path], tuple(lines), fill=fill))
+        arrows.append(Arrow(ids[parent], ids[path]))
+
     for actor in actors[:_ACTORS_MAX]:
-        parent, _, name = actor.path.rpartition("/")
-        missing = [] if parent in ids else list(_parents_in(parent, ids))
-        for path in (*missing, actor.path):
-            ids[path] = f"n{len(ids)}"
-            above = path.rpartition("/")[0]
-            arrows.append(Arrow(ids[above], ids[path]))
-            if path != actor.path:  # /user and /system are no actors that users see
-                boxes.append(Box(ids[path], (one_line(path.rpartition("/")[2]),)))
-        boxes.append(
-            Box(
-                ids[actor.path],
-                tuple(_actor_lines(name, actor, strategies.get(actor.path))),
-                fill=_actor_fill(actor),
-            )
-        )
+        # The guardians /user and /system are not among the actors, but their children need them.
+        for ancestor in _ancestors(actor.path):
+            if ancestor not in ids:
+                add_box(ancestor, [_name_in(ancestor)])
+        lines = _actor_lines(actor, strategies.get(actor.path))
+        add_box(actor.path, lines, _actor_fill(actor))
     if len(actors) > _ACTORS_MAX:
         boxes.append(Box("more", (f"and {len(actors) - _ACTORS_MAX} more",)))
     return Drawing(one_line(system), Subgraph("all", "actors", tuple(boxes)), tuple(arrows))
 
 
-def _parents_in(path: str, known: Mapping[str, str]) -> Iterator[str]:
-    """Yield the unknown paths down to `path`, outermost first."""
+def _ancestors(path: str) -> Iterator[str]:
+    """Yield the paths above an actor's, outermost first."""
     segments = path.split("/")
-    for end in range(2, len(segments) + 1):
-        if (above := "/".join(segments[:end])) not in known:
-            yield above
+    for end in range(2, len(segments)):
+        yield "/".join(segments[:end])
 
 
-def _actor_lines(name: str, actor: ActorFacts, strategy: str | None) -> Iterator[str]:
-    yield one_line(name)
+def _name_in(path: str) -> str:
+    *_, name = path.split("/")
+    return one_line(name)
+
+
+def _actor_lines(actor: ActorFacts, strategy: str | None) -> Iterator[str]:
+    yield _name_in(actor.path)
     kind = getattr(actor, "kind", "")
     if kind:
         yield one_line(kind)
-    facts = [] if actor.state == "running" else [actor.state]
-    facts += [f"{actor.mailbox_depth} unread"] if actor.mailbox_depth else []
-    facts += [f"restarts: {actor.restarts}"] if actor.restarts else []
+    facts = []
+    if actor.state != "running":
+        facts.append(actor.state)
+    if actor.mailbox_depth:
+        facts.append(f"{actor.mailbox_depth} unread")
+    if actor.restarts:
+        facts.append(f"restarts: {actor.restarts}")
     if facts:
         yield one_line(", ".join(facts))
     if strategy:
@@ -94,15 +103,15 @@ def draw_mesh(title: str, services: Iterable[Mapping[str, Any]]) -> Drawing:
     arrows = []
     for number, service in enumerate(islice(services, _ACTORS_MAX)):
         lines = [one_line(service["name"])]
-        if service["calls"]:
-            lines.append("1 call" if service["calls"] == 1 else f"{service['calls']} calls")
+        if service["calls"] == 1:
+            lines.append("1 call")
+        elif service["calls"]:
+            lines.append(f"{service['calls']} calls")
         flows.append(Box(f"s{number}", tuple(lines)))
         for endpoint in service["endpoints"]:
             node = nodes.setdefault(endpoint["instance"], _node_box(f"n{len(nodes)}", endpoint))
-            healthy = endpoint["health"] == "ok"
-            arrows.append(
-                Arrow(f"s{number}", node.id, "" if healthy else one_line(endpoint["health"]))
-            )
+            label = "" if endpoint["health"] == "ok" else one_line(endpoint["health"])
+            arrows.append(Arrow(f"s{number}", node.id, label))
     items = (
         Subgraph("services", "services", tuple(flows)),
         Subgraph("nodes", "nodes", tuple(nodes.values())),
@@ -110,22 +119,26 @@ def draw_mesh(title: str, services: Iterable[Mapping[str, Any]]) -> Drawing:
     return Drawing(one_line(title), Subgraph("mesh", one_line(title), items), tuple(arrows))
 
 
-def draw_node(found: Mapping[str, Any]) -> Drawing:
-    """Return the mesh as one of its nodes sees it, with the flows that the node itself has. `found`
+def draw_node(node: Mapping[str, Any]) -> Drawing:
+    """Return the mesh as one of its nodes sees it, with the flows that the node itself has. `node`
     is what `MeshNode.describe()` returns.
     """
-    health = "ok" if found["ready"] else "draining"
-    itself = {key: found[key] for key in ("instance", "node", "address")} | {"health": health}
-    services = {service["name"]: service for service in found["services"]}
-    for flow in found["flows"]:
-        known = services.get(flow["name"], {"calls": 0, "endpoints": []})
-        others = [each for each in known["endpoints"] if each["instance"] != found["instance"]]
+    own_endpoint = {key: node[key] for key in ("instance", "node", "address")}
+    own_endpoint["health"] = "ok" if node["ready"] else "draining"
+    services = {service["name"]: service for service in node["services"]}
+    for flow in node["flows"]:
+        service = services.get(flow["name"], {"calls": 0, "endpoints": []})
+        other_endpoints = [
+            endpoint
+            for endpoint in service["endpoints"]
+            if endpoint["instance"] != node["instance"]
+        ]
         services[flow["name"]] = {
             "name": flow["name"],
-            "calls": known["calls"] + flow["calls"],
-            "endpoints": [itself, *others],
+            "calls": service["calls"] + flow["calls"],
+            "endpoints": [own_endpoint, *other_endpoints],
         }
-    return draw_mesh(f"mesh as {found['node']} sees it", services.values())
+    return draw_mesh(f"mesh as {node['node']} sees it", services.values())
 
 
 def _node_box(name: str, endpoint: Mapping[str, Any]) -> Box:
@@ -141,19 +154,27 @@ def draw_raft(status: Mapping[str, Any]) -> Drawing:
     members = status["members"]
     ids = {member["name"]: f"n{number}" for number, member in enumerate(members)}
     leader = ids.get(status["leader"])
-    boxes, arrows = [], []
+    boxes = []
+    arrows = []
     for member in members:
-        leads = ids[member["name"]] == leader
-        role = "leader" if leads else "follower" if member["voter"] else "learner"
-        position = f", log to {member['match']}" if member["match"] >= 0 else ""
-        lines = (member["name"], member["address"], f"{role}{position}")
-        shown = tuple(one_line(line) for line in lines)
-        boxes.append(Box(ids[member["name"]], shown, fill=_GOOD if leads else ""))
-        if leader is not None and not leads:
-            arrows.append(Arrow(leader, ids[member["name"]], one_line(member["state"])))
+        box_id = ids[member["name"]]
+        boxes.append(_member_box(box_id, member, is_leader=box_id == leader))
+        if leader is not None and box_id != leader:
+            arrows.append(Arrow(leader, box_id, one_line(member["state"])))
     if leader is None:
         boxes.append(Box("none", ("no leader is known",), fill=_BAD))
-    title = one_line(
-        f"{status['group']}: term {status['term']}, committed {status['commit_index']}"
-    )
-    return Drawing(one_line(status["group"]), Subgraph("group", title, tuple(boxes)), tuple(arrows))
+    title = f"{status['group']}: term {status['term']}, committed {status['commit_index']}"
+    frame = Subgraph("group", one_line(title), tuple(boxes))
+    return Drawing(one_line(status["group"]), frame, tuple(arrows))
+
+
+def _member_box(box_id: str, member: Mapping[str, Any], *, is_leader: bool) -> Box:
+    if is_leader:
+        role = "leader"
+    elif member["voter"]:
+        role = "follower"
+    else:
+        role = "learner"
+    position = f", log to {member['match']}" if member["match"] >= 0 else ""
+    lines = (member["name"], member["address"], f"{role}{position}")
+    return Box(box_id, tuple(map(one_line, lines)), fill=_GOOD if is_leader else "")

@@ -1,4 +1,4 @@
-"""Looks at running systems of this process, for `visualize`."""
+"""Reads the state of a running system in this process, and draws it for `visualize`."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ def view_of(subject: object) -> tuple[Drawing, Any]:
             strategies = {actor.path: actor.supervision for actor in actors}
             return draw_actors(subject.name, actors, strategies), list(map(asdict, actors))
         case MeshNode():
-            found = subject.describe()
-            return draw_node(found), found
+            node = subject.describe()
+            return draw_node(node), node
         case Router():
             services = subject.describe()
             return draw_mesh("mesh", services), services

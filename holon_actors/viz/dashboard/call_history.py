@@ -1,21 +1,31 @@
-"""The counts of calls that a dashboard has read from engines, added up by flow and over time."""
+"""Adds up the counts of calls that a dashboard has read from engines, by flow and over time.
+
+An engine counts the calls of each flow in *intervals* of `INTERVAL_S` seconds, numbered on its own
+clock. The dashboard keeps them for each engine, renumbered on the dashboard's clock. From these it
+computes a flow's *figures* (counts, rates and percentiles), their *course* over time, and alerts.
+A parameter `parts` is a list of such intervals, typically those of one flow on each engine.
+"""
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
 from holon_actors.runtime.call_log import INTERVAL_S, INTERVALS, CallCounts
 
-_POINTS = 60  # of a chart, at most
+_POINTS = 60  # The most points in a chart.
 _POINTS_MIN = 15
-_RECENT = 30  # intervals, for alerts
+
+# An alert compares the last minute with the four before it. These are numbers of intervals.
+_LATEST = 3
+_RECENT = 30
 _EARLIER = 150
-_SERIOUS = 0.05  # the share of calls that failed
-_SLOWER = 4.0  # times the earlier p95
-_SLOW_MIN_S = 0.1
-_CALLS_MIN = 20  # to compare percentiles
+_SERIOUS = 0.05  # A flow fails seriously if a larger share of its calls has failed.
+_SLOWER = 4.0  # A flow has become slow if its p95 has grown by this factor.
+_SLOW_MIN_S = 0.1  # A flow with a lower p95 is never slow.
+_CALLS_MIN = 20  # Percentiles of fewer calls are not compared.
 
 Intervals = dict[int, CallCounts]  # by their number on the dashboard's clock
 
@@ -25,14 +35,15 @@ class EngineHistory:
     """What is known of one engine. `shift` converts its intervals to those of the dashboard."""
 
     flows: dict[str, Intervals] = field(default_factory=dict)
-    failures: dict[str, dict[str, Any]] = field(default_factory=dict)  # the last one of each flow
+    failures: dict[str, dict[str, Any]] = field(default_factory=dict)  # the last of each flow
     running: dict[str, int] = field(default_factory=dict)
     since: int | None = None  # the first of the engine's intervals that may still change
     shift: int | None = None
+    # For an engine of an older version: its last counts of all runs and of failed ones, by flow.
     totals: dict[str, tuple[int, int]] = field(default_factory=dict)
 
     def take(self, reply: Mapping[str, Any], now: float) -> None:
-        """Take a reply to `ReadCalls`."""
+        """Add the counts in the engine's reply to `ReadCalls`."""
         if self.shift is None:
             self.shift = round((now - reply["now"]) / INTERVAL_S)
         self.since = int(reply["now"] // INTERVAL_S)
@@ -41,22 +52,23 @@ class EngineHistory:
             intervals = self.flows.setdefault(name, {})
             for number, text in flow["counts"].items():
                 intervals[int(number) + self.shift] = CallCounts.unpack(text)
-            if failure := flow["failure"]:
+            failure = flow["failure"]
+            if failure:
                 self.failures[name] = failure | {"ended": failure["ended"] + now - reply["now"]}
 
     def take_totals(self, reply: Mapping[str, Any], now: float) -> None:
-        """Take the reply of an older version to `WatchFlows`, which has no durations."""
+        """Add the counts in an older engine's reply to `WatchFlows`, which has only totals."""
         self.running = {flow["name"]: flow["running"] for flow in reply["flows"]}
         for flow in reply["flows"]:
-            name, runs, failed = flow["name"], flow["runs"], flow["failed"]
-            before = self.totals.get(name, (0, 0))
-            if runs < before[0] or failed < before[1]:  # it has started to count again
-                before = 0, 0
-            self.totals[name] = runs, failed
+            name = flow["name"]
+            runs_before, failed_before = self.totals.get(name, (0, 0))
+            if flow["runs"] < runs_before or flow["failed"] < failed_before:
+                runs_before = failed_before = 0  # the engine has started to count again
+            self.totals[name] = flow["runs"], flow["failed"]
             intervals = self.flows.setdefault(name, {})
             counts = intervals.setdefault(int(now // INTERVAL_S), CallCounts())
-            counts.calls += runs - before[0]
-            counts.failed += failed - before[1]
+            counts.calls += flow["runs"] - runs_before
+            counts.failed += flow["failed"] - failed_before
 
     def forget_old(self, now: float) -> None:
         """Drop the intervals that no view shows."""
@@ -71,24 +83,27 @@ class EngineHistory:
 
 def merged(histories: Iterable[EngineHistory]) -> dict[str, list[Intervals]]:
     """Return the intervals of all engines by flow."""
-    found: dict[str, list[Intervals]] = {}
+    parts_by_flow: dict[str, list[Intervals]] = {}
     for history in histories:
         for name in history.flows.keys() | history.running.keys():
-            found.setdefault(name, []).append(history.flows.get(name, {}))
-    return found
+            parts_by_flow.setdefault(name, []).append(history.flows.get(name, {}))
+    return parts_by_flow
 
 
 def _between(parts: Iterable[Intervals], first: float, end: float = float("inf")) -> CallCounts:
-    return CallCounts.total(
-        counts for part in parts for number, counts in part.items() if first <= number < end
-    )
+    """Return the total of the intervals from the number `first` up to, but without, `end`."""
+    selected: list[CallCounts] = []
+    for part in parts:
+        selected += (counts for number, counts in part.items() if first <= number < end)
+    return CallCounts.total(selected)
 
 
 def _first(parts: list[Intervals], now: float, window_s: float) -> int:
     """Return the first interval of a window, or that of the first call if that is later."""
     last = int(now // INTERVAL_S)
-    known = min((min(part) for part in parts if part), default=last)
-    return min(last, max(known, last + 1 - int(window_s // INTERVAL_S)))
+    of_first_call = min((min(part) for part in parts if part), default=last)
+    window_start = last + 1 - int(window_s // INTERVAL_S)
+    return min(last, max(of_first_call, window_start))
 
 
 def _figures(counts: CallCounts, seconds: float) -> dict[str, Any]:
@@ -116,42 +131,54 @@ def course_of(
     """
     last = int(now // INTERVAL_S)
     first = min(_first(scale or parts, now, window_s), last - _POINTS_MIN)
-    width = -(-(last + 1 - first) // _POINTS)
+    width = math.ceil((last + 1 - first) / _POINTS)  # the number of intervals in one point
     points: dict[int, list[CallCounts]] = {n: [] for n in range(first // width, last // width + 1)}
     for part in parts:
         for number, counts in part.items():
             points.get(min(number, last) // width, []).append(counts)
-    found = []
+    course = []
     for point, inside in points.items():
         age_s = now - point * width * INTERVAL_S
         if age_s >= INTERVAL_S / 2:  # the rate of a shorter time is mostly noise
             seconds = min(age_s, width * INTERVAL_S)
-            found.append({"age_s": age_s} | _figures(CallCounts.total(inside), seconds))
-    return found
+            course.append({"age_s": age_s} | _figures(CallCounts.total(inside), seconds))
+    return course
 
 
 def alerts_of(flows: Mapping[str, list[Intervals]], now: float) -> list[dict[str, Any]]:
     """Return the flows that have failed or become slow, with the most failures first."""
-    found = [{"flow": name} | alert for name in flows if (alert := _alert(flows[name], now))]
-    return sorted(found, key=lambda alert: (not alert["serious"], -alert.get("failed", 0)))
+    alerts = []
+    for name, parts in flows.items():
+        alert = _alert(parts, now)
+        if alert is not None:
+            alerts.append({"flow": name} | alert)
+    return sorted(alerts, key=lambda alert: (not alert["serious"], -alert.get("failed", 0)))
 
 
 def _alert(parts: list[Intervals], now: float) -> dict[str, Any] | None:
     end = now // INTERVAL_S + 1
-    recent, earlier = _between(parts, end - _RECENT), _between(parts, end - _EARLIER, end - _RECENT)
-    if recent.failed or earlier.failed:
-        counts = recent if recent.failed else CallCounts.total((recent, earlier))
-        # A flow that has only just started to fail has a small share in the whole minute.
-        latest = _between(parts, end - 3)
-        return {
-            "kind": "failing",
-            "serious": any(each.failed > _SERIOUS * each.calls for each in (recent, latest)),
-            "calls": counts.calls,
-            "failed": counts.failed,
-            "minutes": 1 if recent.failed else 5,
-        }
-    p95, before = recent.percentile(95), earlier.percentile(95)
+    recent = _between(parts, end - _RECENT)
+    earlier = _between(parts, end - _EARLIER, end - _RECENT)
+    if not recent.failed and not earlier.failed:
+        return _alert_if_slower(recent, earlier)
+
+    counts = recent if recent.failed else CallCounts.total((recent, earlier))
+    # A flow that has only just started to fail has a small share in the whole minute.
+    latest = _between(parts, end - _LATEST)
+    return {
+        "kind": "failing",
+        "serious": any(period.failed > _SERIOUS * period.calls for period in (recent, latest)),
+        "calls": counts.calls,
+        "failed": counts.failed,
+        "minutes": 1 if recent.failed else 5,
+    }
+
+
+def _alert_if_slower(recent: CallCounts, earlier: CallCounts) -> dict[str, Any] | None:
+    p95 = recent.percentile(95)
+    before = earlier.percentile(95)
     if p95 is None or before is None or min(recent.calls, earlier.calls) < _CALLS_MIN:
         return None
-    is_slow = p95 > max(_SLOW_MIN_S, _SLOWER * before)
-    return {"kind": "slow", "serious": False, "p95": p95, "before": before} if is_slow else None
+    if p95 <= max(_SLOW_MIN_S, _SLOWER * before):
+        return None
+    return {"kind": "slow", "serious": False, "p95": p95, "before": before}

@@ -1,4 +1,8 @@
-"""Reads the calls of all engines in all processes of a dashboard, once for all pages."""
+"""Reads the calls of all engines in all processes of a dashboard, once for all pages.
+
+Every few seconds the reader looks for the engines of each process, and about once a second it asks
+them for their new counts. It reads only while a page asks for them.
+"""
 
 from __future__ import annotations
 
@@ -17,12 +21,12 @@ from holon_actors.viz.dashboard.call_history import EngineHistory
 from holon_actors.viz.dashboard.parts import KINDS
 from holon_actors.viz.dashboard.routes import Source
 
-_ENGINE = KINDS["flows"][0]
-_ENGINES_MAX = 50  # of a process
+_ENGINE = KINDS["flows"].actor_class
+_ENGINES_MAX = 50  # for each process
 _FIND_EVERY_S = 5.0
 _READ_EVERY_S = 0.9
 _ASK_S = 2.0
-_WAIT_S = 0.4  # for a slow process, before the page gets the data of the others
+_WAIT_S = 0.4  # A page waits so long for a slow process, and then gets the data of the others.
 
 
 @dataclass
@@ -49,7 +53,10 @@ class SeenEngine:
 
 
 class CallReader:
-    """`clock` returns seconds. `errors` has the reason for each process that cannot be read."""
+    """Keeps the history of each engine up to date.
+
+    `clock` returns seconds. `errors` has the reason for each process that cannot be read.
+    """
 
     def __init__(self, sources: Mapping[str, Source], clock: Callable[[], float]) -> None:
         self.clock = clock
@@ -57,6 +64,7 @@ class CallReader:
         self.errors: dict[str, str] = {}
         self._sources = sources
         self._read_at = -inf
+        # By process: when its engines were last looked for. Without an entry, that is due.
         self._found_at: dict[str, float] = {}
         self._reading: dict[str, asyncio.Task[None]] = {}
 
@@ -85,9 +93,10 @@ class CallReader:
         await asyncio.gather(*tasks, return_exceptions=True)
 
     def _forget(self, now: float) -> None:
-        for known in (self.errors, self._found_at):
-            for name in known.keys() - self._sources.keys():
-                del known[name]
+        """Drop what is known of processes that have gone, and counts that no view shows."""
+        for by_process in (self.errors, self._found_at):
+            for name in by_process.keys() - self._sources.keys():
+                del by_process[name]
         for engine in list(self.engines.values()):
             engine.history.forget_old(now)
             if engine.is_running and self._sources.get(engine.process) is not engine.source:
@@ -100,13 +109,13 @@ class CallReader:
 
     async def _read(self, name: str, source: Source) -> None:
         try:
-            finds = self.clock() - self._found_at.get(name, -inf) >= _FIND_EVERY_S
-            if finds:
+            is_search_due = self.clock() - self._found_at.get(name, -inf) >= _FIND_EVERY_S
+            if is_search_due:
                 await self._find(name, source)
             for engine in list(self.engines.values()):
                 if engine.process == name and engine.is_running:
                     await self._read_engine(engine)
-            if finds:
+            if is_search_due:
                 self._found_at[name] = self.clock()
             self.errors.pop(name, None)
         except HolonError as error:
@@ -117,19 +126,21 @@ class CallReader:
 
     async def _find(self, name: str, source: Source) -> None:
         """Find the engines of a process. One that is visible in several sources counts once."""
-        found = []
+        engines = []
         for path in (await source.ask(FindActors([_ENGINE])))[_ENGINE][:_ENGINES_MAX]:
-            with suppress(HolonError):  # it has just ended
+            with suppress(HolonError):  # the engine has just ended
                 described = (await source.ask(AskActor(path, WatchFlows(), _ASK_S))).value
                 engine_id = described.get("calls", f"{name}:{path}")
-                found.append(SeenEngine(engine_id, name, source, path, self.clock(), described))
+                engines.append(SeenEngine(engine_id, name, source, path, self.clock(), described))
         for engine in self.engines.values():
             if engine.process == name:
                 engine.is_running = False
-        for engine in found:
-            known = self.engines.get(engine.id)
-            if known is None or not known.is_running:
-                engine.history = engine.history if known is None else known.history
+        for engine in engines:
+            earlier = self.engines.get(engine.id)
+            if earlier is None:
+                self.engines[engine.id] = engine
+            elif not earlier.is_running:
+                engine.history = earlier.history
                 self.engines[engine.id] = engine
 
     async def _read_engine(self, engine: SeenEngine) -> None:

@@ -1,23 +1,43 @@
-"""The routes of the Flows view: figures by flow, and the failed and slow calls of one flow."""
+"""The routes of the Flows view: figures by flow, and the failed and slow calls of one flow.
+
+`call_history` defines figures and their course. A *cause* is a group of failed calls that have
+raised the same class of error at the same place.
+"""
 
 from __future__ import annotations
 
 import asyncio
 from collections import Counter, defaultdict
 from contextlib import suppress
-from typing import Any
+from itertools import chain
+from typing import Any, NamedTuple
 
 from holon_actors.errors import HolonError
 from holon_actors.runtime.engine_actors import GetCall, ListCalls
-from holon_actors.viz.dashboard.call_history import alerts_of, course_of, figures_of, merged
+from holon_actors.viz.dashboard.call_history import (
+    Intervals,
+    alerts_of,
+    course_of,
+    figures_of,
+    merged,
+)
 from holon_actors.viz.dashboard.call_reader import CallReader, SeenEngine
 from holon_actors.viz.dashboard.routes import Api, Request, Route, Shown
 
 _WINDOWS = ("60", "300", "600")  # seconds
 _FLOWS_MAX = 100
 _ALERTS_MAX = 20
-_LISTED_MAX = 10  # causes, calls of a cause, and slow calls
-_VIEWED_MAX = 100
+_LISTED_MAX = 10  # The most causes, calls of one cause, and slow calls in a list.
+_VIEWED_MAX = 100  # The calls that are kept after a page has shown them.
+
+
+class _CallKey(NamedTuple):
+    """Identifies a call as a page has asked for it."""
+
+    engine_id: str
+    flow: str
+    number: int
+    with_input: bool
 
 
 def api(shown: Shown) -> Api:
@@ -34,7 +54,7 @@ class CallRoutes:
     def __init__(self, reader: CallReader) -> None:
         self._reader = reader
         # An engine soon replaces a call with a newer one, and its URL should go on working.
-        self._viewed: dict[tuple[str, str, int, bool], dict[str, Any]] = {}
+        self._viewed: dict[_CallKey, dict[str, Any]] = {}
 
     async def _engines(self) -> list[SeenEngine]:
         await self._reader.update()
@@ -42,59 +62,69 @@ class CallRoutes:
 
     async def facts(self) -> dict[str, Any]:
         """Return whether there are engines, and what needs attention."""
-        engines, reader = await self._engines(), self._reader
-        alerts = alerts_of(merged(each.history for each in engines), reader.clock())[:_ALERTS_MAX]
+        engines = await self._engines()
+        alerts = alerts_of(_parts_by_flow(engines), self._reader.clock())[:_ALERTS_MAX]
         for alert in alerts:
-            last = [each.history.failures.get(alert["flow"]) for each in engines]
-            alert["failure"] = max(filter(None, last), key=lambda each: each["ended"], default=None)
-        found = {"engines": len(engines), "alerts": alerts, "unreachable": reader.errors}
-        served = any(each.described.get("served", False) for each in engines)
-        return {"calls": found | {"served": served, "complete": reader.is_complete}}
+            alert["failure"] = _last_failure(engines, alert["flow"])
+        calls = {
+            "engines": len(engines),
+            "alerts": alerts,
+            "unreachable": self._reader.errors,
+            "served": any(engine.described.get("served", False) for engine in engines),
+            "complete": self._reader.is_complete,
+        }
+        return {"calls": calls}
 
     async def flows(self, request: Request) -> dict[str, Any]:
         """Return the figures of all calls and of each flow, with the failing flows first."""
-        window_s, engines, now = _window_of(request), await self._engines(), self._reader.clock()
-        flows = merged(each.history for each in engines)
-        every = [part for parts in flows.values() for part in parts]
+        window_s = _window_of(request)
+        engines = await self._engines()
+        now = self._reader.clock()
+        parts_by_flow = _parts_by_flow(engines)
+        all_parts = list(chain.from_iterable(parts_by_flow.values()))
         running = _running(engines)
+        search_text = request.query.get("q", "").lower()
         rows: list[dict[str, Any]] = [
             {"name": name, "running": running[name]} | figures_of(parts, now, window_s)
-            for name, parts in flows.items()
-            if request.query.get("q", "").lower() in name.lower()
+            for name, parts in parts_by_flow.items()
+            if search_text in name.lower()
         ]
         rows.sort(key=lambda row: (not row["failed"], row["name"]))
         for row in rows[:_FLOWS_MAX]:
-            course = course_of(flows[row["name"]], now, window_s, every)
+            course = course_of(parts_by_flow[row["name"]], now, window_s, all_parts)
             row["course"] = [[point["rate"], point["failed_rate"]] for point in course]
         return {
-            "figures": figures_of(every, now, window_s) | {"running": running.total()},
-            "course": course_of(every, now, window_s),
+            "figures": figures_of(all_parts, now, window_s) | {"running": running.total()},
+            "course": course_of(all_parts, now, window_s),
             "flows": rows[:_FLOWS_MAX],
             "more": len(rows[_FLOWS_MAX:]),
-            "engines": [
-                {"process": each.process, **{key: each.described[key] for key in ("name", "stats")}}
-                for each in sorted(engines, key=lambda each: (len(each.process), each.process))
-                if each.is_running
-            ],
+            "engines": _engine_rows(engines),
             "older": _has_older(engines),
         }
 
     async def flow(self, request: Request) -> dict[str, Any]:
         """Return the figures of one flow, its graph, and its failed and slow calls."""
-        window_s, engines, now = _window_of(request), await self._engines(), self._reader.clock()
+        window_s = _window_of(request)
+        engines = await self._engines()
+        now = self._reader.clock()
         name = request.query.get("name", "")
-        parts = merged(each.history for each in engines).get(name, [])
-        having = [each for each in engines if each.is_running and name in each.history.flows]
-        listed = await asyncio.gather(*(_listed(each, name) for each in having))
-        slow = [call for each in listed for call in each["slow"] if call["age_s"] <= window_s]
-        described = [flow for each in having for flow in each.described["flows"]]
+        parts = _parts_by_flow(engines).get(name, [])
+        with_flow = [
+            engine for engine in engines if engine.is_running and name in engine.history.flows
+        ]
+        causes = []
+        slow_calls = []
+        for listed in await asyncio.gather(*(_listed(engine, name) for engine in with_flow)):
+            causes += listed["causes"]
+            slow_calls += [call for call in listed["slow"] if call["age_s"] <= window_s]
+        graphs = chain.from_iterable(engine.described["flows"] for engine in with_flow)
         return {
             "figures": figures_of(parts, now, window_s) | {"running": _running(engines)[name]},
             "course": course_of(parts, now, window_s),
-            "causes": _causes([cause for each in listed for cause in each["causes"]]),
-            "slow": _slowest(slow),
-            "graph": _graph([flow for flow in described if flow["name"] == name]),
-            "older": _has_older(having),
+            "causes": _causes(causes),
+            "slow": _slowest(slow_calls),
+            "graph": _graph([graph for graph in graphs if graph["name"] == name]),
+            "older": _has_older(with_flow),
         }
 
     async def call(self, request: Request) -> dict[str, Any]:
@@ -102,21 +132,47 @@ class CallRoutes:
         engine_id, flow, number = (request.query.get(key, "") for key in ("engine", "flow", "n"))
         if not (number.isascii() and number.isdigit() and len(number) < 16):
             raise ValueError(f"the number of a call must be an integer, not {number!r}")
-        key = engine_id, flow, int(number), request.may_control
+        key = _CallKey(engine_id, flow, int(number), with_input=request.may_control)
         await self._reader.update()
-        engine, found = self._reader.engines.get(engine_id), None
-        if engine is not None and engine.is_running and engine.keeps_calls:
-            with suppress(HolonError):
-                reply = await engine.ask(GetCall(flow, int(number), request.may_control))
-                if (call := reply["call"]) and reply["id"] == engine.id:
-                    ended = call["ended"] + self._reader.clock() - reply["now"]
-                    found = self._viewed[key] = call | {"process": engine.process, "ended": ended}
-        found = found or self._viewed.get(key) or self._viewed.get((*key[:3], False))
+        await self._fetch(key)
+        call = self._viewed.get(key) or self._viewed.get(key._replace(with_input=False))
         if len(self._viewed) > _VIEWED_MAX:
-            del self._viewed[next(iter(self._viewed))]
-        if found is None:
+            oldest = next(iter(self._viewed))
+            del self._viewed[oldest]
+        if call is None:
             raise ValueError("This call is no longer kept. The flow's page has newer ones.")
-        return found | {"age_s": self._reader.clock() - found["ended"]}
+        return call | {"age_s": self._reader.clock() - call["ended"]}
+
+    async def _fetch(self, key: _CallKey) -> None:
+        """Put a call into `_viewed`, if its engine still has it."""
+        engine = self._reader.engines.get(key.engine_id)
+        if engine is None or not engine.is_running or not engine.keeps_calls:
+            return
+        with suppress(HolonError):
+            reply = await engine.ask(GetCall(key.flow, key.number, key.with_input))
+            call = reply["call"]
+            if call and reply["id"] == engine.id:
+                ended = call["ended"] + self._reader.clock() - reply["now"]  # on our own clock
+                self._viewed[key] = call | {"process": engine.process, "ended": ended}
+
+
+def _parts_by_flow(engines: list[SeenEngine]) -> dict[str, list[Intervals]]:
+    return merged(engine.history for engine in engines)
+
+
+def _last_failure(engines: list[SeenEngine], flow: str) -> dict[str, Any] | None:
+    failures = filter(None, (engine.history.failures.get(flow) for engine in engines))
+    return max(failures, key=lambda failure: failure["ended"], default=None)
+
+
+def _engine_rows(engines: list[SeenEngine]) -> list[dict[str, Any]]:
+    """Return the running engines by process. Shorter names come first, as in "2" before "10"."""
+    rows = []
+    for engine in sorted(engines, key=lambda engine: (len(engine.process), engine.process)):
+        if engine.is_running:
+            facts = engine.described
+            rows.append({"process": engine.process, "name": facts["name"], "stats": facts["stats"]})
+    return rows
 
 
 def _window_of(request: Request) -> float:
@@ -127,11 +183,12 @@ def _window_of(request: Request) -> float:
 
 
 def _running(engines: list[SeenEngine]) -> Counter[str]:
-    return sum((Counter(each.history.running) for each in engines), Counter())
+    return sum((Counter(engine.history.running) for engine in engines), Counter())
 
 
 def _has_older(engines: list[SeenEngine]) -> bool:
-    return any(not each.keeps_calls for each in engines)
+    """Return whether an engine is of a version that reports only totals."""
+    return any(not engine.keeps_calls for engine in engines)
 
 
 def _graph(graphs: list[dict[str, Any]]) -> dict[str, Any] | None:
@@ -139,50 +196,55 @@ def _graph(graphs: list[dict[str, Any]]) -> dict[str, Any] | None:
     if not graphs:
         return None
     timings = defaultdict(list)
-    for node in (node for graph in graphs for node in graph["nodes"] if node["timing"]):
-        timings[node["id"]].append(node["timing"])
+    for graph in graphs:
+        for node in graph["nodes"]:
+            if node["timing"]:
+                timings[node["id"]].append(node["timing"])
     nodes = [node | {"timing": _total(timings[node["id"]])} for node in graphs[0]["nodes"]]
     return graphs[0] | {"nodes": nodes}
 
 
 def _total(timings: list[dict[str, Any]]) -> dict[str, Any] | None:
-    runs = sum(each["runs"] for each in timings)
+    runs = sum(timing["runs"] for timing in timings)
     if not runs:
         return None
     return {
         "runs": runs,
-        "failed": sum(each["failed"] for each in timings),
-        "mean_s": sum(each["mean_s"] * each["runs"] for each in timings) / runs,
-        "max_s": max(each["max_s"] for each in timings),
+        "failed": sum(timing["failed"] for timing in timings),
+        "mean_s": sum(timing["mean_s"] * timing["runs"] for timing in timings) / runs,
+        "max_s": max(timing["max_s"] for timing in timings),
     }
 
 
 async def _listed(engine: SeenEngine, flow: str) -> dict[str, Any]:
     """Return the calls that an engine has kept, or none if it does not respond."""
-    found: dict[str, Any] = {"causes": [], "slow": []}
+    listed: dict[str, Any] = {"causes": [], "slow": []}
     if engine.keeps_calls:
         with suppress(HolonError):
-            found = await engine.ask(ListCalls(flow))
-    for call in (*found["slow"], *(call for cause in found["causes"] for call in cause["calls"])):
+            listed = await engine.ask(ListCalls(flow))
+    failed_calls = chain.from_iterable(cause["calls"] for cause in listed["causes"])
+    for call in chain(listed["slow"], failed_calls):
         call |= {"engine": engine.id, "process": engine.process}
-        call["age_s"] = found["now"] - call["ended"]
-    return found
+        call["age_s"] = listed["now"] - call["ended"]
+    return listed
 
 
 def _causes(causes: list[dict[str, Any]]) -> list[dict[str, Any]]:
     """Merge the causes of all engines. Each has its calls with a trace first, then the newest."""
-    found: dict[object, dict[str, Any]] = {}
+    by_key: dict[object, dict[str, Any]] = {}
     for cause in causes:
         last = cause["calls"][-1]
-        key = last["error"].partition(":")[0], str(last["raised"])
-        same = found.setdefault(key, {"count": 0, "calls": []})
-        same["count"] += cause["count"]
-        same["calls"] += cause["calls"]
-    for cause in found.values():
+        error_class = last["error"].partition(":")[0]
+        key = error_class, str(last["raised"])
+        combined = by_key.setdefault(key, {"count": 0, "calls": []})
+        combined["count"] += cause["count"]
+        combined["calls"] += cause["calls"]
+    for cause in by_key.values():
         cause["age_s"] = min(call["age_s"] for call in cause["calls"])
         cause["calls"].sort(key=lambda call: (not call["traced"], call["age_s"]))
         del cause["calls"][_LISTED_MAX:]
-    ordered = sorted(found.values(), key=lambda cause: (cause["age_s"] // 60, -cause["count"]))
+    # The causes of the latest minute come first, and among those the most frequent.
+    ordered = sorted(by_key.values(), key=lambda cause: (cause["age_s"] // 60, -cause["count"]))
     return ordered[:_LISTED_MAX]
 
 
@@ -191,5 +253,6 @@ def _slowest(calls: list[dict[str, Any]]) -> list[dict[str, Any]]:
     calls.sort(key=lambda call: -call["took_s"])
     traced = [call for call in calls if call["traced"]][: _LISTED_MAX // 2]
     limit_s = traced[0]["took_s"] if traced else 0.0
-    others = [call for call in calls if not call["traced"] and call["took_s"] > limit_s]
-    return others[: 3 if traced else _LISTED_MAX // 2] + traced
+    untraced = [call for call in calls if not call["traced"] and call["took_s"] > limit_s]
+    untraced_max = 3 if traced else _LISTED_MAX // 2
+    return untraced[:untraced_max] + traced

@@ -6,6 +6,7 @@ import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from itertools import chain
 from typing import Any
 
 from holon_actors.actors.admin import AskActor, FindActors
@@ -14,7 +15,8 @@ from holon_actors.viz.dashboard.routes import Api, Request, RequestRefused, Rout
 
 COORDINATOR = "holon_actors.distributed.coordinator.coordinator_actor.CoordinatorActor"
 PAGE_SIZE = 50
-_EARLIER_MOST = 1_000  # jobs that are searched, of a coordinator that cannot search
+# A coordinator of an earlier release cannot search, so the dashboard filters its newest jobs.
+_EARLIER_MOST = 1_000
 _FAILED_SHOWN = 3
 _FIND_EVERY_S = 5.0
 _ASK_S = 3.0
@@ -38,18 +40,18 @@ class Cluster:
     def __init__(self, sources: Mapping[str, Source], clock: Callable[[], float]) -> None:
         self._sources = sources
         self._clock = clock
-        self._found: list[tuple[Source, str]] = []
+        self._located: list[tuple[Source, str]] = []  # The system and path of each coordinator.
         self._found_at = float("-inf")
 
     async def facts(self) -> _Json:
         """Return whether there is a coordinator, its last failed jobs, and where code differs."""
         if not await self._coordinators():
             return {"cluster": None}
-        found: _Json = {"failed": [], "differences": []}
+        facts: _Json = {"failed": [], "differences": []}
         with suppress(HolonError):  # the views show why, and so does the alert of a lost system
-            found["failed"] = (await self._search("", "failed", 0, _FAILED_SHOWN))["jobs"]
-            found["differences"] = (await self.workers(Request()))["differences"]
-        return {"cluster": found}
+            facts["failed"] = (await self._search("", "failed", 0, _FAILED_SHOWN))["jobs"]
+            facts["differences"] = (await self.workers(Request()))["differences"]
+        return {"cluster": facts}
 
     async def jobs(self, request: Request) -> _Json:
         """Return a page of the jobs that match `q` and `status`. The first page is 1."""
@@ -59,11 +61,12 @@ class Cluster:
 
     async def job(self, request: Request) -> _Json:
         """Return the job `id`, with its log from the line `from` on."""
-        job_id, first = request.query.get("id", ""), _number(request.query, "from", 0)
-        found: _Json | None = await self._ask("DescribeJob", job_id, first, recent=True)
-        if found is None:
+        job_id = request.query.get("id", "")
+        first_line = _number(request.query, "from", 0)
+        job: _Json | None = await self._ask("DescribeJob", job_id, first_line, recent=True)
+        if job is None:
             raise RequestRefused(f"the coordinator has no job {job_id!r}, or has forgotten it")
-        return found
+        return job
 
     async def workers(self, _request: Request) -> _Json:
         """Return the workers, or None for them if the coordinator is of an earlier release."""
@@ -73,16 +76,12 @@ class Cluster:
         return {"workers": workers, "differences": code_differences(workers)}
 
     async def _search(self, text: str, status: str, offset: int, most: int) -> _Json:
-        found = await self._ask("DescribeJobs", most, offset=offset, text=text, status=status)
-        if not isinstance(found, list):
-            return {"jobs": found["jobs"], "has_more": found["has_more"], "searched": None}
-        text = text.casefold()
-        jobs = [
-            job
-            for job in await self._ask("DescribeJobs", _EARLIER_MOST)
-            if status in ("", job["status"])
-            and (text in job["id"].casefold() or text in job["flow"].casefold())
-        ]
+        reply = await self._ask("DescribeJobs", most, offset=offset, text=text, status=status)
+        if not isinstance(reply, list):
+            return {"jobs": reply["jobs"], "has_more": reply["has_more"], "searched": None}
+        # A list comes from an earlier release, which has ignored the search.
+        newest_jobs = await self._ask("DescribeJobs", _EARLIER_MOST)
+        jobs = [job for job in newest_jobs if _matches(job, text.casefold(), status)]
         end = offset + most
         return {"jobs": jobs[offset:end], "has_more": len(jobs) > end, "searched": _EARLIER_MOST}
 
@@ -108,19 +107,29 @@ class Cluster:
     async def _coordinators(self) -> list[tuple[Source, str]]:
         """Return the coordinators. One whose system does not respond is kept."""
         if self._clock() - self._found_at >= _FIND_EVERY_S:
-            known = [source for source, _ in self._found if source in self._sources.values()]
-            # The workers of a coordinator are not asked again: a busy one may respond late.
-            sources = list(dict.fromkeys(known or self._sources.values()))
-            found = await asyncio.gather(*map(self._coordinators_of, sources))
-            self._found, self._found_at = [each for some in found for each in some], self._clock()
-        return self._found
+            # Once a coordinator is known, only its system is asked. The other systems are its
+            # workers, and a busy one may respond late.
+            with_coordinator = [
+                source for source, _ in self._located if source in self._sources.values()
+            ]
+            sources = list(dict.fromkeys(with_coordinator or self._sources.values()))
+            by_source = await asyncio.gather(*map(self._coordinators_of, sources))
+            self._located = list(chain.from_iterable(by_source))
+            self._found_at = self._clock()
+        return self._located
 
     async def _coordinators_of(self, source: Source) -> list[tuple[Source, str]]:
         try:
-            found = await source.ask(FindActors([COORDINATOR]), _ASK_S)
+            paths_by_class = await source.ask(FindActors([COORDINATOR]), _ASK_S)
         except HolonError:
-            return [each for each in self._found if each[0] is source]
-        return [(source, path) for path in found[COORDINATOR]]
+            return [(source, path) for system, path in self._located if system is source]
+        return [(source, path) for path in paths_by_class[COORDINATOR]]
+
+
+def _matches(job: _Json, text: str, status: str) -> bool:
+    if status not in ("", job["status"]):
+        return False
+    return text in job["id"].casefold() or text in job["flow"].casefold()
 
 
 def code_differences(workers: list[_Json]) -> list[_Json]:
@@ -128,11 +137,13 @@ def code_differences(workers: list[_Json]) -> list[_Json]:
 
     Versions of a flow are meant to differ, and a worker that drains takes no more tasks.
     """
+    # The names of the workers, by flow and version, and then by the fingerprint of the code.
     names: dict[tuple[str, str], dict[str, list[str]]] = defaultdict(lambda: defaultdict(list))
     for worker in workers:
         for flow in worker["flows"]:
             if flow["code"] and worker["state"] != "draining":
-                names[flow["name"], flow["version"] or ""][flow["code"]].append(worker["name"])
+                by_code = names[flow["name"], flow["version"] or ""]
+                by_code[flow["code"]].append(worker["name"])
     return [
         {"flow": flow, "version": version or None, "workers": dict(by_code)}
         for (flow, version), by_code in sorted(names.items())

@@ -1,4 +1,4 @@
-"""The orders that a page may give, as requests of the admin protocol."""
+"""Translates the commands of a page, such as "stop this actor", to the admin protocol."""
 
 from __future__ import annotations
 
@@ -7,17 +7,18 @@ from typing import Any
 from holon_actors.actors import admin
 
 _TIMEOUT_S = 5.0
-_PAUSE_S = 60.0  # the page asks about the actor that it shows, which makes the pause go on
+# A pause ends by itself after this time. Each request of the page about that actor renews it.
+_PAUSE_S = 60.0
 
 
-def request_of(order: Any) -> Any:
-    """Return the request for an order. Raises `ValueError` if it is none.
+def request_of(command: Any) -> Any:
+    """Return the request for a command. Raises `ValueError` if the command is invalid.
 
-    An order is {"do": "stop", "path": "/user/ada"}, the same with "kill", "pause", "resume", "step"
-    or "trace", or "tell" with the "message" as JSON text. "read" and "end" have the number of a
-    "trace" instead of a path.
+    A command is {"do": "stop", "path": "/user/ada"}, the same with "kill", "pause", "resume",
+    "step" or "trace", or "tell" with the "message" as JSON text. "read" and "end" have the number
+    of a "trace" instead of a path.
     """
-    match order:
+    match command:
         case {"do": "stop" | "kill" as verb, "path": str(path)}:
             return admin.StopActor(path, verb == "kill", _TIMEOUT_S)
         case {"do": "pause", "path": str(path)}:

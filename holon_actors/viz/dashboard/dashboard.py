@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 
 HOST = "127.0.0.1"
-_LAST_S = 1.0  # for requests that are in flight at the end
+_LAST_S = 1.0  # The time that requests in flight get when the dashboard stops.
 
 
 class Dashboard(Lifecycle):
@@ -79,6 +79,7 @@ class Dashboard(Lifecycle):
         if system is None and store is None:
             raise ConfigError("a dashboard needs a system, a store, or both")
         self._store = None if store is None else store_at(store, create=False)
+        # The dashboard closes only a store that it has opened itself.
         self._own_store = None if self._store is store else self._store
         self.port = port
         self._system = system
@@ -106,8 +107,8 @@ class Dashboard(Lifecycle):
         await self._check_store()
         sources = _sources_of(self._system)
         for source in list(sources.values()):
-            with suppress(HolonError):  # it may be away just now
-                await source.ask(GetSystemLog())  # lines are kept from here on
+            with suppress(HolonError):  # the system may be unreachable just now
+                await source.ask(GetSystemLog())  # the system keeps log lines from this request on
         self._server = PageServer(Shown(sources, self._store), self._tokens)
         application = self._server.application()
         self._runner = web.AppRunner(
@@ -150,7 +151,8 @@ class Dashboard(Lifecycle):
         """None while the page is served and its system is reachable, or else the reason."""
         if self._server is None:
             return STARTING if self._runner is None else DRAINING
-        reason: str | None = getattr(self._system, "why_unreachable", None)  # of another process
+        # Only a connection to another process has this attribute.
+        reason: str | None = getattr(self._system, "why_unreachable", None)
         return reason
 
     def metrics(self) -> str:
@@ -187,10 +189,11 @@ def _sources_of(
     """
     if system is None:
         return {}
-    given = system if isinstance(system, Mapping) else {"main": system}
-    if not any(isinstance(each, ActorSystem) for each in given.values()):
-        return cast("Mapping[str, Source]", given)
-    return {
-        name: OwnSystem(each) if isinstance(each, ActorSystem) else each
-        for name, each in given.items()
-    }
+    by_name = system if isinstance(system, Mapping) else {"main": system}
+    if not any(isinstance(target, ActorSystem) for target in by_name.values()):
+        return cast("Mapping[str, Source]", by_name)
+    return {name: _source_of(target) for name, target in by_name.items()}
+
+
+def _source_of(target: ActorSystem | Source) -> Source:
+    return OwnSystem(target) if isinstance(target, ActorSystem) else target

@@ -1,8 +1,8 @@
 """Decides what a page is sent: which changes, how many, and how often.
 
-A page has the news of one look at a time. A `Cursor` records what it has already; the page sends it
-back when it connects again, and then misses nothing. So the server keeps nothing for pages that are
-gone.
+A `Look` is what a system has replied at one time, and the *news* is the part of it that a page does
+not have yet. A `Cursor` records what the page has. The page sends it back when it reconnects, and
+then misses nothing. So the server keeps nothing for pages that are gone.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _WALK_SHARE = 0.05
 _ROWS_PER_S = 5_000
 # The directory that Python and its packages are in.
 _LIBRARY = re.compile(r"^.*[/\\](?:site-packages|lib[/\\]python3\.\d+)[/\\]")
-_LINES_MAX = 200  # of the log, and as many events
+_LINES_MAX = 200  # The most log lines in one piece of news, and the most events.
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,9 +36,7 @@ class Cursor:
     def parse(cls, text: str) -> Self:
         """Return the cursor that a page has sent back. Anything else counts as a new page."""
         table, *numbers = text.split(",")
-        if len(numbers) != 3 or not all(
-            each.isascii() and each.isdigit() and len(each) < 16 for each in numbers
-        ):
+        if len(numbers) != 3 or not all(map(_is_number, numbers)):
             return cls()
         return cls(table, *map(int, numbers))
 
@@ -46,16 +44,18 @@ class Cursor:
         return f"{self.table},{self.revision},{self.event},{self.line}"
 
     def at(self, table: str) -> Self:
-        """Return what the page has of the system that `table` is of: nothing if it was started
-        since, or is another one.
-        """
+        """Return this cursor, or an empty one if `table` is of a restarted or another system."""
         same = self.table.rpartition(".")[0] == table.rpartition(".")[0]
         return self if same else replace(self, table="", revision=0, event=0, line=0)
 
 
+def _is_number(text: str) -> bool:
+    return text.isascii() and text.isdigit() and len(text) < 16
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Look:
-    """What a system has replied at one time. None: it has not replied."""
+    """What a system has replied at one time. A field is None if that request got no reply."""
 
     actors: ActorChanges | None = None
     events: SystemEventPage | None = None
@@ -71,21 +71,23 @@ class Feed:
     def __init__(self, cursor: Cursor) -> None:
         self.cursor = cursor
         self.pause_s = PAUSE_S  # until the next look
-        # The first look is without, so that the page has something to show at once.
+        # The parts take longest to read. The first look leaves them out, so that the page has
+        # something to show at once.
         self.wants_parts = False
         self._sent: dict[str, Any] = {}
 
     def news(self, look: Look) -> dict[str, Any]:
         """Return what the page lacks, as the types of JSON."""
-        found: dict[str, Any] = {}
+        news: dict[str, Any] = {}
         if look.actors is not None:
-            known, self.cursor = self.cursor, self.cursor.at(look.actors.table)
-            found["anew"] = self.cursor is not known
-            found["actors"] = self._actors(look.actors)
+            earlier = self.cursor
+            self.cursor = earlier.at(look.actors.table)
+            news["anew"] = self.cursor is not earlier
+            news["actors"] = self._actors(look.actors)
         if look.events is not None:
-            found["events"] = self._events(look.events)
+            news["events"] = self._events(look.events)
         if look.log is not None:
-            found["log"] = self._log(look.log)
+            news["log"] = self._log(look.log)
         changed = {
             name: part
             for name, part in look.parts.items()
@@ -93,12 +95,13 @@ class Feed:
         }
         self._sent |= changed
         if changed:
-            found["parts"] = changed
-        found["trouble"] = _trouble(look)
+            news["parts"] = changed
+        news["trouble"] = _trouble(look)
         if not self.wants_parts:
-            self.wants_parts, self.pause_s = True, 0.0
-        found["next"] = self.pause_s
-        return found
+            self.wants_parts = True
+            self.pause_s = 0.0
+        news["next"] = self.pause_s
+        return news
 
     def _actors(self, changes: ActorChanges) -> dict[str, Any]:
         rows = len(changes.changed)
@@ -141,8 +144,8 @@ def _trouble(look: Look) -> dict[str, Any] | None:
             "message": blocked.message,
             "seconds": blocked.seconds,
             "stack": [
-                f"{_LIBRARY.sub('', f.file)}:{f.line} in {f.function}\n    {f.code}"
-                for f in frames[-12:]
+                f"{_LIBRARY.sub('', frame.file)}:{frame.line} in {frame.function}\n    {frame.code}"
+                for frame in frames[-12:]
             ],
         }
     return {"kind": "lost", "text": look.error} if look.error else None

@@ -4,9 +4,9 @@ The dashboard listens at loopback only, and serves the user that runs it and roo
 socket of a system does. Linux reports the owner of a connection; elsewhere all users of the machine
 are served.
 
-A web page from elsewhere can still send requests there from
-the user's browser. It cannot read the responses unless it has made its own name point to loopback,
-so requests have to name loopback as their host. Changes need a token, which no other page has.
+A web page from elsewhere can still send requests there from the user's browser. It cannot read the
+responses unless it has made its own name point to loopback (DNS rebinding), so requests have to
+name loopback as their host. Changes need a token, which no other page has.
 """
 
 from __future__ import annotations
@@ -31,6 +31,7 @@ HEADERS = {
 }
 
 _READS_MAX = 5
+_USER_COLUMN = 6  # In a line of the table, counted from the local address.
 _LOOPBACK = frozenset({"localhost", "127.0.0.1", "[::1]"})
 # A socket of IPv6 can connect to an address of IPv4. Its line has "::ffff:" in front of both ends.
 _MAPPED = "0" * 16 + ("FFFF0000" if sys.byteorder == "little" else "0000FFFF")
@@ -40,8 +41,10 @@ def names_loopback(host: str) -> bool:
     """Return whether a `Host` header names loopback, at whatever port: it may be forwarded."""
     name, colon, port = host.rpartition(":")
     if not colon or host.endswith("]"):
-        name, port = host, ""
-    return name.lower() in _LOOPBACK and (not port or port.isdigit())
+        name = host
+        port = ""
+    is_port_valid = not port or port.isdigit()
+    return name.lower() in _LOOPBACK and is_port_valid
 
 
 def is_of(
@@ -72,7 +75,7 @@ def owner_of(client: tuple[str, int], server: tuple[str, int], table: str) -> in
     for prefix in ("", _MAPPED):
         begin = table.find(f" {prefix}{_hexadecimal(client)} {prefix}{_hexadecimal(server)} ")
         if begin >= 0:
-            return int(table[begin:].split(None, 7)[6])
+            return int(table[begin:].split(None, _USER_COLUMN + 1)[_USER_COLUMN])
     return None
 
 

@@ -1,6 +1,7 @@
-"""The parts of a system that actors of Holon describe themselves: flows, mesh, jobs, Raft groups.
+"""Reads the *parts* of a system: its engines, mesh nodes, coordinators and Raft members.
 
-They are found by their class. What describes them is imported only when there is such an actor.
+Each part is an actor of Holon's that describes itself when asked. The reader finds these actors by
+the names of their classes, and imports the class of a question only if there is such an actor.
 """
 
 from __future__ import annotations
@@ -8,33 +9,38 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from importlib import import_module
-from typing import Any
+from typing import Any, NamedTuple
 
 from holon_actors.actors import admin
 from holon_actors.errors import HolonError
 from holon_actors.viz.dashboard.routes import Source
 
-# By part: the class of the actor, where the question to it is, and the question's arguments.
-KINDS: dict[str, tuple[str, str, tuple[Any, ...]]] = {
-    "flows": (
+
+class PartKind(NamedTuple):
+    """How to find and ask the actors of one part. Classes are named, so as not to import them."""
+
+    actor_class: str
+    question_class: str  # as "module:name"
+    question_arguments: tuple[Any, ...] = ()
+
+
+KINDS = {
+    "flows": PartKind(
         "holon_actors.runtime.engine_actors.EngineActor",
         "holon_actors.runtime.engine_actors:WatchFlows",
-        (),
     ),
-    "mesh": (
+    "mesh": PartKind(
         "holon_actors.mesh.node_actor.NodeActor",
         "holon_actors.mesh.messages:Describe",
-        (),
     ),
-    "jobs": (
+    "jobs": PartKind(
         "holon_actors.distributed.coordinator.coordinator_actor.CoordinatorActor",
         "holon_actors.distributed.reports:DescribeJobs",
-        (100,),
+        question_arguments=(100,),
     ),
-    "raft": (
+    "raft": PartKind(
         "holon_actors.distributed.consensus.member.member.RaftMember",
         "holon_actors.distributed.consensus.wire.requests:Describe",
-        (),
     ),
 }
 
@@ -53,7 +59,7 @@ class PartsReader:
         self._turn = asyncio.Lock()
         self._parts: dict[str, Any] = {}
         self._read_at = self._found_at = float("-inf")
-        self._found: dict[str, list[str]] = {}
+        self._paths_by_part: dict[str, list[str]] = {}
         self._facts: dict[str, Any] = {}
 
     async def read(self) -> dict[str, Any]:
@@ -66,10 +72,9 @@ class PartsReader:
 
     async def _read(self) -> dict[str, Any]:
         if self._clock() - self._found_at >= _FIND_EVERY_S:
-            found = await self._source.ask(
-                admin.FindActors([kind for kind, _, _ in KINDS.values()])
-            )
-            self._found = {part: found[kind] for part, (kind, _, _) in KINDS.items()}
+            classes = [kind.actor_class for kind in KINDS.values()]
+            paths = await self._source.ask(admin.FindActors(classes))
+            self._paths_by_part = {part: paths[kind.actor_class] for part, kind in KINDS.items()}
             nodes = await self._source.ask(admin.GetNodes())
             self._facts = {
                 "system": await self.read_system(),
@@ -78,7 +83,7 @@ class PartsReader:
             }
             self._found_at = self._clock()
         parts = dict(self._facts)
-        for part, paths in self._found.items():
+        for part, paths in self._paths_by_part.items():
             replies = [await self._describe(part, path) for path in paths[:_ACTORS_MAX]]
             parts[part] = [reply for reply in replies if reply is not None]
         return parts
@@ -97,8 +102,9 @@ class PartsReader:
 
     async def _describe(self, part: str, path: str) -> Any:
         """Return what an actor reports of itself, or None if it has ended or does not reply now."""
-        module, _, name = KINDS[part][1].partition(":")
-        question = getattr(import_module(module), name)(*KINDS[part][2])
+        kind = KINDS[part]
+        module, _, name = kind.question_class.partition(":")
+        question = getattr(import_module(module), name)(*kind.question_arguments)
         try:
             reply: admin.Asked = await self._source.ask(admin.AskActor(path, question, _ASK_S))
         except HolonError:

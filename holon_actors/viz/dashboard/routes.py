@@ -1,4 +1,8 @@
-"""How a view of the page gets its data: a module of JSON routes, named in `MODULES`."""
+"""How the views of the page get their data.
+
+Each module in `MODULES` offers an `Api` of JSON routes. The routes read from what the dashboard is
+`Shown`: a store, and a `Source` for each actor system, which talks to its `/system/admin` actor.
+"""
 
 from __future__ import annotations
 
@@ -27,9 +31,6 @@ MODULES: list[str] = [
 ]
 
 
-# The system that a dashboard shows, seen through its `/system/admin` actor.
-
-
 @wire_named("holon_actors.viz.dashboard.source.RequestRefused")
 class RequestRefused(HolonError):
     """The system has rejected a request; the message has the reason."""
@@ -51,7 +52,7 @@ class Source(Protocol):
 class OwnSystem:
     """A system of this process."""
 
-    blocked = None  # then this process cannot look, either
+    blocked = None  # If the loop of this process is blocked, the dashboard cannot run either.
 
     def __init__(self, system: ActorSystem) -> None:
         """Raises `ConfigError` if the system lets no client attach."""
@@ -108,5 +109,5 @@ class Api:
 
 def apis_of(shown: Shown) -> list[Api]:
     """Return the routes of all modules that apply."""
-    found = [import_module(module).api(shown) for module in MODULES]
-    return [api for api in found if api is not None]
+    apis = [import_module(module).api(shown) for module in MODULES]
+    return [api for api in apis if api is not None]

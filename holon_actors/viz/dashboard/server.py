@@ -1,4 +1,8 @@
-"""The pages of a dashboard over HTTP, by aiohttp. It decides nothing."""
+"""Serves a dashboard over HTTP, with aiohttp.
+
+It serves the page's files, the JSON routes of the views, and a stream of *news*: the changes of
+actors, events and log lines. `feed` decides what that stream has, and `guards` who may ask.
+"""
 
 from __future__ import annotations
 
@@ -9,6 +13,7 @@ import re
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict
+from itertools import chain
 from pathlib import Path
 from typing import Any
 from weakref import WeakSet
@@ -27,6 +32,7 @@ from holon_actors.serving.bearer_tokens import BearerTokens
 from holon_actors.viz.dashboard.control import request_of
 from holon_actors.viz.dashboard.feed import Cursor, Feed, Look
 from holon_actors.viz.dashboard.guards import HEADERS, is_of, may_control, names_loopback
+from holon_actors.viz.dashboard.page_files import page_files
 from holon_actors.viz.dashboard.parts import PartsReader
 from holon_actors.viz.dashboard.routes import (
     Api,
@@ -38,16 +44,10 @@ from holon_actors.viz.dashboard.routes import (
     apis_of,
 )
 
-PAGE = Path(__file__).parent / "page"
-_STYLES = ("base", "layout", "actors", "panels", "views", "calls", "cluster", "store")
-_IMPORT = re.compile(r'^import (?:\* as )?(\w+|\{[^}]*\}) from "(.+)";$', re.MULTILINE)
-_EXPORT = re.compile(r"^export ((?:async function|function|class|const) (\w+))", re.MULTILINE)
-_TYPES = {".html": "text/html", ".js": "text/javascript", ".svg": "image/svg+xml"}
-
-_WAIT_S = 0.5
+_WAIT_S = 0.5  # A page waits so long for fresh facts.
 _Read = Callable[[], Awaitable[Mapping[str, Any]]]
 
-PAGES_MAX = 50  # that are open at a time
+PAGES_MAX = 50  # The most pages that may be open at a time.
 _BODY_MAX = 1_000_000
 _UNREAD_MAX = 20
 # Classes of actors whose messages have the inputs of flows and entities.
@@ -58,53 +58,18 @@ _OF_STREAMS = {"Content-Type": "text/event-stream", "X-Accel-Buffering": "no", *
 _Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
-# The files of the page. Its stylesheets are served as one file, and so are its scripts, as fifty
-# requests would take a browser longer than everything else.
-#
-# The scripts are ES modules that use `import { a, b }`, `import * as a`, and `export` in front of a
-# function, class or constant. They have no import cycles.
-
-
-def page_files() -> dict[str, tuple[bytes, str]]:
-    """Return the content and the media type of each file, by the path of its URL."""
-    files = {
-        f"/{path.relative_to(PAGE).as_posix()}": (path.read_bytes(), _TYPES[path.suffix])
-        for path in PAGE.rglob("*")
-        if path.suffix in _TYPES  # desktops and editors leave files of their own
-    }
-    files["/"] = files.pop("/index.html")
-    styles = b"".join((PAGE / "css" / f"{name}.css").read_bytes() for name in _STYLES)
-    modules: dict[Path, str] = {}
-    _add_module(PAGE / "js" / "main.js", modules)
-    script = "".join(modules.values()).encode()
-    return files | {"/page.css": (styles, "text/css"), "/page.js": (script, _TYPES[".js"])}
-
-
-def _add_module(path: Path, modules: dict[Path, str]) -> str:
-    """Add a module after those that it imports. Returns the constant that has its exports."""
-
-    def imported(found: re.Match[str]) -> str:
-        return f"const {found[1]} = {_add_module(path.parent / found[2], modules)};"
-
-    path = path.resolve()
-    name = re.sub(r"\W", "$", f"/{path.parent.name}/{path.stem}")
-    if path not in modules:
-        text = _IMPORT.sub(imported, path.read_text(encoding="utf-8"))
-        exports = ", ".join(each for _, each in _EXPORT.findall(text))
-        body = _EXPORT.sub(r"\1", text)
-        modules[path] = f"const {name} = (() => {{\n{body}return {{ {exports} }};\n}})();\n"
-    return name
-
-
 class Facts:
-    """A slow module does not delay the page: it gets that module's previous facts."""
+    """Collects what the page needs on every view from the `Api` of each module.
+
+    A slow module does not delay the page, which then gets that module's previous facts.
+    """
 
     def __init__(self, shown: Shown, apis: Sequence[Api]) -> None:
         self._shown = shown
         self._reads = [api.facts for api in apis if api.facts is not None]
         self._stops = [api.stop for api in apis if api.stop is not None]
         self._running: dict[_Read, asyncio.Task[None]] = {}
-        self._known: dict[_Read, Mapping[str, Any]] = {}
+        self._latest: dict[_Read, Mapping[str, Any]] = {}
         self._errors: dict[_Read, str] = {}
 
     async def read(self) -> dict[str, Any]:
@@ -114,20 +79,23 @@ class Facts:
                 self._running[read] = asyncio.create_task(self._update(read))
         if self._running:
             await asyncio.wait(self._running.values(), timeout=_WAIT_S)
+        of_modules: dict[str, Any] = {}
+        for facts in self._latest.values():
+            of_modules.update(facts)
         return {
-            **{name: value for facts in self._known.values() for name, value in facts.items()},
+            **of_modules,
             "system": bool(self._shown.sources),
             "store": self._shown.store is not None,
             "processes": list(self._shown.sources),
-            "complete": len(self._known) == len(self._reads),
+            "complete": len(self._latest) == len(self._reads),
             "errors": list(self._errors.values()),
         }
 
     async def _update(self, read: _Read) -> None:
         try:
-            self._known[read] = await read()
+            self._latest[read] = await read()
         except HolonError as error:
-            self._known.setdefault(read, {})
+            self._latest.setdefault(read, {})
             self._errors[read] = str(error)
         else:
             self._errors.pop(read, None)
@@ -157,13 +125,13 @@ class PageServer:
         """Return the application to serve."""
         files = page_files()
         application = web.Application(middlewares=[_guarded(files)], client_max_size=_BODY_MAX)
-        for at, (data, kind) in files.items():
-            application.router.add_get(at, _file(data, kind))
+        for path, (data, kind) in files.items():
+            application.router.add_get(path, _file(data, kind))
         application.router.add_get("/news", self._news)
         application.router.add_get("/actor", self._actor)
         application.router.add_get("/control", self._check_control)
         application.router.add_post("/control", self._control)
-        routes = [route for api in self._apis for route in api.routes]
+        routes = list(chain.from_iterable(api.routes for api in self._apis))
         routes += [Route("facts", lambda _: self.facts.read()), Route("news", self._news_once)]
         for route in routes:
             method = "POST" if route.control else "GET"
@@ -193,7 +161,8 @@ class PageServer:
         sources = self._shown.sources
         name = query.get("process") or next(iter(sources), "")
         if name not in sources:
-            raise RequestRefused(f"there is no process {name!r}" if name else "there is no process")
+            text = f"there is no process {name!r}" if name else "there is no process"
+            raise RequestRefused(text)
         return name, sources[name]
 
     async def _look(self, query: Mapping[str, str], feed: Feed) -> Look:
@@ -202,8 +171,9 @@ class PageServer:
         except RequestRefused as error:
             return Look(error=str(error))
         if name not in self._watchers or self._watchers[name].source is not source:
-            kept = {key: each for key, each in self._watchers.items() if key in self._shown.sources}
-            self._watchers = kept | {name: Watcher(source, asyncio.get_running_loop().time)}
+            for gone in self._watchers.keys() - self._shown.sources.keys():
+                del self._watchers[gone]
+            self._watchers[name] = Watcher(source, asyncio.get_running_loop().time)
         return await self._watchers[name].look(feed.cursor, parts=feed.wants_parts)
 
     def end(self) -> None:
@@ -247,15 +217,18 @@ class PageServer:
         path = request.query.get("path", "")
         answer = await self._ask(request, Inspect(path))
         row = answer.get("row", {})
-        is_paused = row.get("state") == "paused"  # then a read makes the pause go on
+        is_paused = row.get("state") == "paused"
         has_inputs = _WITH_INPUTS.match(answer.get("class_name", ""))
-        may_read = self._allows(request) or not (is_paused or has_inputs)
-        if may_read and (is_paused or row.get("mailbox_depth")):
+        # Reading the mailbox renews a pause, and the inputs of flows are users' data.
+        needs_token = is_paused or has_inputs
+        may_read = self._allows(request) or not needs_token
+        is_worth_reading = is_paused or row.get("mailbox_depth")
+        if may_read and is_worth_reading:
             answer["mailbox_page"] = await self._ask(request, ReadMailbox(path, _UNREAD_MAX))
         return web.json_response(answer)
 
     async def _check_control(self, request: web.Request) -> web.Response:
-        """Tell whether changes are possible at all, and with the token that was sent."""
+        """Report whether the dashboard has tokens at all, and whether the one sent is valid."""
         allowed = self._allows(request)
         return web.json_response({"possible": bool(self._tokens), "allowed": allowed})
 
@@ -266,30 +239,30 @@ class PageServer:
         if not self._allows(request):
             return web.json_response({"error": "a valid token is required"}, status=403)
         try:
-            order = request_of(json.loads(await request.read()))
+            command = request_of(json.loads(await request.read()))
         except ValueError as error:
             return web.json_response({"error": str(error)}, status=400)
-        return web.json_response(await self._ask(request, order))
+        return web.json_response(await self._ask(request, command))
 
     async def _ask(self, request: web.Request, question: Any) -> dict[str, Any]:
         """Return the system's reply. A rejection is a reply, too: browsers log a status of
         400 or more as an error of the page.
         """
         try:
-            answer = await self._process(request.query)[1].ask(question)
+            _, source = self._process(request.query)
+            answer = await source.ask(question)
         except HolonError as error:
             return {"error": str(error)}
         return asdict(answer)
 
 
 class _Guard:
-    """Rejects requests that name another host, and those of other users than this process has and
-    root.
-    """
+    """Rejects a request that names another host, or comes from another user than ours or root."""
 
     def __init__(self, files: Collection[str]) -> None:
-        self._files = files  # of this package: everybody may read them
-        self._ours: WeakSet[asyncio.BaseTransport] = WeakSet()  # connections that were looked up
+        self._files = files  # The page's own files hold no data, so any user may read them.
+        # The connections whose user has been checked.
+        self._ours: WeakSet[asyncio.BaseTransport] = WeakSet()
 
     async def refusal(self, request: web.Request) -> str:
         """Return why a request is rejected, or ""."""
@@ -304,8 +277,8 @@ class _Guard:
             return False
         if transport not in self._ours:
             client, server = (transport.get_extra_info(name) for name in ("peername", "sockname"))
-            # It takes Linux some milliseconds to write a table.
             users = 0, os.getuid()
+            # Linux takes some milliseconds to write a table of connections, hence the thread.
             if not await asyncio.to_thread(is_of, users, client[:2], server[:2], _connections):
                 return False
             self._ours.add(transport)
@@ -354,20 +327,20 @@ class Watcher:
         self._parts = PartsReader(source, clock)
 
     async def look(self, cursor: Cursor, *, parts: bool = True) -> Look:
-        """Return the system's reply, or why there is none. Its parts take the longest; without
-        them there is only its name.
+        """Return the system's replies, or why there are none. Its parts take the longest to read,
+        so without `parts` only the system's identity is read.
         """
         ask = self.source.ask
-        found: dict[str, Any] = {}
+        replies: dict[str, Any] = {}
         try:
-            actors = found["actors"] = await ask(GetActorChanges(cursor.revision, cursor.table))
+            actors = replies["actors"] = await ask(GetActorChanges(cursor.revision, cursor.table))
             cursor = cursor.at(actors.table)
-            found["events"] = await ask(GetSystemEvents(cursor.event))
-            found["log"] = await ask(GetSystemLog(cursor.line))
+            replies["events"] = await ask(GetSystemEvents(cursor.event))
+            replies["log"] = await ask(GetSystemLog(cursor.line))
             if parts:
-                found["parts"] = await self._parts.read()
+                replies["parts"] = await self._parts.read()
             else:
-                found["parts"] = {"system": await self._parts.read_system()}
+                replies["parts"] = {"system": await self._parts.read_system()}
         except HolonError as error:  # a blocked event loop still leaves some of the replies
-            found["error"] = str(error)
-        return Look(**found, blocked=self.source.blocked)
+            replies["error"] = str(error)
+        return Look(**replies, blocked=self.source.blocked)

@@ -2,6 +2,10 @@
 
 Every response has `store` (its name) and `now` (its time). Instead of the data, it has
 `unreachable` if the store does not respond, or `error` if the request cannot be served.
+
+A *view* is a function that returns JSON data for the page. It gets the store, the query of the
+request, and `with_values`. That is true only for a request with control rights, and without it a
+message, an event or a state is shown only by the name of its class.
 """
 
 from __future__ import annotations
@@ -46,88 +50,95 @@ _FILTERS = frozenset({"prefix", "status", "flow", "key", "tag"})
 Query = Mapping[str, str]
 Data = dict[str, Any]
 
-_PROBE_S = 5.0  # for a store to tell its time
+_PROBE_S = 5.0  # The time limit for checking whether the store responds.
 _REQUEST_S = 20.0
-_RETENTION_S = 7 * 86_400.0  # of a job that is cancelled before it starts, as for `holon jobs`
+# How long a job is kept that is cancelled before it starts. `holon jobs` has the same default.
+_RETENTION_S = 7 * 86_400.0
 
 
-# The entities and dead letters of a store, as JSON data for the page. Without `with_values`, a
-# message or an event has only the name of its class.
+# --- views of entities and dead letters ---
 
 
 async def _types(jobs: JobStore, _query: Query, _: bool) -> Data:
     """Return the entity types."""
-    found = await entity_queries.entity_types(jobs.connection, COUNT_MAX)
-    return {"types": [asdict(each) for each in found], "count_max": COUNT_MAX}
+    types = await entity_queries.entity_types(jobs.connection, COUNT_MAX)
+    return {"types": list(map(asdict, types)), "count_max": COUNT_MAX}
 
 
 async def _entities(jobs: JobStore, query: Query, _: bool) -> Data:
     """Return a page of the entities of a type."""
-    entity_type, prefix, after = query.get("type", ""), query.get("prefix", ""), query.get("after")
-    found = await entity_queries.list_entities(
-        jobs.connection, entity_type, prefix, after, PAGE + 1
+    entity_type = query.get("type", "")
+    prefix = query.get("prefix", "")
+    # One more than a page shows whether another page follows.
+    entities = await entity_queries.list_entities(
+        jobs.connection, entity_type, prefix, query.get("after"), PAGE + 1
     )
     return {
-        "entities": [asdict(each) for each in found[:PAGE]],
-        "next": found[PAGE - 1].key if len(found) > PAGE else None,
+        "entities": list(map(asdict, entities[:PAGE])),
+        "next": entities[PAGE - 1].key if len(entities) > PAGE else None,
     }
 
 
 async def _entity(jobs: JobStore, query: Query, with_values: bool) -> Data:
     """Return an entity, with the events of its history below the number `after`, newest first."""
-    connection, entity_type, key = jobs.connection, query.get("type", ""), query.get("key", "")
+    connection = jobs.connection
+    entity_type = query.get("type", "")
+    key = query.get("key", "")
     before = _number(query, "after")
-    found = await entity_queries.describe_entity(connection, entity_type, key)
-    last = found.events if before is None else max(min(before - 1, found.events), 0)
+    entity = await entity_queries.describe_entity(connection, entity_type, key)
+    last = entity.events if before is None else max(min(before - 1, entity.events), 0)
     first = max(last - PAGE, 0)
     history = await entity_queries.read_history(connection, entity_type, key, first, last - first)
+
+    reminders = [
+        {"name": reminder.name, "due": reminder.due, "every": reminder.every}
+        | _message(reminder.message, with_values)
+        for reminder in entity.reminders
+    ]
+    messages = [
+        {"sent_at": sent.sent_at, "sender": sent.sender} | _message(sent.message, with_values)
+        for sent in entity.messages
+    ]
+    events = [
+        {"number": event.number} | _message(Plain(event.type, event.value), with_values)
+        for event in reversed(history)
+    ]
     return {
-        "exists": found.exists,
-        "version": found.version,
-        "state": json_text(found.state) if with_values and found.version else None,
-        "owner": found.owner and asdict(found.owner),
-        "failure": found.failure and asdict(found.failure),
-        "reminders": [
-            {"name": each.name, "due": each.due, "every": each.every}
-            | _message(each.message, with_values)
-            for each in found.reminders
-        ],
-        "waiting": found.waiting,
-        "messages": [
-            {"sent_at": each.sent_at, "sender": each.sender} | _message(each.message, with_values)
-            for each in found.messages
-        ],
-        "events": found.events,
-        "history": [
-            {"number": each.number} | _message(Plain(each.type, each.value), with_values)
-            for each in reversed(history)
-        ],
+        "exists": entity.exists,
+        "version": entity.version,
+        "state": json_text(entity.state) if with_values and entity.version else None,
+        "owner": _fields_of(entity.owner),
+        "failure": _fields_of(entity.failure),
+        "reminders": reminders,
+        "waiting": entity.waiting,
+        "messages": messages,
+        "events": entity.events,
+        "history": events,
         "next": first + 1 if first else None,
     }
 
 
+def _fields_of(record: Any) -> Data | None:
+    return None if record is None else asdict(record)
+
+
 async def _letters(jobs: JobStore, query: Query, with_values: bool) -> Data:
     """Return a page of the dead letters, oldest first."""
-    found = await dead_letters.list_dead_letters(jobs.connection, PAGE + 1, query.get("after"))
+    letters = await dead_letters.list_dead_letters(jobs.connection, PAGE + 1, query.get("after"))
     copied = ("id", "time", "type", "key", "kind", "attempts", "error", "traceback", "job", "flow")
-    return {
-        "letters": [
-            {name: getattr(each, name) for name in copied} | _message(each.message, with_values)
-            for each in found[:PAGE]
-        ],
-        "next": found[PAGE - 1].id if len(found) > PAGE else None,
-    }
+    rows = [
+        {name: getattr(letter, name) for name in copied} | _message(letter.message, with_values)
+        for letter in letters[:PAGE]
+    ]
+    next_id = letters[PAGE - 1].id if len(letters) > PAGE else None
+    return {"letters": rows, "next": next_id}
 
 
 def _message(message: Plain, with_values: bool) -> dict[str, Any]:
     return {"class": message.type, "value": json_text(message.value) if with_values else None}
 
 
-# The commands of the page for many jobs: those with some ids, or all that match a filter.
-#
-# A command is `{"do": "resume_many" or "cancel_many", "dry_run": BOOL}` with either `ids` or
-# `filter`. The page first counts with a dry run, and passes the time of that as `until`, so that a
-# job that is submitted while the user reads the confirmation is left alone.
+# --- commands for many jobs ---
 
 
 def search_of(query: Mapping[str, str], after: bytes = b"") -> Search:
@@ -137,31 +148,38 @@ def search_of(query: Mapping[str, str], after: bytes = b"") -> Search:
     return Search(query.get("prefix", ""), status, flow, after, key=key, tag=tag)
 
 
-def is_command(command: Any) -> bool:
+def _is_for_many_jobs(command: Any) -> bool:
     """Return whether a command is for many jobs."""
     return isinstance(command, Mapping) and command.get("do") in ("resume_many", "cancel_many")
 
 
-async def carry_out(jobs: JobStore, command: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the `count` of the changed jobs, and how many were `refused`. Raises `ValueError`."""
-    dry_run, until = command.get("dry_run"), command.get("until")
+async def _change_many_jobs(jobs: JobStore, command: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the `count` of the changed jobs, and how many were `refused`. Raises `ValueError`.
+
+    A command is `{"do": "resume_many" or "cancel_many", "dry_run": BOOL}`, with either `ids` or
+    `filter`. The page first counts with a dry run, and passes the time of that as `until`. So a job
+    that is submitted while the user reads the confirmation is left alone.
+    """
+    dry_run = command.get("dry_run")
+    until = command.get("until")
     is_time = isinstance(until, (int, float)) and 0 <= until < 1e12
-    if not isinstance(dry_run, bool) or not (until is None or is_time):
+    is_until_valid = until is None or is_time
+    if not isinstance(dry_run, bool) or not is_until_valid:
         raise ValueError("not a valid command")
     selected = replace(await _selected(jobs, command), until=until)
     if command["do"] == "cancel_many":
         return {"count": await jobs.selections.cancel_all(selected, dry_run=dry_run), "refused": 0}
-    found = await resume_selected(jobs, selected, dry_run=dry_run)
+    outcome = await resume_selected(jobs, selected, dry_run=dry_run)
     return {
-        "count": len(found.resumed),
-        "refused": len(found.refused),
-        "refusal": found.refused[0]["message"] if found.refused else None,
+        "count": len(outcome.resumed),
+        "refused": len(outcome.refused),
+        "refusal": outcome.refused[0]["message"] if outcome.refused else None,
     }
 
 
 async def _selected(jobs: JobStore, command: Mapping[str, Any]) -> JobFilter:
     match command.get("ids"), command.get("filter"):
-        case list(ids), None if all(isinstance(each, str) for each in ids):
+        case list(ids), None if all(isinstance(job_id, str) for job_id in ids):
             return JobFilter(ids=frozenset(ids))
         case None, dict(query) if _is_filter(query):
             return await selected_by(jobs, search_of(query))
@@ -169,9 +187,12 @@ async def _selected(jobs: JobStore, command: Mapping[str, Any]) -> JobFilter:
 
 
 def _is_filter(query: Mapping[str, Any]) -> bool:
-    """An unknown or empty condition would otherwise select more jobs than were meant."""
-    are_strings = all(isinstance(each, str) and each for each in query.values())
+    """Return whether a filter is valid. An unknown or empty condition would select too much."""
+    are_strings = all(isinstance(text, str) and text for text in query.values())
     return bool(query) and query.keys() <= _FILTERS and are_strings
+
+
+# --- the routes ---
 
 
 def api(shown: Shown) -> Api | None:
@@ -192,7 +213,7 @@ async def check_store(store: Store) -> None:
 
 
 async def _time_of(store: Store) -> float:
-    """Return a store's time. Other reads retry for long, and this one only once."""
+    """Return a store's time. Unlike other reads, which retry for long, this retries once."""
     try:
         async with asyncio.timeout(_PROBE_S):
             with suppress(StoreFailure):  # such as a connection that was idle for too long
@@ -203,6 +224,8 @@ async def _time_of(store: Store) -> float:
 
 
 class _Views:
+    """Runs views and commands, and turns their failures into responses for the page."""
+
     def __init__(self, store: Store) -> None:
         self._store = store
         self._jobs = JobStore(store, _RETENTION_S)
@@ -217,8 +240,8 @@ class _Views:
 
     async def carry_out(self, request: Request) -> Data:
         advice = ". The command may have taken effect."
-        if is_command(request.body):  # each of its batches has a time limit
-            work = partial(carry_out, self._jobs, request.body)
+        if _is_for_many_jobs(request.body):  # each batch of jobs has its own time limit
+            work = partial(_change_many_jobs, self._jobs, request.body)
             return await self._respond(work, advice, limit_s=None)
         return await self._respond(lambda: _carry_out(self._jobs, request.body), advice)
 
@@ -242,7 +265,7 @@ class _Views:
             return about | {"error": str(error)}
 
 
-# --- reading ---
+# --- views of jobs ---
 
 
 def _number(query: Query, name: str) -> int | None:
@@ -264,16 +287,17 @@ async def _jobs(jobs: JobStore, query: Query, with_values: bool) -> Data:
         after = bytes.fromhex(query.get("after", ""))
     except ValueError:
         raise ValueError(f"{query['after']!r} is not a page of jobs") from None
-    found = await find_jobs(jobs, search_of(query, after))
+    page = await find_jobs(jobs, search_of(query, after))
     return {
-        "jobs": await job_views.summaries(jobs, found.heads, with_values=with_values),
-        "next": found.next and found.next.hex(),
-        "is_partial": found.is_partial,
+        "jobs": await job_views.summaries(jobs, page.heads, with_values=with_values),
+        "next": None if page.next is None else page.next.hex(),
+        "is_partial": page.is_partial,
     }
 
 
 async def _job(jobs: JobStore, query: Query, with_values: bool) -> Data:
-    job_id, only = query.get("id", ""), _one_of(query, "only", tuple(FILTERS))
+    job_id = query.get("id", "")
+    only = _one_of(query, "only", tuple(FILTERS))
     window = Window(_number(query, "start"), _number(query, "end"), only, query.get("name", ""))
     return {
         "job": await job_views.details(jobs, job_id, with_values=with_values),
@@ -292,7 +316,8 @@ async def _output(jobs: JobStore, query: Query, with_values: bool) -> Data:
 
 
 async def _step(jobs: JobStore, query: Query, with_values: bool) -> Data:
-    job_id, seq = query.get("id", ""), _number(query, "seq") or 0
+    job_id = query.get("id", "")
+    seq = _number(query, "seq") or 0
     return await job_views.step_details(jobs, job_id, seq, with_values=with_values)
 
 
@@ -316,13 +341,14 @@ _VIEWS: Mapping[str, Callable[[JobStore, Query, bool], Awaitable[Data]]] = {
 }
 
 
-# --- commands ---
+# --- commands for one job ---
 
 
 async def _carry_out(jobs: JobStore, command: Any) -> Data:
     match command:
         case {"do": "cancel" | "terminate" as verb, "id": str(job_id)}:
-            status = (await (jobs.cancel if verb == "cancel" else jobs.terminate)(job_id)).status
+            stop = jobs.cancel if verb == "cancel" else jobs.terminate
+            status = (await stop(job_id)).status
             if status in FINISHED and status != "cancelled":
                 raise ValueError(f"job {job_id!r} has already finished: it is {status}")
             return {"message": "The job is cancelled." if status in FINISHED else "Cancelling."}
@@ -341,6 +367,7 @@ async def _carry_out(jobs: JobStore, command: Any) -> Data:
 
 
 async def _forcible(work: Awaitable[Any], message: str) -> Data:
+    """Run a command. If it needs `force`, report that, so that the page can offer it."""
     try:
         job = await work
     except ConfigError as error:

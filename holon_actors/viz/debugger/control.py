@@ -1,6 +1,7 @@
 """Decides where a debugged flow stops, and what a step means.
 
-Pure: nodes report that they enter, return or fail, and are told to pause or to go on. The rules:
+Nodes report that they are entered or have failed, and `Control` replies whether they pause. It does
+no I/O and no waiting. The rules:
 
 - Only the branch that has met a breakpoint or the end of a step pauses. Other branches run on, and
   may pause as well. Pauses queue up, and commands are for the first.
@@ -20,7 +21,7 @@ from typing import Any, Generic, TypeVar
 from holon_actors.flows import Flow
 from holon_actors.viz.debugger.node_run import NodeRun, as_one_input
 
-W = TypeVar("W")  # what a paused node waits for
+W = TypeVar("W")  # The object on which a paused node waits, such as a future.
 
 
 @dataclass(eq=False, slots=True)
@@ -31,25 +32,28 @@ class Pause(Generic[W]):
     reason: str
     waits_for: W
     error: Exception | None = None
-    by_step: bool = False  # and not by a breakpoint
-    again: bool = False  # the failed node shall run again, on an edited value
-    since_s: float = 0.0  # on the clock of flows
+    by_step: bool = False  # A step has caused the pause, and not a breakpoint.
+    again: bool = False  # The failed node is to run again, on an edited value.
+    since_s: float = 0.0  # When the pause started, on the flow's clock.
 
 
 @dataclass(frozen=True, eq=False, slots=True)
 class _Step:
-    """The end of a step: the next node after `run`, or also within it."""
+    """A step that started at `run`. It ends at the next node after it, or `into` it."""
 
     run: NodeRun
     into: bool
 
     def is_over_at(self, entered: NodeRun) -> bool:
+        """Return whether a node comes after `run`, at the same level or further out."""
         if not self.run.has_ended or entered.parent is None:
             return False
         return any(entered.parent is around for around in self.run.line() if around is not self.run)
 
     def ends_at(self, entered: NodeRun) -> bool:
-        return (self.into and entered.parent is self.run) or self.is_over_at(entered)
+        if self.into and entered.parent is self.run:
+            return True
+        return self.is_over_at(entered)
 
 
 class Control(Generic[W]):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
+from itertools import chain
 from typing import Any, Literal, Self
 
 from holon_actors.errors import ConfigError
@@ -70,13 +71,15 @@ class Debugger:
         self._history_limit = history_limit
         self._breakpoints: list[Breakpoint] = []
         self._launched: Launched | None = None
+        # Once the flow has finished, this is (True, result) or (False, error).
         self._outcome: tuple[bool, Any] | None = None
         self._waiting: list[asyncio.Future[DebugState]] = []
         self._begin(stop_first=False)
 
     def _begin(self, *, stop_first: bool) -> None:
         self._outcome = None
-        self._first_edited: NodeRun | None = None  # the history may drop it
+        # A recording must report an edit even if the history has dropped that run.
+        self._first_edited: NodeRun | None = None
         self._control: Control[Release] = Control(self._history_limit, stop_first=stop_first)
         self._runner = PausingRunner(self._control, self._breakpoints, self._changed_anywhere)
 
@@ -110,10 +113,13 @@ class Debugger:
 
     def _add(self, added: Breakpoint) -> Breakpoint:
         nodes = self.flow.graph().nodes
-        if added.node is not None and all(added.node not in (n.name, n.id) for n in nodes):
-            raise NoSuchNode("node", added.node, [each.name for each in nodes])
-        if added.tag is not None and all(added.tag not in each.tags for each in nodes):
-            raise NoSuchNode("tag", added.tag, [tag for each in nodes for tag in each.tags])
+        names = [node.name for node in nodes]
+        ids = [node.id for node in nodes]
+        tags = list(chain.from_iterable(node.tags for node in nodes))
+        if added.node is not None and added.node not in names + ids:
+            raise NoSuchNode("node", added.node, names)
+        if added.tag is not None and added.tag not in tags:
+            raise NoSuchNode("tag", added.tag, tags)
         self._breakpoints.append(added)
         return added
 
@@ -141,9 +147,11 @@ class Debugger:
         if self._launched is not None and self._outcome is None:
             raise StillRunning("run()", self.state.status)
         coerced = coerce_input(self.flow, value)
-        is_call = type(value) is Args and type(plain_input(self.flow, value)) is CallArguments
-        # Now, because a node may modify the input.
-        self._started = Recording.of("", value if is_call else coerced, (True, None), ())
+        recorded_input = coerced
+        if type(value) is Args and type(plain_input(self.flow, value)) is CallArguments:
+            recorded_input = value  # no plain value stands for these arguments
+        # The input is recorded before the run, because a node may modify it.
+        self._started = Recording.of("", recorded_input, (True, None), ())
         self._begin(stop_first=stop_first)
         self._loop = asyncio.get_running_loop()
         self._launched = Launched(self.flow, coerced, self._runner, self._ended)
@@ -202,7 +210,8 @@ class Debugger:
         self._check_paused("edit()")
         with self._runner.lock:
             pause = self._control.pauses[0]
-            pause.run.value, pause.run.edited = as_one_input(value), True
+            pause.run.value = as_one_input(value)
+            pause.run.edited = True
             pause.again = pause.error is not None
             self._first_edited = self._first_edited or pause.run
 
@@ -226,7 +235,7 @@ class Debugger:
     async def __aexit__(self, *exc_info: object) -> None:
         await self.stop()
 
-    # --- looking ---
+    # --- inspection ---
 
     @property
     def state(self) -> DebugState:
@@ -274,8 +283,9 @@ class Debugger:
         """
         if self._outcome is None:
             raise StillRunning("there is no recording yet", self.state.status)
-        name, edited, started = self.flow.meta.name, self._first_edited, self._started
-        ended = Recording.of(name, None, self._outcome, self.history, edited=edited)
+        started = self._started
+        name = self.flow.meta.name
+        ended = Recording.of(name, None, self._outcome, self.history, edited=self._first_edited)
         no_case = ended.no_case or started.no_case
         return replace(ended, input=started.input, has_input=started.has_input, no_case=no_case)
 
@@ -325,7 +335,7 @@ class Debugger:
         self._changed()
 
     def _changed_anywhere(self) -> None:
-        """Called in the thread of a node."""
+        """Report a change of state from any thread, such as that of a node."""
         try:
             self._loop.call_soon_threadsafe(self._changed)
         except RuntimeError:  # the loop has closed, and no caller is left
@@ -336,6 +346,6 @@ class Debugger:
         if state.status == "running":
             return
         waiting, self._waiting = self._waiting, []
-        for each in waiting:
-            if not each.done():
-                each.set_result(state)
+        for future in waiting:
+            if not future.done():
+                future.set_result(state)

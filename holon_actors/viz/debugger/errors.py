@@ -8,7 +8,7 @@ from difflib import get_close_matches
 from holon_actors.errors import HolonError
 from holon_actors.util.wire_names import wire_named
 
-_SHOWN = 8
+_NAMES_MAX = 8  # The number of names that a message lists.
 
 
 @wire_named("holon_actors.viz.debugger.errors.DebuggerError")
@@ -23,8 +23,10 @@ class NoSuchNode(DebuggerError, LookupError):
     def __init__(self, what: str, wanted: str, known: Iterable[str]) -> None:
         names = sorted(set(known))
         close = get_close_matches(wanted, names, n=1)
-        shown = ", ".join(names[:_SHOWN]) + (", ..." if len(names) > _SHOWN else "")
-        hint = f"did you mean {close[0]!r}?" if close else f"it has {shown or 'none'}"
+        listed = ", ".join(names[:_NAMES_MAX])
+        if len(names) > _NAMES_MAX:
+            listed += ", ..."
+        hint = f"did you mean {close[0]!r}?" if close else f"it has {listed or 'none'}"
         super().__init__(f"the flow has no {what} {wanted!r}: {hint}")
         self.wanted = wanted
 

@@ -24,10 +24,11 @@ Ended = Callable[[bool, Any], None]  # (True, result) or (False, error), on the 
 
 
 def place_of(flow: Flow[Any, Any]) -> str:
-    """Return "loop" or "thread". A thread stands for a process, as the debugger sees no other."""
+    """Return "loop" or "thread". A thread replaces a process, whose nodes could not be paused."""
     isolation = flow.settings.isolation
     if isolation == "auto":
-        isolation = summary_of(flow).place or ("loop" if flow.is_async else "thread")
+        default = "loop" if flow.is_async else "thread"
+        isolation = summary_of(flow).place or default
     return "thread" if isolation in ("thread", "process") else "loop"
 
 
@@ -39,7 +40,8 @@ class Launched:
     ) -> None:
         self._runner = runner
         self._ended = ended
-        self._cancel: Callable[[], object] | None = None  # of the task, if the flow has one
+        # Cancels the flow's task. A sync flow in a thread has none.
+        self._cancel: Callable[[], object] | None = None
         self._loop = asyncio.get_running_loop()
         call = stepped(flow, runner)
         place = place_of(flow)
@@ -49,8 +51,8 @@ class Launched:
             running = call(value) if flow.is_async else runner.run_beside(call, value)
             self._task = self._loop.create_task(self._drive(running), context=context)
         else:
-            work = self._run_coroutine if flow.is_async else attempt
-            arguments = (self._work, work, call, value)
+            run = self._run_coroutine if flow.is_async else attempt
+            arguments = (self._run_in_thread, run, call, value)
             threading.Thread(
                 target=context.run, args=arguments, name=f"debugged {flow.label}", daemon=True
             ).start()
@@ -63,7 +65,8 @@ class Launched:
                 self._cancel()
 
     async def _drive(self, running: Coroutine[Any, Any, Any]) -> None:
-        # Not earlier: a task that is cancelled before its first step would never report its end.
+        # `_cancel` is set only here, because a task that is cancelled before its first step would
+        # never report its end.
         task = asyncio.current_task()
         assert task is not None
         self._cancel = task.cancel
@@ -77,14 +80,14 @@ class Launched:
         else:
             self._ended(True, result)
 
-    def _work(
+    def _run_in_thread(
         self,
-        work: Callable[[Callable[[Any], Any], Any], tuple[bool, Any]],
+        run: Callable[[Callable[[Any], Any], Any], tuple[bool, Any]],
         call: Callable[[Any], Any],
         value: Any,
     ) -> None:
         with using_clock(PausedClock(current_clock())):
-            outcome = work(call, value)
+            outcome = run(call, value)
         with suppress(RuntimeError):  # the loop has closed, and no caller is left
             self._loop.call_soon_threadsafe(self._ended, *outcome)
 

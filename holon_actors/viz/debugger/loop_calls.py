@@ -1,7 +1,8 @@
 """Runs a synchronous composition of an async flow in a thread, and its functions on the loop.
 
-So a pause between two functions blocks only the thread, while the functions find what they find
-without a debugger: the event loop, its thread, and their context variables.
+Without a debugger, such a composition runs on the event loop. A pause between two of its functions
+would block that loop, so here it blocks a thread. The functions themselves still run on the loop,
+and see the same thread and context variables as without a debugger.
 """
 
 from __future__ import annotations
@@ -28,7 +29,8 @@ class LoopCalls:
         self, loop: asyncio.AbstractEventLoop, context: Context, takes_functions: bool
     ) -> None:
         self._context = context
-        self.takes_functions = takes_functions  # else they run in the thread, as they block
+        # False for a stage with an isolation of its own, whose functions may block the loop.
+        self.takes_functions = takes_functions
         self.loop = loop
 
     def call(self, function: Callable[[Any], Any], value: Any) -> Any:
@@ -77,7 +79,7 @@ async def run_in_thread(
             await quiet_shield(ended)
         except asyncio.CancelledError as error:
             cancelled = error
-    _take_over(context)
+    _adopt_variables(context)
     if cancelled is not None:
         raise cancelled
     succeeded, result = ended.result()
@@ -86,9 +88,9 @@ async def run_in_thread(
     raise result
 
 
-def _take_over(context: Context) -> None:
+def _adopt_variables(context: Context) -> None:
     """Set the context variables that functions have set in `context`."""
-    now = copy_context()
+    current = copy_context()
     for variable, value in context.items():
-        if variable not in now or now[variable] is not value:
+        if variable not in current or current[variable] is not value:
             variable.set(value)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Literal
+from typing import Any, Literal, NamedTuple
 
 from holon_actors.flows import Flow
 from holon_actors.flows.inputs import NO_INPUT, Args, CallArguments
@@ -28,17 +28,19 @@ class NodeRun:
     value: Any
     parent: NodeRun | None = field(default=None, repr=False)
     tags: tuple[str, ...] = field(default=(), repr=False)
-    flow: Flow[Any, Any] | None = field(default=None, repr=False)  # that of the node
+    flow: Flow[Any, Any] | None = field(default=None, repr=False)  # the node as a flow
     status: Status = "waiting"
     result: Any = None
     error: BaseException | None = None
     edited: bool = False  # `value` was replaced by `Debugger.edit`
-    _given: Any = field(default=None, repr=False)  # as the flow passed it on, maybe as arguments
+    # The input as the flow passed it on. Unlike `value`, it may be bound to several parameters.
+    _given: Any = field(default=None, repr=False)
+    # The errors that the parts of this node have raised.
     _raised_within: list[BaseException] = field(default_factory=list, repr=False)
 
     @property
     def _runs_on(self) -> Any:
-        """The value for the node itself."""
+        """The input with which the node is called."""
         return self.value if self.edited else self._given
 
     @property
@@ -58,7 +60,8 @@ class NodeRun:
 
     def _succeed(self, result: Any) -> None:
         """Note the result of the node."""
-        self.status, self.result = "succeeded", result
+        self.status = "succeeded"
+        self.result = result
         self._raised_within.clear()
 
     def _fail(self, error: BaseException) -> None:
@@ -71,7 +74,7 @@ class NodeRun:
 
     def _passes_on(self, error: BaseException) -> bool:
         """Return whether one of the node's parts has raised `error`, which the node passes on."""
-        return any(each is error for each in self._raised_within)
+        return any(raised is error for raised in self._raised_within)
 
     def line(self) -> Iterator[NodeRun]:
         """Yield this run and its enclosing runs, innermost first."""
@@ -87,18 +90,16 @@ def as_one_input(value: Any) -> Any:
     """
     if value is NO_INPUT:
         return Args()
-    if type(value) is not CallArguments or (value.args and value.kwargs):
+    if type(value) is not CallArguments:
+        return value
+    if value.args and value.kwargs:  # no single value stands for both kinds
         return value
     if value.kwargs:
         return value.kwargs
-    alone = len(value.args) == 1 and not isinstance(value.args[0], list | tuple | Mapping)
-    return value.args[0] if alone else value.args
-
-
-# Breakpoints: which nodes of a flow stop the debugger.
-#
-# Pure but for the conditions, which are code of the user. A condition that fails stops the flow,
-# and the reason for the stop has its error: a breakpoint that never stops would hide the mistake.
+    # A lone list, tuple or mapping would be taken for several arguments.
+    if len(value.args) == 1 and not isinstance(value.args[0], list | tuple | Mapping):
+        return value.args[0]
+    return value.args
 
 
 @wire_named("holon_actors.viz.debugger.breakpoints.Breakpoint")
@@ -117,11 +118,15 @@ class Breakpoint:
     once: bool = False  # removed by the next stop at any breakpoint, and by the end of the run
 
     def __str__(self) -> str:
-        where = [] if self.node is None else [self.node]
-        where += [] if self.tag is None else [f"tag {self.tag}"]
-        if self.on_error:
-            where.insert(0, "error in" if where else "error")
-        return " ".join(where)
+        places = []
+        if self.node is not None:
+            places.append(self.node)
+        if self.tag is not None:
+            places.append(f"tag {self.tag}")
+        place = " ".join(places)
+        if not self.on_error:
+            return place
+        return f"error in {place}" if places else "error"
 
     def is_at(self, run: NodeRun) -> bool:
         """Return whether the breakpoint is for this node."""
@@ -130,31 +135,39 @@ class Breakpoint:
         return self.tag is None or self.tag in run.tags
 
 
-def hit_by(breakpoints: Iterable[Breakpoint], run: NodeRun) -> tuple[Breakpoint, str] | None:
-    """Return the breakpoint that stops the flow before a node, and the reason to show."""
-    return _first((each for each in breakpoints if not each.on_error), run, run.value)
+class Hit(NamedTuple):
+    """A breakpoint that stops the flow, and the reason to show."""
+
+    breakpoint: Breakpoint
+    reason: str
 
 
-def hit_by_error(
-    breakpoints: Iterable[Breakpoint], run: NodeRun, error: Exception
-) -> tuple[Breakpoint, str] | None:
-    """Return the breakpoint that stops the flow after an error of a node, and the reason."""
-    return _first((each for each in breakpoints if each.on_error), run, error)
+def hit_by(breakpoints: Iterable[Breakpoint], run: NodeRun) -> Hit | None:
+    """Return the breakpoint that stops the flow before a node, if any."""
+    candidates = [point for point in breakpoints if not point.on_error]
+    return _first_hit(candidates, run, run.value)
 
 
-def _first(
-    breakpoints: Iterable[Breakpoint], run: NodeRun, subject: Any
-) -> tuple[Breakpoint, str] | None:
-    for each in breakpoints:
-        if not each.is_at(run):
+def hit_by_error(breakpoints: Iterable[Breakpoint], run: NodeRun, error: Exception) -> Hit | None:
+    """Return the breakpoint that stops the flow after an error of a node, if any."""
+    candidates = [point for point in breakpoints if point.on_error]
+    return _first_hit(candidates, run, error)
+
+
+def _first_hit(breakpoints: list[Breakpoint], run: NodeRun, subject: Any) -> Hit | None:
+    """Return the first breakpoint of a node whose condition holds for `subject`.
+
+    A condition that raises also stops the flow. A breakpoint that never stopped would hide that.
+    """
+    for point in breakpoints:
+        if not point.is_at(run):
             continue
-        if each.when is None:
-            return each, f"breakpoint {each}"
         try:
-            holds = bool(each.when(subject))  # that of an array raises
-        except Exception as error:  # noqa: BLE001  # the user's own code
+            # `bool` itself may raise, as for an array.
+            holds = point.when is None or bool(point.when(subject))
+        except Exception as error:  # noqa: BLE001  # the condition is the user's code
             text = f"{type(error).__name__}: {error}"
-            return each, f"the condition of breakpoint {each} failed: {text}"
+            return Hit(point, f"the condition of breakpoint {point} failed: {text}")
         if holds:
-            return each, f"breakpoint {each}"
+            return Hit(point, f"breakpoint {point}")
     return None

@@ -1,7 +1,7 @@
 """Keeps time limits from running out while a flow is paused.
 
-`flows.timeout` counts on the event loop in async flows, and on the clock of flows in synchronous
-ones.
+In an async flow, `flows.timeout` is an `asyncio.Timeout`, which `StoppedLimits` reschedules. In a
+sync flow it reads the flow's clock, which `PausedClock` holds back.
 """
 
 from __future__ import annotations
@@ -45,7 +45,8 @@ class StoppedLimits:
     """
 
     def __init__(self) -> None:
-        self._stopped: dict[asyncio.Timeout, tuple[int, float]] = {}  # pauses, seconds left
+        # For each stopped limit: the number of pauses within it, and the seconds that it has left.
+        self._stopped: dict[asyncio.Timeout, tuple[int, float]] = {}
 
     def stop(self, limits: Sequence[asyncio.Timeout]) -> None:
         """Stop the limits around a node that pauses."""
@@ -59,7 +60,7 @@ class StoppedLimits:
                 left_s = ends - now
                 try:
                     limit.reschedule(None)
-                except RuntimeError:  # as in `start`
+                except RuntimeError:  # the flow has left the limit, as its task was cancelled
                     continue
             self._stopped[limit] = pauses + 1, left_s
 
@@ -73,7 +74,6 @@ class StoppedLimits:
             if pauses > 1:
                 self._stopped[limit] = pauses - 1, left_s
             else:
-                with suppress(
-                    RuntimeError
-                ):  # the flow has left the limit, as its task was cancelled
+                # `reschedule` raises if the flow has left the limit, as its task was cancelled.
+                with suppress(RuntimeError):
                     limit.reschedule(now + left_s)

@@ -20,12 +20,13 @@ from holon_actors.flows import Flow, current_clock
 from holon_actors.flows.clock import time_limits
 from holon_actors.viz.debugger.control import Control, Pause
 from holon_actors.viz.debugger.loop_calls import current_loop_calls, run_in_thread
-from holon_actors.viz.debugger.node_run import Breakpoint, NodeRun, hit_by, hit_by_error
+from holon_actors.viz.debugger.node_run import Breakpoint, Hit, NodeRun, hit_by, hit_by_error
 from holon_actors.viz.debugger.paused_time import PausedClock, StoppedLimits
 
 Release: TypeAlias = concurrent.futures.Future[None]  # done when the node may go on
 _Limits: TypeAlias = tuple[tuple[asyncio.AbstractEventLoop, tuple[asyncio.Timeout, ...]], ...]
 
+# The run of the node whose code is running.
 _innermost: ContextVar[NodeRun | None] = ContextVar("holon_debugged_node", default=None)
 # The time limits around a stage that runs on an event loop of its own, with the loop of each.
 _outer_limits: ContextVar[_Limits] = ContextVar("holon_debugged_limits", default=())
@@ -56,9 +57,9 @@ class PausingRunner:
     def end_run_to(self) -> None:
         """Remove the breakpoints that were set for one stop only."""
         with self.lock:
-            for each in tuple(self._breakpoints):
-                if each.once:
-                    self._breakpoints.remove(each)
+            for point in tuple(self._breakpoints):
+                if point.once:
+                    self._breakpoints.remove(point)
 
     # --- NodeRunner ---
 
@@ -135,21 +136,26 @@ class PausingRunner:
         return self._paused(hit, lambda reason: self._control.fail(run, error, reason, Release()))
 
     def _paused(
-        self, hit: tuple[Breakpoint, str] | None, report: Callable[[str], Pause[Release] | None]
+        self, hit: Hit | None, report: Callable[[str], Pause[Release] | None]
     ) -> Pause[Release] | None:
+        """Call `report` with the reason of a hit, or with "", and return the pause that results."""
         since_s = current_clock().monotonic()
         with self.lock:
-            if hit is not None and hit[0].once and hit[0] not in self._breakpoints:
-                hit = None  # another branch has met it
-            if hit is not None:
+            reason = ""
+            if hit is not None and not self._was_used_up(hit.breakpoint):
+                reason = hit.reason
                 self.end_run_to()
-            pause = report("" if hit is None else hit[1])
+            pause = report(reason)
         if pause is not None:
             pause.since_s = since_s
-            if self._abandoned:  # since this node started
+            if self._abandoned:  # `abandon` came too early to see this pause
                 pause.waits_for.cancel()
             self._changed()
         return pause
+
+    def _was_used_up(self, point: Breakpoint) -> bool:
+        """Return whether a breakpoint for one stop has been removed, as by another branch."""
+        return point.once and point not in self._breakpoints
 
     # --- pauses ---
 
@@ -167,7 +173,7 @@ class PausingRunner:
         finally:
             if isinstance(clock, PausedClock):
                 clock.forget_since(pause.since_s)
-        _go_on(pause)
+        _note_error(pause)
 
     async def _wait(self, pause: Pause[Release] | None) -> None:
         if pause is None:
@@ -182,7 +188,7 @@ class PausingRunner:
             raise
         finally:
             self._limits.start(limits)
-        _go_on(pause)
+        _note_error(pause)
 
     @contextmanager
     def _stopping(self, around: _Limits) -> Iterator[None]:
@@ -212,11 +218,11 @@ def _limits_around_thread() -> _Limits:
 
 def _on_own_loop(call: Callable[[Any], Any], value: Any) -> Any:
     _outer_limits.set(_limits_around_thread())
-    time_limits.set(())  # those around it belong to another event loop
+    time_limits.set(())  # the limits around the stage belong to another event loop
     return asyncio.run(call(value))
 
 
-def _go_on(pause: Pause[Release]) -> None:
+def _note_error(pause: Pause[Release]) -> None:
     """Note that a failed node raises its error, unless it runs again."""
     if pause.error is not None and not pause.again:
         pause.run._fail(pause.error)

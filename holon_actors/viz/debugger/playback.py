@@ -17,55 +17,61 @@ class Playback:
         if not recording.runs:
             raise DebuggerError("the recording has no nodes")
         self.recording = recording
-        self._at = 0
+        self._position = 0
         self._by_number = {run.number: run for run in recording.runs}
 
     @property
     def current(self) -> RecordedRun | None:
         """The run at this position. None at the end."""
         runs = self.recording.runs
-        return runs[self._at] if self._at < len(runs) else None
+        return runs[self._position] if self._position < len(runs) else None
 
     @property
     def stack(self) -> tuple[RecordedRun, ...]:
         """The enclosing runs and the current run, outermost first."""
-        return tuple(reversed(self._line(self.current)))
+        return tuple(reversed(self._with_enclosing(self.current)))
 
     def step_into(self) -> RecordedRun | None:
         """Go to the next node that was entered."""
-        self._at = min(self._at + 1, len(self.recording.runs))
+        self._position = min(self._position + 1, len(self.recording.runs))
         return self.current
 
     def step(self) -> RecordedRun | None:
         """Go to the next node that is not within the current one, unless that is the outermost."""
         run = self.current
-        return self.step_into() if run is None or run.parent is None else self._leave(run)
+        if run is None or run.parent is None:
+            return self.step_into()
+        return self._leave(run)
 
     def step_out(self) -> RecordedRun | None:
         """Go to the first node after the enclosing composition."""
-        line = self._line(self.current)
-        return self._leave(line[1] if len(line) > 1 else self.current)
+        enclosing = self._with_enclosing(self.current)[1:]
+        innermost = enclosing[0] if enclosing else self.current
+        return self._leave(innermost)
 
     def back(self) -> RecordedRun | None:
         """Go to the previous node that was entered."""
-        self._at = max(self._at - 1, 0)
+        self._position = max(self._position - 1, 0)
         return self.current
 
     def run_to(self, node: str | None = None) -> RecordedRun | None:
         """Go to the next run of a node, given by name or id; without one, go to the end."""
-        while (run := self.step_into()) is not None and node not in (run.node, run.path):
-            pass
+        run = self.step_into()
+        while run is not None and node not in (run.node, run.path):
+            run = self.step_into()
         return run
 
-    def _leave(self, left: RecordedRun | None) -> RecordedRun | None:
-        while (run := self.step_into()) is not None and left in self._line(run):
-            pass
+    def _leave(self, outer: RecordedRun | None) -> RecordedRun | None:
+        """Go to the next run that is not within `outer`."""
+        run = self.step_into()
+        while run is not None and outer in self._with_enclosing(run):
+            run = self.step_into()
         return run
 
-    def _line(self, run: RecordedRun | None) -> list[RecordedRun]:
+    def _with_enclosing(self, run: RecordedRun | None) -> list[RecordedRun]:
         """Return a run and those around it, innermost first."""
-        line = []
+        runs = []
         while run is not None:
-            line.append(run)
+            runs.append(run)
             run = None if run.parent is None else self._by_number.get(run.parent)
-        return line
+        return runs

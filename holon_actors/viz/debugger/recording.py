@@ -54,9 +54,9 @@ class RecordedRun:
             node=run.node,
             path=run.path,
             parent=None if run.parent is None else run.parent.number,
-            value=_shown(run.value),
+            value=_json_or_repr(run.value),
             status=run.status,
-            result=_shown(run.result),
+            result=_json_or_repr(run.result),
             error=None if run.error is None else _error_text(run.error),
             edited=run.edited,
         )
@@ -94,23 +94,25 @@ class Recording:
         problem = "" if edited is None else f"a value was edited at {edited.node!r}"
         if not succeeded and not isinstance(result, Exception):
             problem = "the run was cancelled"
-        given, one = repr(value), as_one_input(value)
-        is_call = type(one) is Args
-        has_input = not is_call or bool(one.args or one.kwargs)
-        if is_call and has_input:
+        plain_value = as_one_input(value)
+        is_args = type(plain_value) is Args
+        has_input = bool(plain_value.args or plain_value.kwargs) if is_args else True
+        if is_args and has_input:
             problem = problem or "only Args can pass its arguments, and a case has a plain input"
+        if is_args:
+            plain_value = without_flow(plain_value)
+        recorded_input = repr(value)
         try:
-            given = served_plain(
-                without_flow(one) if is_call else one
-            )  # as the flow reads it again
+            # This is the form from which the flow can read the input again.
+            recorded_input = served_plain(plain_value)
             if succeeded:
-                plain(result)
+                plain(result)  # raises for a result that a test case cannot have
         except ResultNotJson as error:
             problem = problem or f"a value is not serializable ({error.reason})"
         return cls(
             flow=flow,
-            input=given,
-            result=_shown(result) if succeeded else None,
+            input=recorded_input,
+            result=_json_or_repr(result) if succeeded else None,
             error=None if succeeded else _error_text(result),
             no_case=problem,
             has_input=has_input,
@@ -124,9 +126,14 @@ class Recording:
         """
         if self.no_case:
             raise RecordingError(f"cannot create a test case from the run: {self.no_case}")
-        outcome = {"expected": self.result} if self.error is None else {"error": self.error}
-        given = {"input": self.input} if self.has_input else {}
-        return {"name": name or f"recorded {self.flow}", **given, **outcome}
+        case = {"name": name or f"recorded {self.flow}"}
+        if self.has_input:
+            case["input"] = self.input
+        if self.error is None:
+            case["expected"] = self.result
+        else:
+            case["error"] = self.error
+        return case
 
     def save(self, path: str | PathLike[str]) -> None:
         """Write the recording to a file. Raises `OSError`."""
@@ -143,27 +150,29 @@ class Recording:
         if not isinstance(content, dict) or content.pop("format", None) != _FORMAT:
             raise RecordingError(f"{str(path)!r} is not a recording of format {_FORMAT}")
         try:
-            runs = tuple(_known(RecordedRun, each) for each in content.pop("runs"))
+            runs = tuple(map(_read_run, content.pop("runs")))
             content.setdefault("has_input", True)  # earlier releases do not write it
             return cls(runs=runs, **{name: content[name] for name in _NAMES})
         except (KeyError, TypeError, AttributeError) as error:
             raise RecordingError(f"{str(path)!r} is not a recording: {error!r}") from None
 
 
-_NAMES = tuple(each.name for each in fields(Recording) if each.name != "runs")
+_NAMES = tuple(member.name for member in fields(Recording) if member.name != "runs")
 
 
-def _known(kind: type[RecordedRun], content: dict[str, Any]) -> RecordedRun:
-    return kind(**{each.name: content[each.name] for each in fields(kind)})
+def _read_run(content: dict[str, Any]) -> RecordedRun:
+    """Return a run from its JSON form. Members that a later version has added are ignored."""
+    return RecordedRun(**{member.name: content[member.name] for member in fields(RecordedRun)})
 
 
 def _error_text(error: BaseException) -> str:
     return f"{type(error).__name__}: {without_secrets(error)}"
 
 
-def _shown(value: Any) -> Any:
+def _json_or_repr(value: Any) -> Any:
     """Return a value in JSON form, or else its `repr`."""
+    plain_value = without_flow(value) if type(value) is Args else value
     try:
-        return plain(without_flow(value) if type(value) is Args else value)
+        return plain(plain_value)
     except ResultNotJson:
         return repr(value)

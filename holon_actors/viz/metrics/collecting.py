@@ -1,4 +1,8 @@
-"""Readings as metric families of `prometheus-client`. Needs that library."""
+"""Offers the metrics of an actor system to `prometheus-client`, which this module imports.
+
+Holon measures without that library, and collects its values in `Readings`. The registry here turns
+them into the library's metric families at each scrape.
+"""
 
 from __future__ import annotations
 
@@ -41,7 +45,7 @@ class SystemRegistry(CollectorRegistry):
 
 
 def registry_of(system: ActorSystem) -> SystemRegistry:
-    """Return the registry of a system, which keeps it as one of the sources of its metrics."""
+    """Return a system's registry. An existing one is found among the sources of its metrics."""
     for source in system.metric_sources:
         owner = getattr(source, "__self__", None)
         if isinstance(owner, SystemRegistry):

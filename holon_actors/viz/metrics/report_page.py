@@ -15,9 +15,9 @@ if TYPE_CHECKING:
     from holon_actors.viz.metrics.run_report import NodeReport, RunReport
 
 
-ROW = 22  # pixels
-PLOT = 600
-BARS_MAX = 400  # that are drawn of one node; of more runs, the longest
+ROW = 22  # The height of a plot, in pixels.
+PLOT = 600  # Its width.
+BARS_MAX = 400  # The runs that are drawn for one node. A timeline shows the longest of them.
 
 _STYLE = """
 :root { color-scheme: light dark; --bar: #3b78c4; --bad: #c4453b; --line: #8884; }
@@ -39,8 +39,8 @@ def page(report: RunReport) -> str:
         runs[span.path].append(span)
     nodes = report.nodes
     slowest = max((span.duration for span in report.spans), default=0.0)
-    timeline = (_row(node, _timeline(runs[node.path], node, report.duration)) for node in nodes)
-    spread = (_row(node, _spread(runs[node.path], node, slowest)) for node in nodes)
+    timeline = (_timeline_row(runs[node.path], node, report.duration) for node in nodes)
+    durations = (_durations_row(runs[node.path], node, slowest) for node in nodes)
     error = f'<p class="error">{escape(report.error)}</p>' if report.error else ""
     name = escape(report.flow)
     return f"""<!doctype html>
@@ -65,7 +65,7 @@ def page(report: RunReport) -> str:
 <p>From 0 to {_ms(slowest)}. The marks are the 50th, 90th and 99th percentiles.</p>
 <table>
 <tr><th>node</th><th>p50</th><th>p90</th><th>p99</th><th></th></tr>
-{"".join(spread)}
+{"".join(durations)}
 </table>
 {"".join(_errors(nodes))}
 </body>
@@ -73,36 +73,39 @@ def page(report: RunReport) -> str:
 """
 
 
-def _row(node: NodeReport, plot: tuple[tuple[str, ...], str]) -> str:
-    cells, svg = plot
+def _row(node: NodeReport, cells: list[str], svg: str) -> str:
     label = f'<td style="padding-left:{node.depth * 1.2:g}em">{escape(node.label)}</td>'
     return f"<tr>{label}{''.join(f'<td>{cell}</td>' for cell in cells)}<td>{svg}</td></tr>\n"
 
 
-def _timeline(spans: list[Span], node: NodeReport, whole_s: float) -> tuple[tuple[str, ...], str]:
-    scale = PLOT / whole_s if whole_s else 0.0
+def _timeline_row(spans: list[Span], node: NodeReport, duration_s: float) -> str:
+    """Return the row that shows when a node ran, within the `duration_s` of the whole run."""
+    scale = PLOT / duration_s if duration_s else 0.0
     drawn = sorted(spans, key=lambda span: span.duration, reverse=True)[:BARS_MAX]
-    opacity = 1.0 if len(drawn) == 1 else 0.5  # shows where several ran at a time
+    opacity = 1.0 if len(drawn) == 1 else 0.5  # Runs that overlap then look darker.
     bars = "".join(_bar(span.start * scale, span.duration * scale, span, opacity) for span in drawn)
-    counts = str(node.calls), str(node.failed or "")
-    return (*counts, _ms(node.total_s), _ms(node.own_s)), _svg(bars, "when it ran")
+    cells = [str(node.calls), str(node.failed or ""), _ms(node.total_s), _ms(node.own_s)]
+    return _row(node, cells, _svg(bars, "when it ran"))
 
 
-def _spread(spans: list[Span], node: NodeReport, slowest_s: float) -> tuple[tuple[str, ...], str]:
+def _durations_row(spans: list[Span], node: NodeReport, slowest_s: float) -> str:
+    """Return the row that shows how long the runs of a node took, with marks for percentiles."""
     scale = (PLOT - 2) / slowest_s if slowest_s else 0.0
     marks = (node.p50_s, node.p90_s, node.p99_s)
     bars = "".join(_bar(span.duration * scale, 2, span, 0.3) for span in spans[:BARS_MAX])
-    bars += "".join(
-        f'<rect x="{at * scale:.1f}" y="3" width="2" height="{ROW - 6}"/>' for at in marks
-    )
-    return tuple(map(_ms, marks)), _svg(bars, "how long its runs took")
+    for mark_s in marks:
+        bars += f'<rect x="{mark_s * scale:.1f}" y="3" width="2" height="{ROW - 6}"/>'
+    cells = [_ms(mark_s) for mark_s in marks]
+    return _row(node, cells, _svg(bars, "how long its runs took"))
 
 
 def _bar(x: float, width: float, span: Span, opacity: float = 1.0) -> str:
     kind = ' class="failed"' if span.status == "failed" else ""
-    shown = f"<title>{_ms(span.duration)}{escape(f' {span.error}') if span.error else ''}</title>"
+    tooltip = _ms(span.duration)
+    if span.error:
+        tooltip += f" {escape(span.error)}"
     size = f'x="{x:.1f}" y="6" width="{max(width, 1):.1f}" height="{ROW - 12}"'
-    return f'<rect{kind} {size} opacity="{opacity:g}">{shown}</rect>'
+    return f'<rect{kind} {size} opacity="{opacity:g}"><title>{tooltip}</title></rect>'
 
 
 def _svg(content: str, label: str) -> str:

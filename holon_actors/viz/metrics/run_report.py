@@ -1,6 +1,6 @@
-"""What a run of a flow did, for people who were not there: as text, JSON or a page.
+"""The report of a flow's run, as text, JSON or an HTML page.
 
-Pure: spans in, records out. `report_page` draws the page.
+It is computed from the spans of the run's trace. `report_page` draws the page.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ import json
 import math
 import os
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
@@ -32,7 +32,7 @@ class NodeReport(NodeTime):
     p50_s: float
     p90_s: float
     p99_s: float
-    errors: tuple[str, ...]  # each different one, once
+    errors: tuple[str, ...]  # without duplicates
 
 
 @wire_named("holon_actors.viz.metrics.run_report.RunReport")
@@ -60,13 +60,13 @@ class RunReport:
             raise ConfigError(
                 "RunReport.of(execution): expected a finished execution with trace=True"
             )
-        error = "cancelled" if execution.cancelled() else execution.exception()
+        error = "cancelled" if execution.cancelled() else _error_text(execution.exception())
         spans = trace.spans
         return cls(
             flow=trace.flow,
             duration=max((span.start + span.duration for span in spans), default=0.0),
             attempts=execution.attempts,
-            error=error if isinstance(error, str) else _error_text(error),
+            error=error,
             spans=spans,
         )
 
@@ -90,17 +90,14 @@ class RunReport:
 
     def text(self) -> str:
         """Return the report as text."""
-        lines = waterfall(self.spans)
-        titles = ("node", "calls", "failed", "total ms", "p50", "p90", "p99")
-        rows = [titles, *map(_row, self.nodes)]
-        widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-        bars = ["when", *(lines[node.path] for node in self.nodes)]
-        table = [
-            "  ".join([row[0].ljust(widths[0]), *map(str.rjust, row[1:], widths[1:]), bar])
-            for row, bar in zip(rows, bars, strict=True)
-        ]
-        errors = [f"{node.label}: {error}" for node in self.nodes for error in node.errors]
-        return "\n".join([self.summary(), "", *table, *(["", *errors] if errors else []), ""])
+        nodes = self.nodes
+        lines = [self.summary(), "", *_table(nodes, waterfall(self.spans))]
+        errors: list[str] = []
+        for node in nodes:
+            errors += (f"{node.label}: {error}" for error in node.errors)
+        if errors:
+            lines += ["", *errors]
+        return "\n".join(lines) + "\n"
 
     def summary(self) -> str:
         """Return a one-line summary of the run."""
@@ -133,7 +130,7 @@ class RunReport:
 
 
 def percentile(values: Sequence[float], percent: float) -> float:
-    """Return the value that so many percent of `values`, which are sorted, do not exceed."""
+    """Return a percentile of sorted values, by the nearest rank."""
     return values[max(0, math.ceil(len(values) * percent / 100) - 1)]
 
 
@@ -144,11 +141,21 @@ def _node(node: NodeTime, runs: Sequence[Span]) -> NodeReport:
     return NodeReport(**asdict(node), p50_s=p50, p90_s=p90, p99_s=p99, errors=errors)
 
 
+def _table(nodes: list[NodeReport], bars_by_path: dict[str, str]) -> Iterator[str]:
+    """Yield the lines of a table with a row for each node, and a bar for when it ran."""
+    titles = ("node", "calls", "failed", "total ms", "p50", "p90", "p99")
+    rows = [titles, *map(_row, nodes)]
+    label_width, *number_widths = (max(map(len, column)) for column in zip(*rows, strict=True))
+    bars = ["when", *(bars_by_path[node.path] for node in nodes)]
+    for (label, *numbers), bar in zip(rows, bars, strict=True):
+        yield "  ".join([label.ljust(label_width), *map(str.rjust, numbers, number_widths), bar])
+
+
 def _row(node: NodeReport) -> tuple[str, ...]:
-    times = (node.total_s, node.p50_s, node.p90_s, node.p99_s)
     label = "  " * node.depth + " ".join(node.label.split())
-    counts = str(node.calls), str(node.failed or "")
-    return (label, *counts, *(f"{seconds * 1000:.2f}" for seconds in times))
+    times_s = (node.total_s, node.p50_s, node.p90_s, node.p99_s)
+    milliseconds = [f"{seconds * 1000:.2f}" for seconds in times_s]
+    return (label, str(node.calls), str(node.failed or ""), *milliseconds)
 
 
 def _error_text(error: BaseException | None) -> str:

@@ -13,7 +13,10 @@ from urllib.parse import urlsplit
 
 _LOCAL_URL = "http://localhost:4318"
 _TIMEOUT_S = 10.0
-_MILLISECONDS_MIN = 100  # the standard has milliseconds, but the SDK for Python reads seconds
+# The standard gives a timeout in milliseconds, but the SDK for Python reads it as seconds. So a
+# number below this one counts as seconds.
+_MILLISECONDS_MIN = 100
+# The share of traces that each sampler records. That of the last is in `OTEL_TRACES_SAMPLER_ARG`.
 _SAMPLERS = {"always_on": 1.0, "always_off": 0.0, "traceidratio": None}
 
 _logger = logging.getLogger("holon_actors")
@@ -22,7 +25,7 @@ _logger = logging.getLogger("holon_actors")
 class Collector(NamedTuple):
     """Where spans are sent."""
 
-    url: str  # for HTTP with its path
+    url: str  # For HTTP, this includes the path.
     is_grpc: bool = False
 
 
@@ -30,7 +33,7 @@ class Sampler(NamedTuple):
     """Which traces are recorded."""
 
     share: float
-    follows_callers: bool = True
+    follows_callers: bool = True  # A trace that a caller has started keeps the caller's decision.
 
 
 def collector_at(url: str) -> Collector:
@@ -45,68 +48,71 @@ def configured_collector() -> Collector | None:
     name, url = _exporter_setting("ENDPOINT")
     if not url and not _value("OTEL_TRACES_EXPORTER"):
         return None
-    is_grpc = _is_grpc()
-    if is_grpc:
-        return Collector(url or "http://localhost:4317", is_grpc)
+    if _is_grpc():
+        return Collector(url or "http://localhost:4317", is_grpc=True)
     if url and not _is_http_url(url):  # the value is not shown, as it may contain a password
         _logger.warning("%s is not a URL such as http://HOST:4318: no traces are sent", name)
         return None
-    return Collector(url) if url and "_TRACES_" in name else collector_at(url or _LOCAL_URL)
+    if url and "_TRACES_" in name:  # by the standard, this variable has the complete path
+        return Collector(url)
+    return collector_at(url or _LOCAL_URL)
 
 
 def sampler(default: float) -> Sampler:
     """Return the sampler that the environment names, or one with the share `default`."""
-    given = _value("OTEL_TRACES_SAMPLER")
-    name = given.lower().removeprefix("parentbased_")
+    setting = _value("OTEL_TRACES_SAMPLER")
+    name = setting.lower().removeprefix("parentbased_")
     if name not in _SAMPLERS:
-        if given:
+        if setting:
             text = "OTEL_TRACES_SAMPLER=%r is ignored: expected %s, or parentbased_ and one of them"
-            _logger.warning(text, given, ", ".join(_SAMPLERS))
+            _logger.warning(text, setting, ", ".join(_SAMPLERS))
         return Sampler(default)
     share = _SAMPLERS[name]
-    return Sampler(_ratio(default) if share is None else share, name != given.lower())
+    if share is None:
+        share = _ratio(default)
+    return Sampler(share, follows_callers=setting.lower().startswith("parentbased_"))
 
 
 def timeout_s() -> float:
     """Return the time limit for sending one batch."""
-    name, given = _exporter_setting("TIMEOUT")
-    number = _number(given)
+    name, setting = _exporter_setting("TIMEOUT")
+    number = _number(setting)
     if 0 < number < math.inf:
         return number if number < _MILLISECONDS_MIN else number / 1000
-    if given:
-        _logger.warning("%s=%r is ignored: expected milliseconds, more than 0", name, given)
+    if setting:
+        _logger.warning("%s=%r is ignored: expected milliseconds, more than 0", name, setting)
     return _TIMEOUT_S
 
 
 def _is_disabled() -> bool:
-    given = _value("OTEL_SDK_DISABLED")
-    if given.lower() not in ("", "true", "false"):
-        _logger.warning("OTEL_SDK_DISABLED=%r is ignored: expected true or false", given)
-    return given.lower() == "true"
+    setting = _value("OTEL_SDK_DISABLED")
+    if setting.lower() not in ("", "true", "false"):
+        _logger.warning("OTEL_SDK_DISABLED=%r is ignored: expected true or false", setting)
+    return setting.lower() == "true"
 
 
 def _exports_otlp() -> bool:
-    given = _value("OTEL_TRACES_EXPORTER")
-    names = {name.strip().lower() for name in (given or "otlp").split(",")}
+    setting = _value("OTEL_TRACES_EXPORTER")
+    names = {name.strip().lower() for name in (setting or "otlp").split(",")}
     if not names <= {"otlp", "none"}:
-        sent = "" if "otlp" in names else ", so no traces are sent"
-        _logger.warning("OTEL_TRACES_EXPORTER=%r: Holon exports only to otlp%s", given, sent)
+        effect = "" if "otlp" in names else ", so no traces are sent"
+        _logger.warning("OTEL_TRACES_EXPORTER=%r: Holon exports only to otlp%s", setting, effect)
     return "otlp" in names and "none" not in names
 
 
 def _is_grpc() -> bool:
-    name, given = _exporter_setting("PROTOCOL")
-    if given.lower() not in ("", "grpc", "http/protobuf"):
-        _logger.warning("%s=%r is not supported: traces are sent as http/protobuf", name, given)
-    return given.lower() == "grpc"
+    name, setting = _exporter_setting("PROTOCOL")
+    if setting.lower() not in ("", "grpc", "http/protobuf"):
+        _logger.warning("%s=%r is not supported: traces are sent as http/protobuf", name, setting)
+    return setting.lower() == "grpc"
 
 
 def _ratio(default: float) -> float:
-    given = _value("OTEL_TRACES_SAMPLER_ARG")
-    ratio = _number(given or "1")
+    setting = _value("OTEL_TRACES_SAMPLER_ARG")
+    ratio = _number(setting or "1")
     if 0 <= ratio <= 1:
         return ratio
-    _logger.warning("OTEL_TRACES_SAMPLER_ARG=%r is ignored: expected a number from 0 to 1", given)
+    _logger.warning("OTEL_TRACES_SAMPLER_ARG=%r is ignored: expected a number from 0 to 1", setting)
     return default
 
 

@@ -1,4 +1,4 @@
-"""Sends spans to a collector, by the exporter of OpenTelemetry. Needs the extra `viz`."""
+"""Sends spans to a collector over OTLP, with the exporter of OpenTelemetry (the extra `viz`)."""
 
 from __future__ import annotations
 
@@ -49,11 +49,10 @@ def _grpc_sender_class() -> Any:
 
 
 class OtlpExporter:
-    """Sends spans to a collector, once a second. All work but to put a span into a queue is done by
-    a thread.
+    """Sends spans to a collector, once a second. `export` queues a span, and a thread sends it.
 
-    The name of the service is `service`, or else that of the environment, `default_service` or that
-    of each span's actor system.
+    The collector's `service.name` is the first of these that is set: `service`, the name in the
+    environment, `default_service`, and the name of the span's actor system.
     """
 
     def __init__(
@@ -102,9 +101,9 @@ class OtlpExporter:
     def _send_batch(self, spans: list[SpanRecord]) -> bool:
         from opentelemetry.sdk.trace.export import SpanExportResult  # noqa: PLC0415
 
-        try:  # it logs what it cannot send, and gives up after some attempts
+        try:  # The exporter retries and logs failures by itself.
             result = self._exporter.export([self._converted(span) for span in spans])
-        except Exception as error:  # noqa: BLE001  # some versions raise if nobody listens
+        except Exception as error:  # noqa: BLE001  # some versions raise for a closed port
             _logger.warning("%d spans were not sent: %r", len(spans), error)
             return False
         return result is SpanExportResult.SUCCESS
@@ -133,18 +132,21 @@ class OtlpExporter:
             flags = TraceFlags(TraceFlags.SAMPLED)
             return SpanContext(int(trace_id, 16), int(span_id, 16), False, flags)
 
+        # The exporter of OpenTelemetry 1.24 fails on a link whose attributes are of another class.
+        links = [Link(context(*ids), BoundedAttributes()) for ids in span.links]
         error = _encodable(span.error)
+        status = Status(StatusCode.ERROR, error) if error else Status(StatusCode.UNSET)
+        parent = context(span.trace_id, span.parent_id) if span.parent_id else None
         attributes = {f"holon.{name}": value for name, value in span.attributes.items()}
         return ReadableSpan(
             name=_encodable(span.name),
             context=context(span.trace_id, span.span_id),
-            parent=context(span.trace_id, span.parent_id) if span.parent_id else None,
+            parent=parent,
             resource=self._resource_of(span.system),
             attributes=_encodable_values(attributes),
-            # The exporter of OpenTelemetry 1.24 fails on a link with other attributes than these.
-            links=[Link(context(*each), BoundedAttributes()) for each in span.links],
+            links=links,
             kind=SpanKind[_KINDS.get(span.kind, "INTERNAL")],
-            status=Status(StatusCode.ERROR, error) if error else Status(StatusCode.UNSET),
+            status=status,
             start_time=int(span.start * 1e9),
             end_time=int(span.end * 1e9),
         )
@@ -166,25 +168,24 @@ def configured_exporter(
 
 
 def _resource_attributes(service: str | None, default_service: str | None) -> dict[str, Any]:
-    """Return those of the environment. They have a `service.name` only if one is given."""
+    """Return the environment's resource attributes, with a `service.name` only if one is set."""
     from opentelemetry.sdk.resources import Resource  # noqa: PLC0415
 
     attributes: dict[str, Any] = dict(Resource.create().attributes)
     configured = str(attributes.pop("service.name"))
     if configured.partition(":")[0] == "unknown_service":
         configured = ""
-    if name := service or configured or default_service:
+    name = service or configured or default_service
+    if name:
         attributes["service.name"] = name
     return attributes
 
 
 def _encodable(text: str) -> str:
-    """File names and keys may have surrogates, with which the whole batch would be lost."""
+    """Escape surrogates, as in some file names. The exporter would lose their whole batch."""
     return text if text.isascii() else text.encode(errors="backslashreplace").decode()
 
 
 def _encodable_values(attributes: dict[str, Any]) -> dict[str, Any]:
-    return {
-        name: _encodable(value) if isinstance(value, str) else value
-        for name, value in attributes.items()
-    }
+    strings = {name: value for name, value in attributes.items() if isinstance(value, str)}
+    return attributes | {name: _encodable(text) for name, text in strings.items()}

@@ -1,86 +1,30 @@
-"""Records the traces of actor systems."""
+"""`TraceRecorder`: gives actor systems a tracer, keeps their spans and exports them."""
 
 from __future__ import annotations
 
 import asyncio
-import json
 import logging
 import os
 import time
-from collections import defaultdict, deque
-from collections.abc import Callable, Iterable, Iterator
+from collections import deque
+from collections.abc import Callable
 from contextlib import ExitStack
-from pathlib import Path
-from typing import Any, Protocol, Self
+from typing import Protocol, Self
 
 from holon_actors.actors import ActorSystem
 from holon_actors.actors.tracing import trace_actors, untrace_actors
 from holon_actors.errors import ConfigError
 from holon_actors.telemetry.tracer import SpanRecord, Tracer
 from holon_actors.viz.tracing import environment
+from holon_actors.viz.tracing.chrome_trace import write_chrome_trace
 from holon_actors.viz.tracing.otlp import OtlpExporter, configured_exporter, sender_class
 from holon_actors.viz.tracing.trace_text import trace_text
 
+# The number of spans that a recorder keeps in memory.
 KEPT = 100_000
 KEPT_IF_EXPORTED = 10_000
 
 _logger = logging.getLogger("holon_actors")
-
-
-# Traces as files for Perfetto (https://ui.perfetto.dev) and `chrome://tracing`.
-#
-# Each actor system is a process there. Spans that overlap without being in each other get rows of
-# their own, as a row can only show what is nested.
-
-
-def write_chrome_trace(spans: Iterable[SpanRecord], file: str | os.PathLike[str]) -> None:
-    """Write spans to a file."""
-    Path(file).write_text(json.dumps(chrome_trace(spans)), encoding="utf-8")
-
-
-def chrome_trace(spans: Iterable[SpanRecord]) -> dict[str, Any]:
-    """Return spans as the content of a file, in JSON form."""
-    by_system: dict[str, list[SpanRecord]] = defaultdict(list)
-    for span in spans:
-        by_system[span.system].append(span)
-    events: list[dict[str, Any]] = []
-    for process, (system, found) in enumerate(by_system.items(), start=1):
-        named = {"name": "process_name", "ph": "M", "pid": process, "args": {"name": system}}
-        events += [named, *(_event(span, process, row) for span, row in _rows(found))]
-    return {"traceEvents": events, "displayTimeUnit": "ms"}
-
-
-def _event(span: SpanRecord, process: int, row: int) -> dict[str, Any]:
-    ids = {"trace": span.trace_id, "span": span.span_id, "parent": span.parent_id}
-    error = {"error": span.error} if span.error else {}
-    return {
-        "name": span.name,
-        "cat": span.kind,
-        "ph": "X",  # an event with a duration
-        "ts": span.start * 1e6,
-        "dur": span.duration * 1e6,
-        "pid": process,
-        "tid": row,
-        "args": {**span.attributes, **error, **ids},
-    }
-
-
-def _rows(spans: list[SpanRecord]) -> Iterator[tuple[SpanRecord, int]]:
-    """Yield each span with the first row where it is inside or behind all others."""
-    open_ends: list[list[float]] = []  # by row: the ends of the spans around the present time
-    for span in sorted(spans, key=lambda span: (span.start, -span.end)):
-        rows = (row for row, ends in enumerate(open_ends) if _has_capacity(ends, span))
-        row = next(rows, len(open_ends))
-        if row == len(open_ends):
-            open_ends.append([])
-        open_ends[row].append(span.end)
-        yield span, row
-
-
-def _has_capacity(ends: list[float], span: SpanRecord) -> bool:
-    while ends and ends[-1] <= span.start:
-        ends.pop()
-    return not ends or span.end <= ends[-1]
 
 
 class SpanExporter(Protocol):
@@ -100,16 +44,23 @@ def record(
 ) -> None:
     """Give the spans of a system to `finished`, until `untrace_actors`."""
     is_off = sampler == environment.Sampler(0.0, follows_callers=False)
+    if is_off:
+        # A stored job may belong to a trace that was sampled earlier, and would still make spans.
+        finished = _drop
     tracer = Tracer(
         system.name,
         sampler.share,
-        (lambda span: None) if is_off else finished,  # stored jobs may have decided otherwise
+        finished,
         rng=system.rng,
         clock=system._dispatcher.clock,
         wall=time.time(),
         follows_callers=sampler.follows_callers,
     )
     trace_actors(system, tracer)
+
+
+def _drop(span: SpanRecord) -> None:
+    pass
 
 
 class TraceRecorder:
@@ -153,15 +104,17 @@ class TraceRecorder:
         self._systems = systems
         self._sampler = environment.sampler(1.0) if sample is None else environment.Sampler(sample)
         self._file = file
-        is_exported = file is None and (otlp is not None or exporter is not None)
+        has_exporter = otlp is not None or exporter is not None
+        is_exported = has_exporter and file is None
         self._spans: deque[SpanRecord] = deque(maxlen=KEPT_IF_EXPORTED if is_exported else KEPT)
-        self._given = [] if exporter is None else [exporter]
-        self._exporters: list[SpanExporter] = []  # since the last start
+        self._user_exporters = [] if exporter is None else [exporter]
+        self._exporters: list[SpanExporter] = []  # `start` makes this list.
         self._otlp = otlp
         self._service = service
-        self._is_recording = self._has_warned = False
+        self._is_recording = False
+        self._has_warned = False
         if otlp is not None:
-            sender_class()
+            sender_class()  # raises `MissingExtra` now, and not at the start
 
     @property
     def spans(self) -> tuple[SpanRecord, ...]:
@@ -179,14 +132,15 @@ class TraceRecorder:
         for system in self._systems:
             if system._tracer is not None:
                 raise ConfigError(f"the traces of {system.name} are already being recorded")
-        self._exporters = list(self._given)
+        self._exporters = list(self._user_exporters)
         if self._otlp is not None:
             self._exporters.append(OtlpExporter(self._otlp, self._service))
-        elif not self._given and self._file is None:
+        elif not self._user_exporters and self._file is None:
             self._exporters += filter(None, [configured_exporter(self._service)])
         self._is_recording = True
+        on_finished = self._export if self._exporters else self._spans.append
         for system in self._systems:
-            record(system, self._sampler, self._export if self._exporters else self._spans.append)
+            record(system, self._sampler, on_finished)
 
     def _export(self, span: SpanRecord) -> None:
         self._spans.append(span)
@@ -206,15 +160,16 @@ class TraceRecorder:
             self._finish()
 
     def _untrace(self) -> bool:
-        """Record no more. Returns whether it did until now."""
-        did, self._is_recording = self._is_recording, False
-        if did:
-            for system in self._systems:
-                untrace_actors(system)
-        return did
+        """Stop recording. Return False if the recorder was not running."""
+        if not self._is_recording:
+            return False
+        self._is_recording = False
+        for system in self._systems:
+            untrace_actors(system)
+        return True
 
     def _finish(self) -> None:
-        with ExitStack() as steps:  # the failure of one leaves no other undone
+        with ExitStack() as steps:  # every exporter is closed, even if something fails
             for exporter in self._exporters:
                 steps.callback(exporter.close)
             if self._file is not None:
@@ -231,5 +186,6 @@ class TraceRecorder:
         return self.__enter__()
 
     async def __aexit__(self, *error: object) -> None:
-        if self._untrace() and (self._exporters or self._file is not None):
+        has_output = bool(self._exporters) or self._file is not None
+        if self._untrace() and has_output:
             await asyncio.to_thread(self._finish)

@@ -9,7 +9,8 @@ from holon_actors.runtime import Span
 from holon_actors.telemetry.tracer import SpanRecord
 
 WIDTH = 32
-RAN, IDLE = "█", "·"
+RAN = "█"
+IDLE = "·"
 
 
 def waterfall(spans: Sequence[Span], width: int = WIDTH) -> dict[str, str]:
@@ -35,38 +36,47 @@ def trace_text(spans: Iterable[SpanRecord]) -> str:
     traces: defaultdict[str, list[SpanRecord]] = defaultdict(list)
     for span in sorted(spans, key=lambda span: span.start):
         traces[span.trace_id].append(span)
-    return "\n".join(line for found in traces.values() for line in [*_lines(found), ""])
+    lines: list[str] = []
+    for trace in traces.values():
+        lines += [*_lines(trace), ""]
+    return "\n".join(lines)
 
 
 def _lines(spans: list[SpanRecord]) -> Iterator[str]:
-    begin, end = spans[0].start, max(span.end for span in spans)
-    rows = [(depth, span, f"{span.duration * 1000:.2f}") for depth, span in _tree(spans)]
-    labels = ["  " * depth + _label(span) for depth, span, _ in rows]
-    label_width, time_width = max(map(len, labels)), max(len(time) for *_, time in rows)
-    for label, (_, span, time) in zip(labels, rows, strict=True):
-        bar = _bar(span.start - begin, span.end - begin, end - begin)
-        failed = f"  {' '.join(span.error.split())}" if span.error else ""
-        yield f"{label:<{label_width}}  {time:>{time_width}} ms  {bar}{failed}"
+    """Yield a line for each span of one trace. The spans are sorted by their start."""
+    start = spans[0].start
+    end = max(span.end for span in spans)
+    tree = list(_tree(spans))
+    labels = ["  " * depth + _label(span) for depth, span in tree]
+    times = [f"{span.duration * 1000:.2f}" for _, span in tree]
+    label_width = max(map(len, labels))
+    time_width = max(map(len, times))
+    for (_, span), label, time in zip(tree, labels, times, strict=True):
+        bar = _bar(span.start - start, span.end - start, end - start)
+        error = f"  {' '.join(span.error.split())}" if span.error else ""
+        yield f"{label:<{label_width}}  {time:>{time_width}} ms  {bar}{error}"
 
 
 def _tree(spans: list[SpanRecord]) -> Iterator[tuple[int, SpanRecord]]:
-    """Yield parents before what is below them. A span whose parent is elsewhere is at the top."""
-    known = {span.span_id for span in spans}
-    below: defaultdict[str, list[SpanRecord]] = defaultdict(list)
+    """Yield each span with its depth, parents first. One whose parent is missing is at the top."""
+    span_ids = {span.span_id for span in spans}
+    children: defaultdict[str, list[SpanRecord]] = defaultdict(list)
     for span in spans:
-        below[span.parent_id if span.parent_id in known else ""].append(span)
-    pending = [(0, span) for span in reversed(below[""])]
+        parent_id = span.parent_id if span.parent_id in span_ids else ""
+        children[parent_id].append(span)
+    pending = [(0, span) for span in reversed(children[""])]
     while pending:
         depth, span = pending.pop()
         yield depth, span
-        pending += ((depth + 1, child) for child in reversed(below[span.span_id]))
+        pending += ((depth + 1, child) for child in reversed(children[span.span_id]))
 
 
 def _label(span: SpanRecord) -> str:
     return f"{' '.join(span.name.split())} ({span.system})"
 
 
-def _bar(start_s: float, end_s: float, whole_s: float) -> str:
-    scale = WIDTH / whole_s if whole_s > 0 else 0.0
-    first, last = (min(int(at * scale), WIDTH - 1) for at in (start_s, end_s))
+def _bar(start_s: float, end_s: float, trace_s: float) -> str:
+    scale = WIDTH / trace_s if trace_s > 0 else 0.0
+    first = min(int(start_s * scale), WIDTH - 1)
+    last = min(int(end_s * scale), WIDTH - 1)
     return IDLE * first + RAN * (last + 1 - first) + IDLE * (WIDTH - 1 - last)

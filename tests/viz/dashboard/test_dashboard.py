@@ -19,8 +19,8 @@ from holon_transports import EndpointInUse
 from holon_actors import Actor, ActorSystem, ConfigError, MissingExtra
 from holon_actors.actors.admin import GetActorChanges, PauseActor
 from holon_actors.viz import Dashboard
+from holon_actors.viz.dashboard.page_files import PAGE
 from holon_actors.viz.dashboard.routes import OwnSystem
-from holon_actors.viz.dashboard.server import PAGE
 from tests.actors.kit import Echo, Scripted
 from tests.support.account import Account, Balance
 from tests.viz.dashboard.conftest import TOKEN
