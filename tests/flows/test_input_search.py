@@ -100,6 +100,15 @@ def test_the_file_that_a_subclass_adds_to_a_plain_record_is_found():
     assert flows.parallel([read, read])([Attachment("a", io.StringIO("b"))]) == ["b", "b"]
 
 
+def test_a_dataclass_may_have_a_field_that_is_named_as_the_settings_of_a_model():
+    @dataclass
+    class Training:
+        rows: Any
+        model_config: str = "small"
+
+    assert flows.parallel([lambda run: list(run.rows)] * 2)(Training(lines())) == [LINES] * 2
+
+
 @pytest.fixture
 def costs(monkeypatch):
     """The numbers of values that searches have looked at, with frequent checkpoints."""

@@ -71,6 +71,15 @@ def test_each_reader_gets_its_own_length_and_truth_value(count):
     assert flows.parallel([look, look])(Countdown(count)) == [look(Countdown(count))] * 2
 
 
+def test_each_reader_peeks_at_its_own_next_item():
+    class peekable(Countdown):  # as in more-itertools
+        def peek(self):
+            return self.left - 1
+
+    both = flows.parallel([lambda items: (items.peek(), list(items))] * 2)
+    assert both(peekable(2)) == [(1, [1, 0])] * 2
+
+
 def test_the_stand_in_of_a_generator_has_no_length():
     assert not flows.retry(lambda items: hasattr(items, "__len__"))(lines())
 

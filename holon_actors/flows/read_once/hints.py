@@ -64,6 +64,12 @@ def plain_fields(cls: type) -> frozenset[str]:
     return frozenset(name for name, hint in _field_hints(cls).items() if _is_plain(hint, set()))
 
 
+def allows_extra_fields(cls: type) -> bool:
+    """Return whether a class is a model of pydantic that keeps undeclared fields."""
+    config = getattr(cls, "model_config", None)
+    return isinstance(config, dict) and config.get("extra") == "allow"
+
+
 def _field_hints(cls: Any) -> dict[str, Any]:
     if hasattr(cls, "__pydantic_fields__"):
         return {name: field.annotation for name, field in cls.__pydantic_fields__.items()}
@@ -97,7 +103,7 @@ def _is_plain_record(cls: Any, visited: set[type]) -> bool:
         return True
     visited.add(cls)
     if hasattr(cls, "__pydantic_fields__"):
-        has_only_fields = getattr(cls, "model_config", {}).get("extra") != "allow"
+        has_only_fields = not allows_extra_fields(cls)
     else:
         # The attributes are those of a `NamedTuple` and of a `TypedDict`.
         has_only_fields = is_dataclass(cls) or hasattr(cls, "_fields") or hasattr(cls, "__total__")

@@ -20,7 +20,13 @@ from weakref import ProxyTypes
 from holon_actors.flows.flow import Flow
 from holon_actors.flows.inputs import CallArguments
 from holon_actors.flows.read_once import holders
-from holon_actors.flows.read_once.hints import SCALARS, is_simple, plain_fields, takes_plain_data
+from holon_actors.flows.read_once.hints import (
+    SCALARS,
+    allows_extra_fields,
+    is_simple,
+    plain_fields,
+    takes_plain_data,
+)
 from holon_actors.flows.read_once.stand_ins import StandIn
 from holon_actors.flows.results import Ok
 
@@ -124,7 +130,7 @@ def _layout_of(cls: Any) -> tuple[bool, dict[str, Any]]:
     has_dict = type(members.pop("__dict__", None)) in holders.DATA_DESCRIPTORS
     members.pop("__pydantic_fields_set__", None)
     members.pop("__pydantic_private__", None)
-    if getattr(cls, "model_config", {}).get("extra") != "allow":
+    if not allows_extra_fields(cls):
         members.pop("__pydantic_extra__", None)
     slots = {name: slot for name, slot in members.items() if type(slot) is MemberDescriptorType}
     return has_dict, slots
@@ -280,16 +286,17 @@ class _Tables:
     """
 
     def __init__(self) -> None:
-        self.constants: dict[int, tuple[Any, int]] = {}  # by id: a container and its length
+        # Both are by id. With one dict of pairs, making the pairs would start a full collection.
+        self.constants: dict[int, Any] = {}
+        self._lengths: dict[int, int] = {}
         self._checkpoint: dict[int, Any] = {}
         self._cost = 0
 
     def parts_to_search(self, container: Any, allowance: int) -> Iterable[Any]:
         """Return the new parts of a constant, or all if it has at most `allowance` of them."""
         parts: Any = parts_of(container)
-        _, known_length = self.constants.get(id(container), (None, 0))
-        self.constants[id(container)] = (container, len(parts))
-        added = len(parts) - known_length
+        added = len(parts) - self._lengths.get(id(container), 0)
+        self._lengths[id(container)] = len(parts)
         is_changed_set = added and isinstance(parts, set | frozenset)
         if len(parts) <= allowance or is_changed_set:
             return list(parts)
@@ -309,7 +316,8 @@ class _Tables:
             self.constants.pop(key, None)
         if is_checkpoint:
             for key in self._checkpoint.keys() & plain.keys():
-                self.constants[key] = (plain[key], len(parts_of(plain[key])))
+                self._lengths[key] = len(parts_of(plain[key]))
+                self.constants[key] = plain[key]
             self._checkpoint = plain
             self._cost %= _CHECKPOINT
             if self._release not in gc.callbacks:
@@ -318,6 +326,7 @@ class _Tables:
     def _release(self, phase: str, info: dict[str, int]) -> None:
         if phase == "start" and info["generation"] == 2:
             self.constants = {}
+            self._lengths = {}
             self._checkpoint = {}
 
 
