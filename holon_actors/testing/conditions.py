@@ -1,5 +1,7 @@
-"""Conditions of a test: `eventually` waits until a condition is true, `always` checks that it stays
-true. `call_check` calls these and all other checks of a user.
+"""Conditions of a test: `eventually` waits until one is true, and `always` checks that it stays so.
+
+A *check* is any function of the user's that judges a test, such as a predicate or an invariant. It
+may be sync or async, and may return False or use `assert`. `call_check` calls all of them alike.
 """
 
 from __future__ import annotations
@@ -42,7 +44,7 @@ def assert_not_false(name: str, result: Any) -> None:
     """Fail if a check has returned False. It may use `assert` instead, so other results pass."""
     if isinstance(result, Verdict) and not result:
         raise AssertionError(result.explanation)
-    if str(getattr(result, "dtype", "")) in ("bool", "boolean"):  # of NumPy and pandas
+    if str(getattr(result, "dtype", "")) in ("bool", "boolean"):  # an array of NumPy or pandas
         result = bool(result.all())
     if result is False:
         raise AssertionError(f"{name} has returned False")
@@ -60,23 +62,23 @@ async def eventually(
 
     Raises `NotInTime` at the time limit.
     """
-    last: AssertionError | None = None
+    last_failure: AssertionError | None = None
     try:
         async with asyncio.timeout(within) as limit:
             while True:
                 try:
-                    found = await call_check(predicate)
+                    result = await call_check(predicate)
                 except AssertionError as error:
-                    found, last = None, error
+                    last_failure = error
                 else:
-                    last = None
-                if found:
-                    return found
+                    last_failure = None
+                    if result:
+                        return result
                 await asyncio.sleep(every)
     except TimeoutError:
         if not limit.expired():
             raise
-        raise NotInTime(_name(predicate), within) from last
+        raise NotInTime(_name(predicate), within) from last_failure
 
 
 @contextmanager
@@ -97,7 +99,7 @@ def always(predicate: Callable[[], object], text: str = "") -> Iterator[None]:
     loop.checks.append(check)
     try:
         yield
-        if check in loop.checks:  # not after the end of the run
+        if check in loop.checks:  # the end of the run has removed all checks
             try:
                 check()
             except Exception as error:  # noqa: BLE001  # no handler of the program may catch it

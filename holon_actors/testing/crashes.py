@@ -1,4 +1,9 @@
-"""`crash_test`: runs a scenario once for each point at which something can go wrong."""
+"""`crash_test`: runs a scenario once for each point at which something can go wrong.
+
+The *usual run* has no faults, and collects the *points*, such as "crash after charge#1". Each point
+then gets a run of its own. An error or a cancel may lead to compensating steps that the usual run
+never reaches, so those get further runs, with a crash in addition to the first fault.
+"""
 
 from __future__ import annotations
 
@@ -66,24 +71,23 @@ def crash_test(
     kinds = [faults] if isinstance(faults, str) else [*faults]
     for kind in kinds:
         check_one_of("crash_test(faults)", kind, FAULTS)
-    is_point = only is None or (type(only) is str and only != "")
-    require("crash_test(only)", only, is_point, 'a point, such as "crash after charge#1"')
+    if only is not None:
+        is_point = type(only) is str and only != ""
+        require("crash_test(only)", only, is_point, 'a point, such as "crash after charge#1"')
     if running_loop() is not None:
         raise ConfigError(
             "crash_test() blocks, and has its own event loops: call it in a test that is a plain"
             " `def`. Its scenario may be async."
         )
     for name, value in engine_arguments.items():
-        if isinstance(value, Iterator):  # which only the first engine could read
+        if isinstance(value, Iterator):  # every run needs all of its items
             engine_arguments[name] = [*value]
     trial = _Trial(scenario, invariant, engine_arguments)
     if only is not None:
         trial.run(only)
         return [only]
     usual = trial.run("")
-    points = [
-        each.point for kind in FAULTS if kind in kinds for each in usual if each.fault == kind
-    ]
+    points = _points_of(usual, kinds)
     if not points:
         raise ConfigError(
             f"the scenario has no point for the faults {kinds}: it has to submit a job, or to call"
@@ -93,26 +97,37 @@ def crash_test(
     for point in points:
         reached = trial.run(point)
         if "crash" in kinds and point.startswith(("error", "cancel")):
-            further += [f"{point}, {each}" for each in _compensations(reached, usual)]
+            further += [f"{point}, {crash}" for crash in _compensations(reached, usual)]
     for point in further:
         trial.run(point)
     return points + further
+
+
+def _points_of(usual: Sequence[Reached], kinds: Sequence[str]) -> list[str]:
+    """Return the points of the usual run that have these kinds of faults, kind by kind."""
+    points: list[str] = []
+    for kind in FAULTS:
+        if kind in kinds:
+            points += (reached.point for reached in usual if reached.fault == kind)
+    return points
 
 
 def _compensations(reached: Sequence[Reached], usual: Sequence[Reached]) -> list[str]:
     """Return the crash points of the calls that occur only after the fault of a run. Of the many
     backoffs of a step that keeps failing, only the first counts.
     """
-    names = {each.name for each in usual}
-    usual_cleanup = {each.point for each in usual if each.is_cleanup}
-    crashes = [each for each in reached if each.follows_fault and each.fault == "crash"]
-    first_backoff = next((each for each in crashes if each.name == "backoff"), None)
-    return [
-        each.point
-        for each in crashes
-        if each.name != "backoff" or each is first_backoff
-        if each.name not in names or (each.is_cleanup and each.point not in usual_cleanup)
-    ]
+    usual_names = {call.name for call in usual}
+    usual_cleanup = {call.point for call in usual if call.is_cleanup}
+    crashes = [call for call in reached if call.follows_fault and call.fault == "crash"]
+    backoffs = [call for call in crashes if call.name == "backoff"]
+    points = []
+    for call in crashes:
+        is_later_backoff = call.name == "backoff" and call is not backoffs[0]
+        is_new_cleanup = call.is_cleanup and call.point not in usual_cleanup
+        is_new = call.name not in usual_names or is_new_cleanup
+        if is_new and not is_later_backoff:
+            points.append(call.point)
+    return points
 
 
 @dataclass(frozen=True)
@@ -131,7 +146,9 @@ class _Trial:
         require("crash_test(invariant)", self.invariant, is_possible, expected)
 
     def run(self, point: str) -> list[Reached]:
-        """Make the run of a point, or without one that without faults. Returns its points."""
+        """Run the scenario with the fault of `point`, or with none for "". Return the points that
+        the run has reached.
+        """
         engine = TestEngine(**self.engine_arguments)
         points = engine._points = Points(point)
         with _held_logs() as logs:
@@ -216,7 +233,7 @@ async def _finish(engine: TestEngine, points: Points) -> None:
     for head in tuple(engine._observed.heads.values()):
         if head.status == "paused":
             raise JobPaused(head.id, head.pause_reason or "", head.step, head.error)
-    waiting = [h.id for h in engine._open_driver.jobs_of_test() if h.status not in FINISHED]
+    waiting = [job.id for job in engine._open_driver.jobs_of_test() if job.status not in FINISHED]
     if waiting and not points.injected:
         text = f"the invariant is checked although the jobs {waiting} have not finished"
         warnings.warn(f"{text}: send the events that they wait for", stacklevel=1)
@@ -232,7 +249,10 @@ def _failure(point: str, error: BaseException, engine: TestEngine) -> CrashTestF
 
 @contextmanager
 def _held_logs() -> Iterator[list[logging.LogRecord]]:
-    """Hold back the records of the engine, and write those that are left at the end."""
+    """Hold back the engine's log records, and write them at the end unless the list was cleared.
+
+    A run that passes has logged the fault that was injected, which would only be noise.
+    """
     loggers = [logging.getLogger(name) for name in _LOGGERS]
     records: list[logging.LogRecord] = []
 

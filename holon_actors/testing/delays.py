@@ -17,7 +17,8 @@ from holon_actors.util.wire_names import wire_named
 
 __all__ = ["Constant", "Delay", "Exponential", "Uniform"]
 
-_STEPS = 1 << 16  # values of the draw for an exponential delay; limits its tail to 11 means
+# The number of values that an exponential delay is drawn from. It limits the delay to 11 means.
+_STEPS = 1 << 16
 
 
 @wire_named("holon_actors.testing.delays.Constant")
@@ -80,9 +81,9 @@ class Exponential:
         """Return a random delay in virtual nanoseconds. The random part is rounded to
         microseconds.
         """
-        part = stream.draw(label, _STEPS) / _STEPS
+        quantile = stream.draw(label, _STEPS) / _STEPS
         # Rounded to microseconds, as the last bit of a logarithm may differ between machines.
-        tail_us = round(-math.log1p(-part) * self.mean_s * 1_000_000)
+        tail_us = round(-math.log1p(-quantile) * self.mean_s * 1_000_000)
         return round(self.low_s * S) + tail_us * US
 
 

@@ -57,9 +57,11 @@ class SimDisk:
         self._state = DiskState()
         self._device = Device(loop, stream, node, profile or DiskProfile(), self._report)
         self._names_sync = SharedSync(self._start_names_sync, self._names_synced)
+        # After a failed sync of the directory, every further one fails too, until a crash.
         self._names_poisoned = False
         self._closed = False
-        self._session = 0  # increased by `close` and `crash`: files of earlier sessions are closed
+        # `close` and `crash` increase this number, and so close the files that were opened before.
+        self._session = 0
 
     # For programs
 
@@ -206,7 +208,8 @@ class SimDisk:
 
     def _start_names_sync(self, ended: Told) -> None:
         self._must_be_open("sync_names")
-        state, number = self._state, self._state.number
+        state = self._state
+        number = state.number  # the sync covers only the changes up to this one
         self._device.begin_sync(
             "sync_names", self._directory, lambda: state.settle_names(number), ended
         )
@@ -218,13 +221,17 @@ class SimDisk:
     def _torn(self) -> dict[int, Change]:
         """Return the changes that survive when a write is torn, by number."""
         unsynced = self._state.unsynced()
-        writes = [(inode, c) for inode, c in unsynced if isinstance(c, Write)]
+        writes = [(inode, change) for inode, change in unsynced if isinstance(change, Write)]
         if not writes:
             return {}
         inode, torn = writes[self._device.draw("torn write", len(writes))]
         cut = self._device.draw("torn at", len(torn.data))
         self._report("torn", f"a write of {len(torn.data)} bytes after {cut}")
-        survivors = {c.number: c for i, c in unsynced if i is inode and c.number < torn.number}
+        survivors = {
+            change.number: change
+            for file, change in unsynced
+            if file is inode and change.number < torn.number
+        }
         survivors[torn.number] = Write(torn.number, torn.offset, torn.data[:cut])
         return survivors
 

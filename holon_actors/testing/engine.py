@@ -22,6 +22,7 @@ from holon_actors.testing.errors import RealWorldRefused
 from holon_actors.util.libraries import django_app, has_django
 from holon_actors.util.user_errors import add_note
 
+# Code that these packages have called belongs to a job, and not to the test.
 _CALLERS = ("holon_actors.durable.", "holon_actors.flows.", "holon_actors.runtime.")
 
 
@@ -70,13 +71,16 @@ class TestEngine(DrivenEngine):
         **settings: Any,
     ) -> None:
         project = None
-        if flows in ((), []) and entities in ((), []) and has_django() and django_app():
+        is_empty = flows in ((), []) and entities in ((), [])
+        if is_empty and has_django() and django_app():
             project = django_app()._load_project()
-            flows, entities = project.flows, project.entities
+            flows = project.flows
+            entities = project.entities
             settings.setdefault("resources", project.resources)
         super().__init__(flows, schedules, entities=entities, start=start, **settings)
-        for each in project.imported if project else ():
-            self._registry.add_imported(each)
+        if project is not None:
+            for flow in project.imported:
+                self._registry.add_imported(flow)
         self._outcomes = Outcomes(_is_of_a_job)
 
     async def start(self) -> None:
@@ -133,6 +137,7 @@ class BlockingTestEngine(DurableEngine):
         Loop.while_waiting = self._wait
 
     def _wait(self, start: Callable[[], Future[Any]]) -> Future[Any]:
+        """Run sync steps during a blocking call. Then raise a `pytest.fail` of a job, if any."""
         try:
             return self._thread.wait(start)
         finally:

@@ -193,7 +193,7 @@ class AskCycle(HolonError, RuntimeError):
 
     def __init__(self, steps: Sequence[tuple[str, str, str]]) -> None:
         self.steps = tuple(steps)
-        lines = "".join(f"\n  {who} asks {whom} {what}" for who, whom, what in self.steps)
+        lines = "".join(f"\n  {asker} asks {asked} {kind}" for asker, asked, kind in self.steps)
         super().__init__(f"actors are waiting for each other in a cycle:{lines}")
 
 
@@ -245,7 +245,8 @@ class UnhandledErrors(HolonError, RuntimeError):
     def __init__(self, contexts: Sequence[dict[str, Any]]) -> None:
         self.contexts = tuple(contexts)
         super().__init__("; ".join(describe_context(context) for context in self.contexts))
-        self.__cause__ = next((c["exception"] for c in contexts if c.get("exception")), None)
+        errors = (context.get("exception") for context in contexts)
+        self.__cause__ = next(filter(None, errors), None)
 
 
 def describe_context(context: dict[str, Any]) -> str:

@@ -45,6 +45,7 @@ Liveness: TypeAlias = "Callable[[Simulation], object]"
 _EXITS = (KeyboardInterrupt, SystemExit, GeneratorExit)
 _TEST_ENDS = {"Skipped", "XFailed", "Exit", "UnsatisfiedAssumption", "StopTest"}
 
+# For the faults that leave an event in the trace: the kind of that event.
 _EVENTS = {"crash": "crashed", "pause": "paused", "busy": "busy", "partition": "partitioned"}
 
 
@@ -112,17 +113,17 @@ def explore(
     explorer = _Explorer(scenario, name, faults, options, shrink_s, again)
     try:
         if strategy == "exhaustive":
-            found = explorer.exhaust(seeds)
+            exploration = explorer.exhaust(seeds)
         else:
-            found = explorer.sweep(_numbers(seeds), strategy, check_determinism)
+            exploration = explorer.sweep(_numbers(seeds), strategy, check_determinism)
     except SimulationFailure as failure:
         if artifacts is not None:
             failure.write(artifacts)
         raise
-    if not found.runs:
+    if not exploration.runs:
         raise ConfigError(f"seeds={seeds!r}: expected at least one seed")
     warn_of_unused_faults(name, explorer.missing_faults)
-    return found
+    return exploration
 
 
 def lively(scenario: Scenario[Any], check: Liveness, within: float = 60.0) -> Scenario[Any]:
@@ -147,33 +148,43 @@ def lively(scenario: Scenario[Any], check: Liveness, within: float = 60.0) -> Sc
     return with_liveness
 
 
-@dataclass(eq=False, repr=False)
 class _Explorer:
-    _scenario: Scenario[Any]
-    _name: str
-    _faults: Any
-    _options: dict[str, Any]
-    _shrink_s: float
-    _again: str | None
-    _runs: int = 0
-    _virtual_s: float = 0.0
+    """Makes the runs of one exploration, and turns the first that fails into an error."""
 
-    def __post_init__(self) -> None:
-        asked = self._faults.active if isinstance(self._faults, FaultPlan) else ()
-        self.missing_faults = dict.fromkeys(asked, "more virtual time")  # with what each one needs
+    def __init__(
+        self,
+        scenario: Scenario[Any],
+        name: str,
+        faults: Any,
+        options: dict[str, Any],
+        shrink_s: float,
+        again: str | None,
+    ) -> None:
+        self._scenario = scenario
+        self._name = name
+        self._faults = faults
+        self._options = options
+        self._shrink_s = shrink_s
+        self._again = again
+        self._runs = 0
+        self._virtual_s = 0.0
+        planned = faults.active if isinstance(faults, FaultPlan) else ()
+        # The planned faults that no run has had so far, each with what it would need.
+        self.missing_faults = dict.fromkeys(planned, "more virtual time")
 
     # --- strategies ---
 
     def sweep(self, seeds: Iterator[int], strategy: str, twice: bool) -> Exploration:
-        """Run the scenario once for each seed."""
+        """Run the scenario once for each seed. With `twice`, check that the first run repeats."""
         options = {**self._options, "strategy": strategy}
         for seed in seeds:
             if strategy == "pct" and "steps" not in options:
                 options["steps"] = self._length()
-            found = self._run(simulation := Simulation(seed, faults=self._faults, **options))
-            if found is not None:
-                line = self._line("Simulation", {"seed": seed, **options}, found)
-                raise self._failure(seed, found, line, options)
+            simulation = Simulation(seed, faults=self._faults, **options)
+            failed_run = self._run(simulation)
+            if failed_run is not None:
+                line = self._line("Simulation", {"seed": seed, **options}, failed_run)
+                raise self._failure(seed, failed_run, line, options)
             if twice:
                 self._compare(simulation, Simulation(seed, faults=self._faults, **options))
                 twice = False
@@ -181,22 +192,26 @@ class _Explorer:
 
     def exhaust(self, seeds: int | Iterable[int]) -> Exploration:
         """Run the scenario with all schedules of one seed, up to the given number."""
-        most, seed = (seeds, 0) if isinstance(seeds, int) else (1000, next(iter(seeds), 0))
+        if isinstance(seeds, int):
+            runs_max = seeds
+            seed = 0
+        else:
+            runs_max = 1000
+            seed = next(iter(seeds), 0)
         schedules = Schedules()
-        while self._runs < most:
+        while self._runs < runs_max:
             schedule = schedules.next()
             if schedule is None:
                 return Exploration(self._runs, True, self._virtual_s)
             choices = ScheduledChoices(seed, schedule)
             simulation = Simulation.with_choices(choices, faults=self._faults, **self._options)
-            found = self._run(simulation)
-            if found is not None:
+            failed_run = self._run(simulation)
+            if failed_run is not None:
                 settings = {"seed": seed, "schedule": schedule, **self._options}
-                line = self._line("Simulation", settings, found)
-                raise self._failure(seed, found, line, self._options)
-            schedules.ran(
-                schedule, [bound for _, bound, _ in simulation.tape.streams.get("sched", ())]
-            )
+                line = self._line("Simulation", settings, failed_run)
+                raise self._failure(seed, failed_run, line, self._options)
+            draws = simulation.tape.streams.get("sched", ())
+            schedules.ran(schedule, [bound for _, bound, _ in draws])
         return Exploration(self._runs, schedules.next() is None, self._virtual_s)
 
     # --- one run ---
@@ -225,12 +240,20 @@ class _Explorer:
 
     def _note_faults(self, simulation: Simulation) -> None:
         """Keep only those faults as missing that this run did not have either."""
+        if not self.missing_faults:
+            return
         unusable = simulation._unusable_faults
-        kinds = {event.kind for event in simulation.trace} if self.missing_faults else ()
+        event_kinds = {event.kind for event in simulation.trace}
+
+        def is_missing(fault: str) -> bool:
+            if fault in _EVENTS:
+                return _EVENTS[fault] not in event_kinds
+            return fault in unusable
+
         self.missing_faults = {
             fault: unusable.get(fault, need)
             for fault, need in self.missing_faults.items()
-            if (_EVENTS[fault] not in kinds if fault in _EVENTS else fault in unusable)
+            if is_missing(fault)
         }
 
     def _length(self) -> int:
@@ -243,35 +266,38 @@ class _Explorer:
         return max(1, simulation.steps)
 
     def _compare(self, first: Simulation, again: Simulation) -> None:
-        found = self._run(again)
+        """Run `again`, and raise `NotDeterministic` if it differs from the finished `first`."""
+        failed_run = self._run(again)
         self._runs -= 1
         if first.fingerprint() != again.fingerprint():
-            raise NotDeterministic(first.seed, _difference(first, again)) from (
-                None if found is None else found.error
-            )
+            cause = None if failed_run is None else failed_run.error
+            raise NotDeterministic(first.seed, _difference(first, again)) from cause
 
     # --- a failure ---
 
-    def _line(self, call: str, settings: dict[str, Any], found: Run) -> str:
-        shown = {k: v for k, v in settings.items() if (k, v) != ("strategy", "random")}
-        if found.faults is not None:
-            shown["faults"] = found.faults
-        arguments = ", ".join(f"{name}={value!r}" for name, value in shown.items())
+    def _line(self, call: str, settings: dict[str, Any], failed_run: Run) -> str:
+        """Return a line of Python that repeats a run."""
+        settings = dict(settings)
+        if settings.get("strategy") == "random":  # the default
+            del settings["strategy"]
+        if failed_run.faults is not None:
+            settings["faults"] = failed_run.faults
+        arguments = ", ".join(f"{name}={value!r}" for name, value in settings.items())
         return f"{call}({arguments}).run({self._name})"
 
     def _failure(
-        self, seed: int, found: Run, line: str, options: dict[str, Any]
+        self, seed: int, failed_run: Run, line: str, options: dict[str, Any]
     ) -> SimulationFailure:
         runs = self._runs
-        shrunk = self._shrunk(found, options) if self._shrink_s > 0 else None
+        shrunk = self._shrunk(failed_run, options) if self._shrink_s > 0 else None
         again = None if self._again is None else self._again.replace("{seed}", str(seed))
-        return SimulationFailure(seed, found, line, shrunk, runs, again)
+        return SimulationFailure(seed, failed_run, line, shrunk, runs, again)
 
-    def _shrunk(self, found: Run, options: dict[str, Any]) -> Run | None:
+    def _shrunk(self, failed_run: Run, options: dict[str, Any]) -> Run | None:
         end = time.perf_counter() + self._shrink_s
-        wanted = _kind(found.error)
+        error_kind = _kind(failed_run.error)
         # A simpler run rarely needs more steps. The limit ends runs that get stuck.
-        draws = sum(map(len, found.tape.streams.values()))
+        draws = sum(map(len, failed_run.tape.streams.values()))
         options = {**options, "steps_max": 4 * draws + 1_000}
 
         def attempt(faults: Any, source: Tape | int) -> Attempt | None:
@@ -281,14 +307,16 @@ class _Explorer:
                 choices = LenientChoices(source)
                 simulation = Simulation.with_choices(choices, faults=faults, **options)
             run = self._run(simulation)
-            if run is None or _kind(run.error) != wanted:
+            if run is None or _kind(run.error) != error_kind:
                 return None
             return Attempt(faults, run.tape, run)
 
         best = shrink(
-            attempt, lambda: time.perf_counter() > end, Attempt(found.faults, found.tape, found)
+            attempt,
+            lambda: time.perf_counter() > end,
+            Attempt(failed_run.faults, failed_run.tape, failed_run),
         )
-        return None if best.failure is found else replace(best.failure)
+        return None if best.failure is failed_run else replace(best.failure)
 
 
 def _numbers(seeds: int | Iterable[int]) -> Iterator[int]:
@@ -304,14 +332,13 @@ def _kind(error: BaseException) -> tuple[Any, ...]:
 
 
 def _difference(first: Simulation, again: Simulation) -> str:
+    """Describe the first difference between two runs."""
     for place, (one, other) in enumerate(zip(first.trace, again.trace, strict=False)):
         if one != other:
             return f"event {place} is {one} in one run, {other} in the other"
-    ours, theirs = first.tape.streams, again.tape.streams
-    for name in ours:
-        for place, (one_draw, other_draw) in enumerate(
-            zip(ours[name], theirs.get(name, ()), strict=False)
-        ):
+    for name, draws in first.tape.streams.items():
+        pairs = zip(draws, again.tape.streams.get(name, ()), strict=False)
+        for place, (one_draw, other_draw) in enumerate(pairs):
             if one_draw != other_draw:
                 return f"draw {place} of stream {name!r} is {one_draw} and {other_draw}"
     return f"one run has {len(first.trace)} events, the other {len(again.trace)}"
@@ -322,16 +349,16 @@ def _pytest_timeout(error: BaseException) -> BaseException | None:
     the test is up then, and the run was interrupted and has not failed.
     """
     pending: list[BaseException | None] = [error]
-    seen: dict[int, None] = {}
+    visited: dict[int, None] = {}
     while pending:
-        each = pending.pop()
-        if each is None or id(each) in seen:
+        cause = pending.pop()
+        if cause is None or id(cause) in visited:
             continue
-        seen[id(each)] = None
-        frame = each.__traceback__
-        while frame is not None:
-            if frame.tb_frame.f_globals.get("__name__") == "pytest_timeout":
-                return each
-            frame = frame.tb_next
-        pending += [each.__cause__, each.__context__, *getattr(each, "exceptions", ())]
+        visited[id(cause)] = None
+        traceback = cause.__traceback__
+        while traceback is not None:
+            if traceback.tb_frame.f_globals.get("__name__") == "pytest_timeout":
+                return cause
+            traceback = traceback.tb_next
+        pending += [cause.__cause__, cause.__context__, *getattr(cause, "exceptions", ())]
     return None

@@ -4,7 +4,7 @@ it.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -14,6 +14,7 @@ from holon_actors.testing._choices.tape import Tape
 from holon_actors.testing.trace import Trace
 from holon_actors.util.wire_names import wire_named
 
+# The message of a failure has so many events as text, events in its diagram, and choices.
 _SHOWN = 40
 _DRAWN = 25
 _CHOICES_SHOWN = 12
@@ -77,33 +78,44 @@ class SimulationFailure(HolonError, AssertionError):
         """
         target = Path(folder)
         target.mkdir(parents=True, exist_ok=True)
-        found = Run(self.error, self.trace, self.tape, self.faults)
+        runs = {"found": _original_run(self)}
+        if self.shrunk is not None:
+            runs["shrunk"] = self.shrunk
         written = []
-        for name, run in (("found", found), ("shrunk", self.shrunk)):
-            if run is not None:
-                for suffix, text in (
-                    ("trace.txt", str(run.trace)),
-                    ("mermaid", run.trace.mermaid(len(run.trace))),
-                    ("tape.json", run.tape.to_json()),
-                ):
-                    path = target / f"seed-{self.seed}.{name}.{suffix}"
-                    path.write_text(text + "\n", encoding="utf-8")
-                    written.append(path)
+        for name, run in runs.items():
+            for suffix, text in _files_of(run).items():
+                path = target / f"seed-{self.seed}.{name}.{suffix}"
+                path.write_text(text + "\n", encoding="utf-8")
+                written.append(path)
         return written
+
+
+def _original_run(failure: SimulationFailure) -> Run:
+    return Run(failure.error, failure.trace, failure.tape, failure.faults)
+
+
+def _files_of(run: Run) -> dict[str, str]:
+    """Return the contents of a run's files, by the suffix of their names."""
+    return {
+        "trace.txt": str(run.trace),
+        "mermaid": run.trace.mermaid(len(run.trace)),
+        "tape.json": run.tape.to_json(),
+    }
 
 
 def _text(failure: SimulationFailure) -> str:
     error = failure.error
-    shown = failure.shrunk or Run(error, failure.trace, failure.tape, failure.faults)
+    simplest = failure.shrunk or _original_run(failure)
     parts = [
         f"seed {failure.seed} fails, {_ordinal(failure.runs)}: {_named(error)}",
         f"run it again: {failure.again or failure.replay}",
     ]
-    if shown.faults is not None:
-        parts.append(f"{'required ' if failure.shrunk else ''}faults: {shown.faults!r}")
+    if simplest.faults is not None:
+        title = "required faults" if failure.shrunk else "faults"
+        parts.append(f"{title}: {simplest.faults!r}")
     if failure.shrunk is not None:
         parts.append(_shrunk_text(failure, failure.shrunk))
-    trace = shown.trace.of_program()
+    trace = simplest.trace.of_program()
     parts.append(_tail(trace))
     parts.append("the same as a Mermaid sequence diagram:\n" + trace.mermaid(_DRAWN))
     return "\n".join(parts)
@@ -124,9 +136,8 @@ def _shrunk_text(failure: SimulationFailure, shrunk: Run) -> str:
     lines = [f"shrunk to: {events}, {nonzero}"]
     choices = [
         f"{name} {label!r} -> {value} of {bound}"
-        for name, draws in shrunk.tape.streams.items()
-        for label, bound, value in draws
-        if value and label not in ("seed", "run")
+        for name, label, bound, value in _nonzero_draws(shrunk.tape)
+        if label != "run"
     ]
     if 0 < len(choices) <= _CHOICES_SHOWN:
         lines.append(f"with the choices: {'; '.join(choices)}")
@@ -136,20 +147,20 @@ def _shrunk_text(failure: SimulationFailure, shrunk: Run) -> str:
 
 
 def _nonzero(tape: Tape) -> int:
-    return sum(
-        bool(value)
-        for draws in tape.streams.values()
-        for label, _, value in draws
-        if label != "seed"
-    )
+    return sum(1 for _ in _nonzero_draws(tape))
+
+
+def _nonzero_draws(tape: Tape) -> Iterator[tuple[str, str, int, int]]:
+    """Yield the stream, label, bound and value of each draw that is not the simplest choice."""
+    for name, draws in tape.streams.items():
+        for label, bound, value in draws:
+            if value and label != "seed":
+                yield name, label, bound, value
 
 
 def _tail(trace: Trace) -> str:
-    shown: Sequence[object] = trace[-_SHOWN:]
-    left_out = len(trace) - len(shown)
-    head = (
-        f"what happened (the last {len(shown)} of {len(trace)} events):"
-        if left_out
-        else "what happened:"
-    )
-    return "\n".join([head, *map(str, shown)])
+    last_events = trace[-_SHOWN:]
+    title = "what happened:"
+    if len(last_events) < len(trace):
+        title = f"what happened (the last {len(last_events)} of {len(trace)} events):"
+    return "\n".join([title, *map(str, last_events)])

@@ -4,7 +4,8 @@ the run is shrunk.
 A `FaultPlan` defines which faults may happen and how often; times and victims are drawn. A `Swarm`
 draws the plan itself: each run has a random subset of the faults at random rates, which finds more
 bugs than all faults at once (Groce et al., "Swarm Testing", 2012). This module only describes
-faults. The network, the disks, the store and the nemesis carry them out.
+faults. The network, the disks, the store and the nemesis carry them out. The *nemesis* is the task
+that crashes, pauses and partitions nodes.
 """
 
 from __future__ import annotations
@@ -53,9 +54,12 @@ _FAULTS: dict[str, tuple[str, ...]] = {
 }
 _OF_STORE = tuple(fault for fault in _FAULTS if fault.startswith("store_"))
 
-_WITH_START, _TWO_NODES = "a node with a `start`", "two nodes"
-_DISK, _STORE = "`sim.disk()`", "`sim.store()`"
-# What a fault acts on. Those that a swarm draws for any disk or link are harmless without one.
+_WITH_START = "a node with a `start`"
+_TWO_NODES = "two nodes"
+_DISK = "`sim.disk()`"
+_STORE = "`sim.store()`"
+# What a run needs for a fault to happen, as a warning names it. A fault that is not listed, such as
+# a delay, causes no warning in a run without a link or a disk.
 _TARGETS = {
     **dict.fromkeys(("crash", "pause", "busy"), _WITH_START),
     **dict.fromkeys(("partition", "reset", "slow", "clog"), _TWO_NODES),
@@ -335,12 +339,14 @@ class Swarm:
 
 
 def _weakened(switch: str, worst: Any, part: float) -> Any:
-    """Return the value of a field with `part` of its worst effect."""
+    """Return the value for the field `switch` that has a share `part` of the effect of `worst`."""
     match worst:
         case _ if switch in ("disk_torn", "disk_full", "disk_lies"):
             return worst
         case int() | float():
-            return _rounded(worst / part if switch.endswith("every_s") else worst * part)
+            if switch.endswith("every_s"):  # a longer interval is the weaker fault
+                return _rounded(worst / part)
+            return _rounded(worst * part)
         case Constant(s):
             return Constant(_rounded(s * part))
         case Uniform(low_s, high_s):

@@ -111,6 +111,7 @@ def _parts(operations: list[Operation], model: Model[Any]) -> Iterable[list[Oper
 
 
 def _explained(searches: list[Search]) -> Verdict:
+    """Return the verdict for a history whose partitions are all linearizable."""
     order = _merged([search.explain_all() for search in searches])
     return Verdict(True, f"one order explains all results, with {len(order)} calls", order)
 
@@ -126,6 +127,7 @@ def _merged(orders: list[list[Operation]]) -> tuple[Operation, ...]:
 
 
 def _refuted(operation: Operation, failed: int, search: Search) -> Verdict:
+    """Return the verdict for an impossible operation, before which `failed` calls have finished."""
     order, result = search.explain_before(failed)
     text = (
         f"no order of calls explains {operation}: the {failed} calls that finished before it in "

@@ -87,8 +87,10 @@ class KeyValue:
 
     @staticmethod
     def _unknown(call: Any) -> UnknownCall:
-        known = "('get', key), ('put', key, value), ('delete', key), ('cas', key, expected, new)"
-        return UnknownCall("KeyValue", call, known)
+        supported = (
+            "('get', key), ('put', key, value), ('delete', key), ('cas', key, expected, new)"
+        )
+        return UnknownCall("KeyValue", call, supported)
 
 
 def _value(items: tuple[tuple[Any, Any], ...], wanted: Any) -> Any:
@@ -96,8 +98,9 @@ def _value(items: tuple[tuple[Any, Any], ...], wanted: Any) -> Any:
 
 
 def _changed(items: tuple[tuple[Any, Any], ...], changed: Any, value: Any) -> tuple[Any, ...]:
-    kept = tuple(item for item in items if item[0] != changed)
-    return kept if value is None else (*kept, (changed, value))
+    """Return the items with a new value for the key `changed`. None removes that key."""
+    unchanged = tuple((key, old) for key, old in items if key != changed)
+    return unchanged if value is None else (*unchanged, (changed, value))
 
 
 class Counter:

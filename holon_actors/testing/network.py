@@ -67,10 +67,11 @@ class SimNetwork:
         self.profile = profile or LinkProfile()  # of links that are not in `_profiles`
         self._profiles: dict[tuple[str, str], LinkProfile] = {}
         self._reach = Reach()
+        # The pairs of sender and receiver that the fault plan has cut off. See `storm`.
         self._storm: frozenset[tuple[str, str]] = frozenset()
         self._routes: dict[tuple[str, str], Route] = {}
         self._bound: dict[str, SimTransport] = {}
-        self._owners: dict[str, str] = {}  # endpoint -> the node that listened there last
+        self._owners: dict[str, str] = {}  # For each endpoint, the node that listened there last.
         self._transports: dict[str, list[SimTransport]] = {}
         self._port = _PORT_FIRST
 
@@ -105,7 +106,8 @@ class SimNetwork:
         """Drop everything that the nodes `from_` send to the nodes `to`. The opposite direction is
         not changed.
         """
-        senders, receivers = _names(from_), _names(to)
+        senders = _names(from_)
+        receivers = _names(to)
         self._reach.block(senders, receivers)
         self._report("partitioned", "", "", f"{', '.join(senders)} -x> {', '.join(receivers)}")
 
@@ -118,12 +120,13 @@ class SimNetwork:
         """Cut the connections between the nodes `left` and `right`. The nodes `middle` reach both
         sides. Raises `ConfigError` if a node is on both sides, or in the middle and on a side.
         """
-        named = [_names(left), _names(right)]
+        left_nodes = _names(left)
+        right_nodes = _names(right)
         between = _names(middle)
-        if set(between) & {*named[0], *named[1]}:
+        if set(between) & {*left_nodes, *right_nodes}:
             raise ConfigError(f"the middle of a bridge must not be on one of its sides: {between}")
-        self._reach.separate(named)
-        sides = [", ".join(side) for side in (named[0], between, named[1])]
+        self._reach.separate([left_nodes, right_nodes])
+        sides = [", ".join(side) for side in (left_nodes, between, right_nodes)]
         self._report("partitioned", "", "", " - ".join(sides))
 
     def ring(self, nodes: Iterable[str]) -> None:
@@ -139,7 +142,8 @@ class SimNetwork:
         self._reach.block([a], [b])
         if not one_way:
             self._reach.block([b], [a])
-        self._report("cut", a, b, f"{a} -x> {b}" if one_way else f"{a} <x> {b}")
+        arrow = "-x>" if one_way else "<x>"
+        self._report("cut", a, b, f"{a} {arrow} {b}")
 
     def mend(self, a: str, b: str) -> None:
         """Connect two nodes again, after any cut or partition."""
@@ -156,7 +160,8 @@ class SimNetwork:
         if factor <= 0 or extra_s < 0:
             raise ConfigError(f"slow({factor=!r}, {extra_s=!r}): expected factor > 0, extra_s >= 0")
         for route in self._both(a, b, one_way):
-            route.link.factor, route.link.extra_ns = factor, round(extra_s * S)
+            route.link.factor = factor
+            route.link.extra_ns = round(extra_s * S)
         self._report("slowed", a, b, f"x {factor:g} + {extra_s:g} s")
 
     def hold(self, a: str, b: str, *, one_way: bool = False) -> None:
@@ -194,7 +199,9 @@ class SimNetwork:
         self._storm = frozenset()
         for route in list(self._routes.values()):
             link = route.link
-            link.factor, link.extra_ns, link.held_until_ns = 1.0, 0, 0
+            link.factor = 1.0
+            link.extra_ns = 0
+            link.held_until_ns = 0
             route.arm()
         self._report("healed", "", "", "")
 
@@ -241,7 +248,7 @@ class SimNetwork:
         """Return the normalized form of an endpoint. Raises `InvalidEndpoint`."""
         if endpoint.startswith(_SCHEME):
             name = endpoint[len(_SCHEME) :].partition("?")[0]
-            if not name or any(c.isspace() or not c.isprintable() for c in name):
+            if not name or not name.isprintable() or " " in name:
                 raise InvalidEndpoint(endpoint, "expected sim://NAME")
             return _SCHEME + name
         return str(parse_endpoint(endpoint))
@@ -250,15 +257,15 @@ class SimNetwork:
         """Let a transport listen at an endpoint, and return the endpoint; port 0 is replaced by a
         free port. Raises `EndpointInUse` and `InvalidEndpoint`.
         """
-        known = self._checked(endpoint)
-        if known.startswith("tcp:") and known.endswith(":0"):
-            known = f"{known[:-1]}{self._port}"
+        normalized = self._checked(endpoint)
+        if normalized.startswith("tcp:") and normalized.endswith(":0"):
+            normalized = f"{normalized[:-1]}{self._port}"
             self._port += 1
-        if known in self._bound:
-            raise EndpointInUse(known)
-        self._bound[known] = transport
-        self._owners[known] = transport.node
-        return known
+        if normalized in self._bound:
+            raise EndpointInUse(normalized)
+        self._bound[normalized] = transport
+        self._owners[normalized] = transport.node
+        return normalized
 
     def _send(self, channel: SimChannel, frames: Frames) -> bool:
         """Send frames to the other end of a channel. Returns False if the link has no capacity."""
@@ -273,7 +280,7 @@ class SimNetwork:
         return self._route(channel.transport.node, to).send(channel, packet)
 
     def _set_busy(self, node: str, busy: bool) -> None:
-        """Let the connections of a suspended node show that its process runs, or end that."""
+        """Mark a node as busy, or end that. Unlike a paused one, it keeps its connections alive."""
         now_ns = self._timing.now_ns
         for transport in self._transports.get(node, ()):
             transport.busy_until_ns = math.inf if busy else min(transport.busy_until_ns, now_ns)
@@ -283,11 +290,12 @@ class SimNetwork:
         other = self._other_end(channel)
         if other is None or other.busy_until_ns < 0 or channel.closed:
             return math.inf
-        here, now_ns = channel.transport.node, self._timing.now_ns
-        routes = self._route(here, other.node), self._route(other.node, here)
-        if routes[0].reset_ns >= channel.received_ns:
+        now_ns = self._timing.now_ns
+        outbound = self._route(channel.transport.node, other.node)
+        inbound = self._route(other.node, channel.transport.node)
+        if outbound.reset_ns >= channel.received_ns:
             return math.inf
-        if all(route.passable for route in routes):
+        if outbound.passable and inbound.passable:
             channel.heard_ns = min(now_ns, other.busy_until_ns)
         return (now_ns - channel.heard_ns) / S
 
@@ -310,8 +318,9 @@ class SimNetwork:
                 route.lose("nobody listens", transport)
         transport.alive = False
         self._transports[transport.node].remove(transport)
-        for endpoint in [e for e, t in self._bound.items() if t is transport]:
-            del self._bound[endpoint]
+        for endpoint, listener in list(self._bound.items()):
+            if listener is transport:
+                del self._bound[endpoint]
 
     @deprecated
     def checked(self, endpoint: str) -> str:

@@ -20,7 +20,7 @@ from holon_actors.util.user_errors import add_note
 
 T = TypeVar("T")
 
-_NOTED_MAX = 20  # further files that fail
+_NOTED_MAX = 20  # The most further failing files that are added to an error as notes.
 
 
 def check_replay(path: str | os.PathLike[str], flows: Flows) -> None:
@@ -40,10 +40,10 @@ def check_replay(path: str | os.PathLike[str], flows: Flows) -> None:
     errors = _run_in_thread(check_histories(files, flows))
     if not errors:
         return
-    first, *others = errors
-    for other in others[:_NOTED_MAX]:
+    first, *later_errors = errors
+    for other in later_errors[:_NOTED_MAX]:
         add_note(first, str(other))
-    if others:
+    if later_errors:
         add_note(first, f"{len(errors)} of {len(files)} saved histories do not replay")
     raise first
 
@@ -64,7 +64,7 @@ def _files_at(path: Path) -> list[Path]:
 
 
 def _is_history(path: Path) -> bool:
-    """Hidden files are those of editors and file managers."""
+    """Return whether a file is a saved job. Hidden files come from editors and file managers."""
     return path.suffix.lower() == ".json" and not path.name.startswith(".") and not path.is_dir()
 
 

@@ -66,20 +66,23 @@ def simulated(
             # These runs all have one seed, so only their number leads to the failure again.
             is_counted = options.get("strategy") == "exhaustive" and isinstance(chosen, int)
             setting = f"{_SEEDS}={chosen}" if is_counted else f"{_SEED}={{seed}}"
-            found = explore(run, chosen, again=_again(scenario, setting), **options)
-            if is_counted and not found.complete:
-                problem = f"{found.runs} runs have not covered all orders: raise `seeds`"
+            exploration = explore(run, chosen, again=_again(scenario, setting), **options)
+            if is_counted and not exploration.complete:
+                problem = f"{exploration.runs} runs have not covered all orders: raise `seeds`"
                 warnings.warn(f"{scenario.__name__}: {problem}", stacklevel=2)
 
-        shown = [p for name, p in signature.parameters.items() if name != "sim"]
-        test.__signature__ = signature.replace(parameters=shown)  # type: ignore[attr-defined]
+        # pytest reads the signature, and would take `sim` for a fixture.
+        fixtures = [parameter for name, parameter in signature.parameters.items() if name != "sim"]
+        test.__signature__ = signature.replace(parameters=fixtures)  # type: ignore[attr-defined]
         return test
 
     return decorate if function is None else decorate(function)
 
 
 def _seeds(asked: int) -> int | list[int]:
-    one, many = os.environ.get(_SEED), os.environ.get(_SEEDS)
+    """Return the seeds to run: what the environment selects, or else the number `asked`."""
+    one = os.environ.get(_SEED)
+    many = os.environ.get(_SEEDS)
     try:
         return [int(one)] if one else int(many or asked)
     except ValueError:
@@ -88,7 +91,8 @@ def _seeds(asked: int) -> int | list[int]:
 
 def _again(scenario: AsyncTest, setting: str) -> str:
     """Return the command that repeats this test from the working directory, with `setting`."""
-    if hash_seed := os.environ.get("PYTHONHASHSEED"):
+    hash_seed = os.environ.get("PYTHONHASHSEED")
+    if hash_seed:
         setting = f"PYTHONHASHSEED={hash_seed} {setting}"
     file, _, name = os.environ.get("PYTEST_CURRENT_TEST", "").rpartition(" ")[0].partition("::")
     if not name:
@@ -96,5 +100,6 @@ def _again(scenario: AsyncTest, setting: str) -> str:
     # The file is relative to the root directory of pytest, which need not be the working directory.
     roots = (Path(), *Path(inspect.getfile(inspect.unwrap(scenario))).parents)
     path = next((root / file for root in roots if (root / file).is_file()), file)
-    test = shlex.quote(f"{path}::{name}").replace("{seed}", "{''seed}")  # no placeholder
+    # A "{seed}" in the test's id must not be replaced. The shell removes the empty quotes again.
+    test = shlex.quote(f"{path}::{name}").replace("{seed}", "{''seed}")
     return f"{setting} pytest {test}"

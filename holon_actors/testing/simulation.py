@@ -90,7 +90,8 @@ class Simulation:
                 raise ConfigError(f"{name}={value}: expected at least 1")
         self.seed = seed
         self._strategy = strategy
-        self._pct = (depth, steps)
+        self._pct_depth = depth
+        self._pct_steps = steps
         self._given_faults = faults
         self.faults: FaultPlan | None = faults if isinstance(faults, FaultPlan) else None
         self._limits = RunLimits(steps_max, time_max, ask_cycles == "fail")
@@ -101,8 +102,10 @@ class Simulation:
         self._trace = Trace(())  # set at the end of the run
         self._tape: Tape | None = None
         self._ended = False
-        self._is_one_of_many = False  # then the caller reports the faults that no run had
-        self._unusable_faults: dict[str, str] = {}  # with what each one needs; set at the end
+        # True within an exploration, which warns of the faults that none of its runs had.
+        self._is_one_of_many = False
+        # Set at the end: the planned faults that this run could not have, and what each needs.
+        self._unusable_faults: dict[str, str] = {}
         self.ended_at = 0.0  # virtual seconds, set at the end
         self.steps = 0  # callbacks that have run, set at the end
 
@@ -119,7 +122,8 @@ class Simulation:
         `Simulation`.
         """
         simulation = cls(**options)
-        simulation._choices, simulation._is_one_of_many = choices, True
+        simulation._choices = choices
+        simulation._is_one_of_many = True
         return simulation
 
     # --- a run ---
@@ -177,7 +181,8 @@ class Simulation:
         instead.
         """
         session = self._running
-        self.ended_at, self.steps = session.loop.now_ns / 1e9, session.loop.steps
+        self.ended_at = session.loop.now_ns / 1e9
+        self.steps = session.loop.steps
         if isinstance(self._given_faults, FaultPlan):
             self._unusable_faults = session.unusable_faults(self._given_faults)
         try:
@@ -195,7 +200,8 @@ class Simulation:
         in memory until the next garbage collection. Notes and draws take most of that memory, and
         are moved to the simulation here.
         """
-        self._trace, self._tape = Trace(session.recorder.take()), self._choices.tape()
+        self._trace = Trace(session.recorder.take())
+        self._tape = self._choices.tape()
         for name in STREAMS:
             self._choices.stream(name).draws.clear()
         session.cluster.forget_starts()
@@ -206,7 +212,7 @@ class Simulation:
             case "random":
                 return RandomOrder(stream)
             case "pct":
-                return Pct(stream, depth=self._pct[0], steps=self._pct[1])
+                return Pct(stream, depth=self._pct_depth, steps=self._pct_steps)
             case "fifo":
                 return Fifo()
 

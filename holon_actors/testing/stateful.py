@@ -43,6 +43,7 @@ __all__ = ["SimulationMachine", "initialize", "invariant", "rule"]
 Function: TypeAlias = Callable[..., Any]
 
 _ORDERS = st.integers(0, 2**16)
+# A place chooses one of the nodes that qualify, by its index modulo their number.
 _PLACES = st.integers(0, 7)
 _OF_NODES = ("crash", "pause", "busy")
 _FAULTS = (*_OF_NODES, "partition")
@@ -64,7 +65,8 @@ class SimulationMachine(stateful.RuleBasedStateMachine):
 
     def __init__(self) -> None:
         super().__init__()
-        for fault in [self.faults] if isinstance(self.faults, str) else self.faults:
+        faults = [self.faults] if isinstance(self.faults, str) else self.faults
+        for fault in faults:
             check_one_of(f"{type(self).__name__}.faults", fault, _FAULTS)
         if inspect.iscoroutinefunction(self.teardown):
             raise ConfigError("teardown cannot be async: let it call run_step for its checks")
@@ -135,14 +137,24 @@ class SimulationMachine(stateful.RuleBasedStateMachine):
 
     def _nodes(self, state: str) -> list[str]:
         startable = self.sim.restartable
-        return [name for name, now in self.sim.nodes.items() if now == state and name in startable]
+        return [
+            name
+            for name, current in self.sim.nodes.items()
+            if current == state and name in startable
+        ]
 
     def _to_one(self, state: str, place: int, verb: Callable[[str], Any]) -> None:
+        """Apply `verb` to one of the restartable nodes that are in `state`."""
         names = self._nodes(state)
         self._inside(lambda: verb(names[place % len(names)]))
 
     def _inside(self, act: Callable[[], Any]) -> None:
-        self.run_step(lambda _: act() and None, 0)
+        """Call `act` within the simulation, and drop its result."""
+
+        def step(_: SimulationMachine) -> None:
+            act()
+
+        self.run_step(step, 0)
 
     def run_step(self, function: Callable[..., Any], order: int, **arguments: Any) -> Any:
         """Run a function of the machine in the simulation, and return its result. `order` decides
@@ -163,13 +175,13 @@ class SimulationMachine(stateful.RuleBasedStateMachine):
     def teardown(self) -> None:
         """Finish the run. Raises errors that were not handled during the run."""
         self._choices.turn(0)
-        is_void = bool(self.sim.nodes) and not self.sim.restartable
+        has_no_start = bool(self.sim.nodes) and not self.sim.restartable
         self.sim.end(self._failed)
         # One example is short and may have few nodes, so it cannot tell about the other faults.
         plan = self.options.get("faults")
         planned = plan.active if isinstance(plan, FaultPlan) else ()
         missing = [fault for fault in _OF_NODES if fault in self.faults or fault in planned]
-        if is_void and self._failed is None:
+        if has_no_start and self._failed is None:
             needs = dict.fromkeys(missing, "a node with a `start`")
             warn_of_unused_faults(type(self).__name__, needs)
 

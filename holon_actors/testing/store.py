@@ -22,9 +22,9 @@ from holon_actors.testing.delays import Exponential
 from holon_actors.testing.network import SimNetwork
 from holon_actors.testing.profiles import StoreProfile
 
-_TIMEOUT_NS = 10 * S  # as that of a real store
+_TIMEOUT_NS = 10 * S  # A real store has the same time limit.
 _HELD_RETRY_NS = S // 10
-_HELD_MAX_NS = 60 * S  # after which a request or response on a held link is lost
+_HELD_MAX_NS = 60 * S  # A request or a response on a link that is held for longer is lost.
 _NOTICED = Exponential(0.5)  # the time until a caller sees that its connection is broken
 _LATE = Exponential(2.0)  # from the failure of a late commit to its arrival
 _USUAL_DELAY = StoreProfile().delay
@@ -79,9 +79,11 @@ class SimStore:
         def run() -> Snapshot:
             return self.table.read(self._clock(), ranges, counted)
 
-        ranges, counted = tuple(ranges), tuple(counted)
-        found: Snapshot = await self._call("read", run)
-        return found
+        # The read happens later, and the caller may change its lists meanwhile.
+        ranges = tuple(ranges)
+        counted = tuple(counted)
+        snapshot: Snapshot = await self._call("read", run)
+        return snapshot
 
     async def commit(self, writes: Sequence[Write]) -> Sequence[bool]:
         """Apply each write whose guard holds, and return which were applied. Raises `StoreFailure`,
@@ -109,22 +111,23 @@ class SimStore:
         """Wake the engines and clients. A notification is lost, late or repeated three times as
         often as an operation is lost, late or without a response.
         """
-        sender, profile = _name_of(NODE.get()), self.profile
+        sender = _name_of(NODE.get())
+        profile = self.profile
         for callback, life in tuple(self._listeners.items()):
             node = _name_of(life)
             if life is not None and life.state is CRASHED:
                 del self._listeners[callback]
                 continue
             is_cut = self._is_cut(sender, self.name) or self._is_cut(self.name, node)
-            if is_cut or self._befalls_notification("loss", profile.loss):
+            if is_cut or self._notification_has_fault("loss", profile.loss):
                 continue
-            for _ in range(1 + self._befalls_notification("repeated", profile.no_response)):
+            for _ in range(1 + self._notification_has_fault("repeated", profile.no_response)):
                 delay_ns = self._delay_ns(self.name, node)
-                if self._befalls_notification("late", profile.late):
+                if self._notification_has_fault("late", profile.late):
                     delay_ns += _LATE.draw_ns(self._stream, "notification later")
                 self._after(delay_ns, callback, signals)
 
-    def _befalls_notification(self, fault: str, rate: float) -> bool:
+    def _notification_has_fault(self, fault: str, rate: float) -> bool:
         return chance(self._stream, f"notification {fault}", min(3 * rate, 1.0))
 
     def _clock(self) -> float:
@@ -132,11 +135,15 @@ class SimStore:
 
     def _is_reachable(self, life: Life | None) -> bool:
         """Return whether the calls of a node are sure to succeed, and soon."""
-        profile, node = self.profile, _name_of(life)
+        profile = self.profile
+        node = _name_of(life)
         if profile.loss or profile.late or profile.no_response or profile.delay != _USUAL_DELAY:
             return False
         routes = self._network._route(node, self.name), self._network._route(self.name, node)
-        return all(r.passable and r.link.factor == 1 and not r.link.extra_ns for r in routes)
+        return all(
+            route.passable and route.link.factor == 1 and not route.link.extra_ns
+            for route in routes
+        )
 
     async def _call(self, kind: str, run: Callable[[], Any]) -> Any:
         node = _name_of(NODE.get())

@@ -43,12 +43,13 @@ def messages(*classes: type) -> st.SearchStrategy[Any]:
 
 
 def _message(cls: type) -> st.SearchStrategy[Any]:
-    hints, fields = resolved_hints(cls), {}
-    for each in dataclasses.fields(cls):
-        if each.init and each.name in hints:
-            fields[each.name] = st.from_type(hints[each.name])
-        elif each.init and each.default is each.default_factory is dataclasses.MISSING:
-            raise ConfigError(f"the type hint of {cls.__name__}.{each.name} cannot be resolved")
+    hints = resolved_hints(cls)
+    fields = {}
+    for field in dataclasses.fields(cls):
+        if field.init and field.name in hints:
+            fields[field.name] = st.from_type(hints[field.name])
+        elif field.init and field.default is field.default_factory is dataclasses.MISSING:
+            raise ConfigError(f"the type hint of {cls.__name__}.{field.name} cannot be resolved")
     return st.builds(cls, **fields)
 
 

@@ -92,7 +92,7 @@ class Trace(Sequence[Event]):
         """Return the trace without internal messages of the actor systems, and without single
         losses on the network.
         """
-        return Trace([n for n, e in zip(self._notes, self, strict=True) if not _is_inner(e)])
+        return Trace([note for note in self._notes if not _is_inner(_event(note))])
 
     def fingerprint(self) -> str:
         """Return a hash of the events, 64 hexadecimal digits."""
@@ -104,13 +104,15 @@ class Trace(Sequence[Event]):
     def mermaid(self, last: int = _SHOWN) -> str:
         """Return the last events as a Mermaid sequence diagram, at most `last` of them."""
         events = list(self[-last:]) if last else []
-        names = dict.fromkeys(
-            name for e in events for name in (e.who, e.whom) if name and e.kind != "handled"
-        )
-        ids = {name: f"p{number}" for number, name in enumerate(names)}
+        ids: dict[str, str] = {}  # of the participants, by name
+        for event in events:
+            for name in (event.who, event.whom):
+                if name and event.kind != "handled":
+                    ids.setdefault(name, f"p{len(ids)}")
         lines = ["sequenceDiagram"]
-        lines += [f"    participant {ids[name]} as {_plain(name)}" for name in names]
-        lines += [f"    {line}" for event in events for line in _drawn(event, ids)]
+        lines += [f"    participant {alias} as {_plain(name)}" for name, alias in ids.items()]
+        for event in events:
+            lines += [f"    {line}" for line in _drawn(event, ids)]
         return "\n".join(lines)
 
 
@@ -121,7 +123,8 @@ def _is_inner(event: Event) -> bool:
 def _drawn(event: Event, ids: dict[str, str]) -> Iterator[str]:
     if event.kind == "handled":
         return  # the arrow of the message has been drawn
-    who, whom = ids.get(event.who), ids.get(event.whom)
+    who = ids.get(event.who)
+    whom = ids.get(event.whom)
     text = _plain(event.what) or event.kind
     arrow = _ARROWS.get(event.kind)
     if arrow is not None and who and whom:
@@ -139,20 +142,18 @@ def _plain(text: str) -> str:
 
 
 def _event(note: Note | Event) -> Event:
+    """Format a note: the tuple of live objects that the run has recorded."""
     if isinstance(note, Event):
         return note
-    now_ns, kind, who, whom, what = note
+    now_ns, kind, who, whom, detail = note
     if kind in ("sent", "asked") and isinstance(who, ActorRef) and not isinstance(who, Cell):
         kind = "arrived"  # sent by another node, where the trace has no event for the sending
     about = whom if kind in ("sent", "asked", "arrived", "spawned", "dropped") else who
-    return Event(
-        now_ns / 1e9,
-        kind,
-        _node(about),
-        describe_ref(who) if who is not None or kind in _ARROWS else "",
-        "" if whom is None and kind not in _ARROWS else describe_ref(whom),
-        _what(kind, what),
-    )
+    # An event that is drawn as an arrow needs a name at both ends, even for a missing sender.
+    is_arrow = kind in _ARROWS
+    who_text = describe_ref(who) if who is not None or is_arrow else ""
+    whom_text = describe_ref(whom) if whom is not None or is_arrow else ""
+    return Event(now_ns / 1e9, kind, _node(about), who_text, whom_text, _detail_text(kind, detail))
 
 
 def _node(about: Any) -> str:
@@ -161,10 +162,12 @@ def _node(about: Any) -> str:
     return str(about.address.system)
 
 
-def _what(kind: str, what: Any) -> str:
+def _detail_text(kind: str, detail: Any) -> str:
     if kind == "dropped":
-        reason, message = what
+        reason, message = detail
         return f"{describe(message)} ({reason})"
     if kind in _MESSAGES:
-        return describe(what)
-    return "" if what is None else what if isinstance(what, str) else describe(what)
+        return describe(detail)
+    if detail is None:
+        return ""
+    return detail if isinstance(detail, str) else describe(detail)
