@@ -23,7 +23,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
 .PHONY: help demo services test test-system test-services test-all soak check format lint types imports
-.PHONY: docs snippets reference pages pictures lock bench clean
+.PHONY: docs snippets names reference pages pictures lock bench clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "make %-14s %s\n", $$1, $$2}' Makefile
@@ -77,6 +77,9 @@ docs: $(VENV)/.installed-dev ## build the manual as a site, in build/site
 
 snippets: $(VENV)/.installed-dev ## run what the manual shows
 	$(BIN)/python -m pytest -q tests/examples
+
+names: $(VENV)/.installed-dev ## regenerate the table of lazy names, after a change of the imports in an __init__.py
+	$(BIN)/python -m tests.support.lazy_name_table
 
 reference: $(VENV)/.installed-dev ## regenerate the reference from the docstrings and the help of the commands
 	$(BIN)/python -m tests.examples.reference

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 __version__ = "0.5.0"
 
-if TYPE_CHECKING:  # the one list of public names: `lazy_names` reads it when the program runs
+if TYPE_CHECKING:  # After a change of these imports, run `make names`.
     from holon_transports import (
         CodecError as CodecError,
         Curve as Curve,

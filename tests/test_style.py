@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import ast
-import compileall
 import importlib
 import inspect
-import os
 import re
 import subprocess
 import sys
@@ -19,6 +17,7 @@ import holon_actors
 from holon_actors import HolonError, flows, mesh, runtime, serving
 from holon_actors.distributed.consensus import machines
 from holon_actors.integrations import redis
+from tests.support import lazy_name_table
 
 ROOT = Path(__file__).parents[1]
 SOURCES = sorted((ROOT / "holon_actors").rglob("*.py"))
@@ -120,22 +119,9 @@ def test_each_public_name_is_listed_once(package: ModuleType) -> None:
         assert name in getattr(home, "__all__", (name,)), f"{name} is not public in {module}"
 
 
-@pytest.mark.system
-def test_public_names_are_found_without_source_files(tmp_path: Path) -> None:
-    package = tmp_path / "shipped"
-    package.mkdir()
-    (package / "__init__.py").write_text((ROOT / "holon_actors/__init__.py").read_text())
-    compileall.compile_dir(package, quiet=1, legacy=True)
-    (package / "__init__.py").unlink()
-    code = "import shipped; from shipped import *; print(Actor.__name__, len(shipped.__all__))"
-    done = subprocess.run(
-        [sys.executable, "-c", code],
-        env=os.environ | {"PYTHONPATH": os.pathsep.join([str(tmp_path), str(ROOT)])},
-        capture_output=True,
-        text=True,
-        check=True,
-    )
-    assert done.stdout.split() == ["Actor", str(len(holon_actors.__all__))]
+def test_the_table_of_lazy_names_agrees_with_the_imports_of_the_packages() -> None:
+    is_up_to_date = lazy_name_table.TABLE.read_text() == lazy_name_table.table_source()
+    assert is_up_to_date, "run: make names"
 
 
 def test_a_name_that_is_not_public_is_an_attribute_error() -> None:

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:  # the one list of public names: `lazy_names` reads it when the program runs
+if TYPE_CHECKING:  # After a change of these imports, run `make names`.
     from holon_actors.distributed.client.client import CoordinatorClient as CoordinatorClient
     from holon_actors.distributed.client.job import Job as Job
     from holon_actors.distributed.coordinator.coordinator import Coordinator as Coordinator

@@ -20,7 +20,7 @@ from holon_actors.flows.flow import (
     SyncFunction as SyncFunction,
 )
 
-if TYPE_CHECKING:  # with the imports above the one list of public names; see `lazy_names`
+if TYPE_CHECKING:  # After a change of these imports, run `make names`.
     from holon_actors.flows.clock import (
         FlowClock as FlowClock,
         SystemClock as SystemClock,

@@ -6,7 +6,7 @@ little of it.
 
 from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:  # the one list of public names: `lazy_names` reads it when the program runs
+if TYPE_CHECKING:  # After a change of these imports, run `make names`.
     from holon_actors.runtime.engine import Engine as Engine
     from holon_actors.runtime.engine_actors import Execute as Execute, GetStats as GetStats
     from holon_actors.runtime.errors import (

@@ -7,7 +7,7 @@ Names are loaded on first use, because most programs need only one of them.
 
 from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:  # the one list of public names; see `lazy_names`
+if TYPE_CHECKING:  # After a change of these imports, run `make names`.
     from holon_actors.telemetry.tracer import SpanRecord as SpanRecord
     from holon_actors.viz.dashboard import Dashboard as Dashboard
     from holon_actors.viz.debugger import Breakpoint as Breakpoint

@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING
 
 from holon_actors.util.lazy_names import on_first_use
 
-if TYPE_CHECKING:  # the one list of names: `lazy_names` reads it when the program runs
+if TYPE_CHECKING:  # After a change of these imports, run `make names`.
     from holon_actors.durable.admin import dead_letters as dead_letters
     from holon_actors.durable.admin import entity_queries as entity_queries
     from holon_actors.durable.admin import job_views as job_views
