@@ -49,7 +49,7 @@ from holon_actors.serving.jobs import JobState, job_id_of
 from holon_actors.storage.store import Row
 from holon_actors.telemetry.tracer import Tracer
 from holon_actors.trace_context import current_trace
-from holon_actors.typed_values.results import ResultEncoder
+from holon_actors.typed_values.result_encoder import ResultEncoder
 from holon_actors.util.tracebacks import exc_info_of
 
 if TYPE_CHECKING:

@@ -13,7 +13,7 @@ from holon_actors.flows.flow import Flow, build
 from holon_actors.flows.meta import FlowMeta
 from holon_actors.flows.schema import invalid_input
 from holon_actors.flows.shape import entry_of, outcome_of
-from holon_actors.typed_values.adapters import check_of
+from holon_actors.typed_values.hint_checks import check_of
 from holon_actors.typed_values.hints import bare
 
 _LISTS = (list, Sequence, MutableSequence, Collection, Iterable)

@@ -15,7 +15,7 @@ from holon_actors.flows._function import FunctionBody
 from holon_actors.flows.combinators.branching import ParallelBody
 from holon_actors.flows.combinators.items import FilterBody, MapBody
 from holon_actors.flows.shape import entry_of
-from holon_actors.typed_values.adapters import adapter_of
+from holon_actors.typed_values.hint_checks import adapter_of
 from holon_actors.typed_values.json_fitting import MISFIT, Fitting, Path
 from holon_actors.typed_values.json_records import ANY, RECORDS, record_of
 from holon_actors.typed_values.json_values import without_marks

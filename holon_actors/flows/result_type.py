@@ -19,7 +19,7 @@ from holon_actors.flows.meta import FlowMeta
 from holon_actors.flows.results import Ok
 from holon_actors.flows.shape import outcome_of
 from holon_actors.typed_values.responses import is_response_hint, mentions_response, sent_hint
-from holon_actors.typed_values.results import ResultEncoder
+from holon_actors.typed_values.result_encoder import ResultEncoder
 
 _LISTS = (list, set, frozenset, Sequence, Collection, Iterable)
 

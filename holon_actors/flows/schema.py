@@ -36,8 +36,8 @@ from holon_actors.flows.plain_input import plain_input
 from holon_actors.flows.read_once.readers import has_iterator, readers_of
 from holon_actors.flows.shape import entry_of, outcome_of
 from holon_actors.flows.stages import summary_of
-from holon_actors.typed_values.adapters import Check, adapter_of, check_of
 from holon_actors.typed_values.files import UploadFile
+from holon_actors.typed_values.hint_checks import Check, adapter_of, check_of
 from holon_actors.typed_values.responses import sent_hint
 from holon_actors.util.secret_types import MASK, SecretType, secret_type
 

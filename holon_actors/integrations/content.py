@@ -14,7 +14,7 @@ from pydantic_core import from_json
 from holon_actors.typed_values.files import FileResponse
 from holon_actors.typed_values.json_values import ContentError, finite_float, mark_bytes, read_float
 from holon_actors.typed_values.responses import Response
-from holon_actors.typed_values.results import ResultEncoder
+from holon_actors.typed_values.result_encoder import ResultEncoder
 from holon_actors.typed_values.served_values import with_bytes
 
 __all__ = ["BYTES", "JSON", "MSGPACK", "UNTYPED", "ContentError", "Format", "plain_json"]

@@ -13,7 +13,7 @@ from decimal import Decimal, InvalidOperation
 from itertools import count, repeat
 from typing import Any
 
-from holon_actors.typed_values.adapters import adapter_of, check_of
+from holon_actors.typed_values.hint_checks import adapter_of, check_of
 from holon_actors.typed_values.json_records import ANY, RECORDS, RecordSchema, record_of
 from holon_actors.typed_values.json_values import MARK, JsonFloat, bytes_of, without_marks
 from holon_actors.util.core_schemas import choices_of

@@ -6,13 +6,13 @@ from dataclasses import replace
 
 import pytest
 
-from holon_actors.cli import measurements
+from holon_actors.cli import bench_measurements
 from holon_actors.cli.commands import bench
 
 
 @pytest.fixture(autouse=True)
 def _little_work(monkeypatch):
-    little = tuple(replace(work, count=100) for work in measurements.WORKS)
+    little = tuple(replace(work, count=100) for work in bench_measurements.WORKS)
     monkeypatch.setattr(bench, "WORKS", little)
 
 
@@ -41,7 +41,7 @@ async def test_the_future_limit_leaves_nothing_to_answer_when_it_is_cancelled():
     loop = asyncio.get_running_loop()
     complaints = []
     loop.set_exception_handler(lambda _loop, context: complaints.append(context))
-    running = asyncio.create_task(measurements.future_and_callback(1_000))
+    running = asyncio.create_task(bench_measurements.future_and_callback(1_000))
     await asyncio.sleep(0)
     running.cancel()
     with pytest.raises(asyncio.CancelledError):

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from holon_actors.cli import checks
-from holon_actors.cli.checks import EXTRAS, REQUIREMENTS, USES
+from holon_actors.cli import doctor_checks
+from holon_actors.cli.doctor_checks import EXTRAS, REQUIREMENTS, USES
 
 ROOT = Path(__file__).parents[2]
 PYPROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
@@ -59,7 +59,7 @@ def test_the_findings_as_json(holon):
 
 
 def test_a_broken_requirement_is_exit_1_and_named(holon, monkeypatch):
-    monkeypatch.setitem(checks.REQUIREMENTS, "pykka", "no_such_module")
+    monkeypatch.setitem(doctor_checks.REQUIREMENTS, "pykka", "no_such_module")
     ended = holon("doctor")
     assert ended.code == 1
     assert "BROKEN pykka" in ended.out
@@ -69,7 +69,7 @@ def test_a_broken_requirement_is_exit_1_and_named(holon, monkeypatch):
 
 def test_an_extra_that_is_not_there_is_no_fault_and_says_how_to_get_it(holon, monkeypatch):
     nothing = {"no-such-distribution": "nothing"}
-    monkeypatch.setattr(checks, "EXTRAS", {"yaml": nothing})
+    monkeypatch.setattr(doctor_checks, "EXTRAS", {"yaml": nothing})
     ended = holon("doctor")
     assert ended.code == 0
     assert "input in YAML; no-such-distribution not installed" in ended.out
@@ -79,13 +79,13 @@ def test_an_extra_that_is_not_there_is_no_fault_and_says_how_to_get_it(holon, mo
 @pytest.mark.parametrize(("bound", "status"), [("999", "broken"), ("7.1.0", "ok")])
 def test_a_package_below_its_lower_bound_is_broken(monkeypatch, bound, status):
     monkeypatch.setattr(metadata, "requires", lambda _: [f"click>={bound}; python_version > '3'"])
-    found = checks._requirement("click", "click")
+    found = doctor_checks._requirement("click", "click")
     assert found.status == status
     assert (f"pip install 'click>={bound}'" in found.detail) == (status == "broken")
 
 
 def test_an_installed_extra_that_does_not_import_is_broken_but_not_fatal(holon, monkeypatch):
-    monkeypatch.setattr(checks, "EXTRAS", {"fast": {"click": "click.no_such_part"}})
+    monkeypatch.setattr(doctor_checks, "EXTRAS", {"fast": {"click": "click.no_such_part"}})
     ended = holon("doctor")
     assert ended.code == 0
     assert "BROKEN extra fast" in ended.out
@@ -96,7 +96,7 @@ def test_a_check_that_raises_is_a_finding(monkeypatch, name):
     def broken():
         raise OSError("no such thing here")
 
-    monkeypatch.setattr(checks, name, broken)
-    found = [check for check in checks.run_checks() if check.status == "broken"]
+    monkeypatch.setattr(doctor_checks, name, broken)
+    found = [check for check in doctor_checks.run_checks() if check.status == "broken"]
     assert [check.detail for check in found] == ["OSError: no such thing here"]
     assert found[0].fatal == (name == "_process_isolation")

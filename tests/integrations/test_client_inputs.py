@@ -37,8 +37,8 @@ from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.integrations.grpc import GrpcCallError, GrpcClient, GrpcServer, descriptors
 from holon_actors.integrations.http import HttpCallError, HttpClient, HttpServer, openapi
 from holon_actors.serving import Code, MemoryStore
+from holon_actors.typed_values.client_input import _warn_of_bytes_keys
 from holon_actors.typed_values.files import UploadFile
-from holon_actors.typed_values.requests import _warn_of_bytes_keys
 from holon_actors.typed_values.served_values import served_json
 
 pytestmark = pytest.mark.system

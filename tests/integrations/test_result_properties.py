@@ -14,7 +14,7 @@ from pydantic import BaseModel, ByteSize, Field
 
 from holon_actors.integrations.grpc import GrpcClient, GrpcServer, proto_of
 from holon_actors.integrations.http import HttpClient, HttpServer
-from holon_actors.typed_values.results import ResultEncoder
+from holon_actors.typed_values.result_encoder import ResultEncoder
 from tests.integrations.result_kinds import STYLES, Kinds, Sample
 from tests.integrations.test_round_trips import results_of
 from tests.support.soak import runs

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 import pytest
 from pydantic import BaseModel
 
-from holon_actors.typed_values.adapters import adapter_of, check_of
+from holon_actors.typed_values.hint_checks import adapter_of, check_of
 
 if TYPE_CHECKING:
     from decimal import Decimal as Frame

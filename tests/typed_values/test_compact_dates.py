@@ -8,7 +8,7 @@ import pytest
 from pydantic import AfterValidator, AwareDatetime, BaseModel, create_model
 
 from holon_actors.flows import FlowInputError, coerce_input, flow
-from holon_actors.typed_values.adapters import check_of, with_compact_dates
+from holon_actors.typed_values.hint_checks import check_of, with_compact_dates
 
 MARCH = date(2024, 3, 1)
 SAME = AfterValidator(lambda value: value)

@@ -9,7 +9,7 @@ from typing import Annotated, Any, Literal, NamedTuple
 import pytest
 from pydantic import BaseModel, ConfigDict, Field, RootModel, model_validator
 
-from holon_actors.typed_values.adapters import adapter_of
+from holon_actors.typed_values.hint_checks import adapter_of
 from holon_actors.typed_values.json_fitting import MISFIT, Fitting
 from holon_actors.typed_values.json_values import mark_bytes, read_float
 

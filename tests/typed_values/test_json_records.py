@@ -7,7 +7,7 @@ import pytest
 from pydantic import AliasChoices, AliasPath, BaseModel, ConfigDict, Field
 from typing_extensions import TypedDict
 
-from holon_actors.typed_values.adapters import adapter_of
+from holon_actors.typed_values.hint_checks import adapter_of
 from holon_actors.typed_values.json_fitting import _innermost
 from holon_actors.typed_values.json_records import RecordSchema, record_of
 

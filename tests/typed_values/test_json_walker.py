@@ -20,7 +20,7 @@ from holon_actors.durable.codec import values
 from holon_actors.errors import ResultNotJson
 from holon_actors.mesh.plain_results import without_classes
 from holon_actors.serving import json_encoding
-from holon_actors.typed_values.results import ResultEncoder
+from holon_actors.typed_values.result_encoder import ResultEncoder
 from holon_actors.typed_values.served_values import with_bytes
 from holon_actors.typed_values.to_json import plain
 

@@ -18,7 +18,7 @@ import pytest
 from pydantic import ConfigDict, Field
 
 from holon_actors.flows import FlowInputError, coerce_input, flow
-from holon_actors.typed_values.adapters import _SchemaOfTwin, adapter_of, check_of
+from holon_actors.typed_values.hint_checks import _SchemaOfTwin, adapter_of, check_of
 
 if TYPE_CHECKING:
     from decimal import Decimal as Frame

@@ -9,7 +9,7 @@ import pytest
 from pydantic import BaseModel, ConfigDict, Field, SecretStr, create_model
 
 import holon_actors
-from holon_actors.typed_values.adapters import check_of, has_secrets
+from holon_actors.typed_values.hint_checks import check_of, has_secrets
 from holon_actors.util.lazy_items import has_lazy_fields
 
 KEYS = ["metadata", "type", "strict_schema", "default", "config", "serialization", "expected"]

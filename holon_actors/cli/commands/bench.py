@@ -6,9 +6,9 @@ from dataclasses import asdict
 
 import click
 
+from holon_actors.cli.bench_measurements import WORKS, Measurement, measure
 from holon_actors.cli.deadline import time_limit
 from holon_actors.cli.interrupts import run_interruptible
-from holon_actors.cli.measurements import WORKS, Measurement, measure
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import debug_option, json_option, timeout_option
 from holon_actors.cli.output.logs import readable_logs

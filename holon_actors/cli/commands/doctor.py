@@ -6,7 +6,7 @@ from dataclasses import asdict
 
 import click
 
-from holon_actors.cli.checks import Finding, run_checks
+from holon_actors.cli.doctor_checks import Finding, run_checks
 from holon_actors.cli.exits import ExitCode
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import debug_option, json_option

@@ -20,7 +20,7 @@ from holon_actors.flows.plain_input import plain_input
 from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.schema import coerce_input
 from holon_actors.flows.shape import entry_of
-from holon_actors.typed_values.adapters import runs_own_code
+from holon_actors.typed_values.hint_checks import runs_own_code
 from holon_actors.typed_values.setting_checks import check_encodable, check_seconds, require
 from holon_actors.util.user_errors import add_note
 

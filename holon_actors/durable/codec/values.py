@@ -59,7 +59,7 @@ from holon_actors.flows.named_texts import read_named_texts
 from holon_actors.flows.plain_input import plain_input
 from holon_actors.flows.schema import ExternalInput, coerce_input, invalid_input
 from holon_actors.serving.catalog import allow_classes, allow_hinted_classes
-from holon_actors.typed_values.adapters import adapter_of, check_of, has_secrets
+from holon_actors.typed_values.hint_checks import adapter_of, check_of, has_secrets
 from holon_actors.typed_values.json_fitting import MISFIT, Fitting
 from holon_actors.typed_values.json_values import (
     ContentError,

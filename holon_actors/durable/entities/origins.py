@@ -26,7 +26,7 @@ from holon_actors.durable.entities.stored_leaves import (
     stored_form,
     with_untouched,
 )
-from holon_actors.typed_values.adapters import check_of
+from holon_actors.typed_values.hint_checks import check_of
 
 Origin = tuple[Any, Any]  # a stored value without its classes and with them, or None twice
 

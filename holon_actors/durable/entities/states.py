@@ -68,7 +68,7 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
 from holon_actors.flows._callables import generator_kind
 from holon_actors.flows.resources import Resource, needs_of
-from holon_actors.typed_values.adapters import check_of
+from holon_actors.typed_values.hint_checks import check_of
 from holon_actors.typed_values.hints import hints_of
 from holon_actors.util.annotations import signature_of
 from holon_actors.util.hidden_fields import hidden_fields

@@ -23,7 +23,7 @@ from holon_actors.runtime.execution import level_of
 from holon_actors.serving import Call, Catalog, NameNeeded
 from holon_actors.serving.jobs import job_id_of
 from holon_actors.trace_context import TraceContext
-from holon_actors.typed_values.results import ResultEncoder
+from holon_actors.typed_values.result_encoder import ResultEncoder
 from holon_actors.typed_values.setting_checks import check_integer, check_seconds
 from holon_actors.typed_values.units import parse_duration, to_seconds
 from holon_actors.util.flow_warnings import warn_once

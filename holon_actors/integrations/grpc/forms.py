@@ -24,7 +24,7 @@ from pydantic_core import SchemaValidator
 
 from holon_actors.integrations.grpc.field_types import json_name
 from holon_actors.integrations.grpc.misfits import Misfit
-from holon_actors.typed_values.requests import ObjectFields
+from holon_actors.typed_values.client_input import ObjectFields
 from holon_actors.typed_values.served_values import served_plain, with_bytes
 from holon_actors.typed_values.to_json import ResultNotJson, plain
 

@@ -31,7 +31,7 @@ from holon_actors.integrations.grpc.statuses import error_of, is_schema_changed
 from holon_actors.serving import Code
 from holon_actors.serving.parameters import arguments_for, only_argument, unlisted
 from holon_actors.serving.request_models import needs_unset
-from holon_actors.typed_values.requests import request_value, with_unset_where
+from holon_actors.typed_values.client_input import request_value, with_unset_where
 
 _REFLECTION = "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo"
 _OPTIONS = [

@@ -27,7 +27,7 @@ from holon_actors.typed_values.arrays import reader_of
 from holon_actors.typed_values.files import UploadFile
 from holon_actors.typed_values.hints import mentions
 from holon_actors.typed_values.json_values import without_marks
-from holon_actors.typed_values.results import core_schema_of
+from holon_actors.typed_values.result_encoder import core_schema_of
 
 NO_BODY: Any = object()
 _NONE = Parameters((), frozenset())

@@ -9,7 +9,7 @@ from typing import Any
 
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.integrations.content import BYTES, JSON, MSGPACK, ContentError, Format, plain_json
-from holon_actors.typed_values.requests import has_bytes
+from holon_actors.typed_values.client_input import has_bytes
 from holon_actors.util.flow_warnings import warn_once
 
 __all__ = ["JSON", "MSGPACK", "Format", "format_of", "text_value", "wanted_format"]

@@ -20,7 +20,7 @@ from holon_actors.integrations.http.routes import Endpoint
 from holon_actors.serving import Answer, Call, Code, FlowServer
 from holon_actors.serving.errors import StoreUnavailable, late_response
 from holon_actors.typed_values.responses import Response as FlowResponse
-from holon_actors.typed_values.results import ResultEncoder
+from holon_actors.typed_values.result_encoder import ResultEncoder
 
 Frame = Callable[[str, bytes], bytes]
 ALIVE_S = 15.0  # between two signs of life: proxies end connections that are silent for a minute

@@ -21,8 +21,8 @@ from holon_actors.jobs import STATUSES
 from holon_actors.serving.parameters import parameters_as_list
 from holon_actors.typed_values.arrays import reader_of
 from holon_actors.typed_values.files import BINARY, FileResponse
+from holon_actors.typed_values.result_encoder import core_schema_of
 from holon_actors.typed_values.result_schema import SentSchema
-from holon_actors.typed_values.results import core_schema_of
 
 Schema = dict[str, Any]
 

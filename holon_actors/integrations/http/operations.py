@@ -27,7 +27,7 @@ from holon_actors.serving.parameters import (
     unlisted,
 )
 from holon_actors.serving.request_models import models_in, needs_unset
-from holon_actors.typed_values.requests import has_bytes, json_input, with_unset_where
+from holon_actors.typed_values.client_input import has_bytes, json_input, with_unset_where
 
 PARAMETERS_KEY = "x-holon-parameters-1"
 # Marks the schema of a string that stays one, although the flow would also take bytes in its place.

@@ -18,10 +18,10 @@ from holon_actors.integrations.content import ContentError
 from holon_actors.integrations.http.binding import Binding
 from holon_actors.integrations.http.body_reading import BodyLimits
 from holon_actors.serving import Catalog, NameNeeded, ServedFlow
-from holon_actors.typed_values.adapters import has_secrets
 from holon_actors.typed_values.files import FileResponse
+from holon_actors.typed_values.hint_checks import has_secrets
 from holon_actors.typed_values.hints import mentions
-from holon_actors.typed_values.results import ResultEncoder
+from holon_actors.typed_values.result_encoder import ResultEncoder
 from holon_actors.typed_values.units import parse_duration, parse_size
 
 Fields = Mapping[str, str]

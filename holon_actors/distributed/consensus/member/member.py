@@ -32,7 +32,7 @@ from holon_actors.distributed.consensus.core.entries import SnapshotMeta
 from holon_actors.distributed.consensus.core.messages import AppendReply, SnapshotChunk
 from holon_actors.distributed.consensus.core.reasons import DISK_HANGS
 from holon_actors.distributed.consensus.member.calls import MemberCall
-from holon_actors.distributed.consensus.member.lasting_parts import LastingParts
+from holon_actors.distributed.consensus.member.effect_runner import LastingParts
 from holon_actors.distributed.consensus.member.log_writer import NotSynced, Synced
 from holon_actors.distributed.consensus.member.member_state import MemberState
 from holon_actors.distributed.consensus.member.pending_calls import PendingCalls

@@ -23,7 +23,7 @@ from holon_actors.distributed.consensus.status import MemberStatus, RaftStatus
 from holon_actors.distributed.consensus.wire.requests import Answers, LogLine
 
 if TYPE_CHECKING:
-    from holon_actors.distributed.consensus.member.lasting_parts import LastingParts
+    from holon_actors.distributed.consensus.member.effect_runner import LastingParts
     from holon_actors.distributed.consensus.storage import GroupLog
 
 

@@ -18,8 +18,8 @@ from itertools import repeat
 from types import UnionType
 from typing import Any, Optional, Union, get_args, get_origin
 
-from holon_actors.typed_values.adapters import adapter_of
 from holon_actors.typed_values.files import FileResponse
+from holon_actors.typed_values.hint_checks import adapter_of
 from holon_actors.typed_values.json_walker import json_walker
 from holon_actors.typed_values.responses import Response, without_responses
 from holon_actors.typed_values.result_fitting import MISFIT, ResultFitting

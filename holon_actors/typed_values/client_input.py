@@ -21,7 +21,7 @@ from typing import Any
 from pydantic_core import PydanticSerializationError, SchemaValidator, to_jsonable_python
 
 from holon_actors.errors import ResultNotJson
-from holon_actors.typed_values.adapters import adapter_of
+from holon_actors.typed_values.hint_checks import adapter_of
 from holon_actors.typed_values.json_walker import NoJsonForm, json_walker
 from holon_actors.typed_values.served_values import is_model, json_key
 from holon_actors.typed_values.to_json import in_order, plain
