@@ -246,7 +246,7 @@ def test_no_literal_is_unpacked_to_keep_several_items_on_a_line() -> None:
 def test_private_functions_of_asyncio_are_imported_from_one_module() -> None:
     private = re.compile(r"\basyncio(\.\w+)*\._[a-z]|from asyncio\S* import .*\b_[a-z]")
     found = [str(path.relative_to(ROOT)) for path in SOURCES if private.search(path.read_text())]
-    assert found == ["holon_actors/util/asyncio_private.py"]
+    assert found == ["holon_actors/util/loops/asyncio_private.py"]
 
 
 def test_notes_are_added_with_the_function_that_works_on_frozen_errors() -> None:

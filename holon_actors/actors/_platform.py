@@ -17,7 +17,6 @@ from typing import TYPE_CHECKING, ClassVar, Protocol
 from holon_transports.inproc import InprocHub
 from holon_transports.transport import Transport
 
-from holon_actors.actors.kernel._tasks import HandlerTasks, TaskStarter
 from holon_actors.actors.kernel.asks.deadlines import AskDeadlines
 from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.cells.thread_cell import ThreadCell
@@ -25,6 +24,7 @@ from holon_actors.actors.kernel.dispatcher import Dispatcher, LoopWatchdog
 from holon_actors.actors.kernel.inspection.log import KernelLog
 from holon_actors.errors import ConfigError
 from holon_actors.util.forks import new_rng
+from holon_actors.util.loops.eager_tasks import HandlerTasks, TaskStarter
 
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem

@@ -41,8 +41,8 @@ from holon_actors.actors.remote.local import PathRef
 from holon_actors.actors.remote.settings import HEARTBEAT_S, LinkSettings, checked_labels, settled
 from holon_actors.actors.remote.spawning import SpawnOrder, spawn_on
 from holon_actors.errors import ConfigError
-from holon_actors.util.asyncio_private import quiet_shield
-from holon_actors.util.loop_clock import is_simulated
+from holon_actors.util.loops.asyncio_private import quiet_shield
+from holon_actors.util.loops.loop_clock import is_simulated
 
 if TYPE_CHECKING:
     from holon_transports.security import Curve

@@ -13,7 +13,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, I
 from typing import Any
 
 from holon_actors.blocking._loop import Loop
-from holon_actors.util.snapshots import snapshot
+from holon_actors.util.values.item_copies import snapshot
 
 _INPUT_MOST = 1_000
 _INPUT_S = 0.01  # a slow source gives single items

@@ -16,7 +16,7 @@ from typing import Any, ClassVar, Self, TypeVar
 from holon_actors.actors import SystemNotRunning
 from holon_actors.actors.kernel.lifecycle.construction import release_loop
 from holon_actors.errors import HolonError
-from holon_actors.util.green_threads import new_event_loop
+from holon_actors.util.loops.green_threads import new_event_loop
 from holon_actors.util.wire_names import wire_named
 
 T = TypeVar("T")

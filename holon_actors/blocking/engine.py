@@ -14,7 +14,7 @@ from holon_actors.flows import Flow, ResourceError
 from holon_actors.flows.durations import Duration
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.typed_values.units import to_seconds
-from holon_actors.util.asyncio_private import quiet_shield
+from holon_actors.util.loops.asyncio_private import quiet_shield
 
 T = TypeVar("T")
 

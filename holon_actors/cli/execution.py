@@ -23,7 +23,7 @@ from holon_actors.flows.resources import Resource
 from holon_actors.flows.shape import is_generator
 from holon_actors.runtime import Engine, ErrorRecovery, Execution, FlowExited, ResourceLimits, Span
 from holon_actors.runtime.outcomes import CallOutcome, is_stop_request, outcome_of_error
-from holon_actors.util.secret_errors import without_secrets
+from holon_actors.util.values.secret_errors import without_secrets
 
 LIBRARY = str(Path(holon_actors.__path__[0]))
 _LINES = re.compile(r'^ *File "(.+)", line (\d+)', re.MULTILINE)  # of a traceback

@@ -15,7 +15,7 @@ from typing import TypeVar
 
 from holon_actors.runtime.execution import without_slot
 from holon_actors.runtime.nesting import current_execution
-from holon_actors.util.asyncio_private import quiet_shield
+from holon_actors.util.loops.asyncio_private import quiet_shield
 
 T = TypeVar("T")
 

@@ -46,8 +46,8 @@ from holon_actors.storage.addresses import store_at
 from holon_actors.storage.store import Store
 from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.setting_checks import check_integer, check_one_of, require
-from holon_actors.util.asyncio_private import quiet_shield
 from holon_actors.util.libraries import has_django
+from holon_actors.util.loops.asyncio_private import quiet_shield
 
 if TYPE_CHECKING:
     from holon_actors.actors import ActorSystem

@@ -33,7 +33,7 @@ from holon_actors.flows.running import (
 )
 from holon_actors.flows.stopping import Check, DirectCall, stops
 from holon_actors.trace_context import current_trace
-from holon_actors.util.asyncio_private import retrieve_exception
+from holon_actors.util.loops.asyncio_private import retrieve_exception
 
 S = TypeVar("S")
 _UNSET: Any = object()

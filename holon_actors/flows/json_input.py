@@ -19,7 +19,7 @@ from holon_actors.typed_values.hint_checks import adapter_of
 from holon_actors.typed_values.json_fitting import MISFIT, Fitting, Path
 from holon_actors.typed_values.json_records import ANY, RECORDS, record_of
 from holon_actors.typed_values.json_values import without_marks
-from holon_actors.util.core_schemas import schemas_in
+from holon_actors.util.values.core_schemas import schemas_in
 
 if TYPE_CHECKING:
     from holon_actors.flows.flow import Flow

@@ -18,7 +18,7 @@ from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.flow import AnyFlow, build
 from holon_actors.flows.schema import coerce_input, masked_input
 from holon_actors.flows.shape import outcome_of
-from holon_actors.util.secret_errors import without_secrets
+from holon_actors.util.values.secret_errors import without_secrets
 
 _INPUT_CHARS = 200
 _MESSAGE_CHARS = 1_000

@@ -143,7 +143,7 @@ class ResourceSet:
         return keeper
 
     def _start_loop(self) -> AbstractEventLoop:
-        from holon_actors.util.green_threads import new_event_loop  # noqa: PLC0415  # loads asyncio
+        from holon_actors.util.loops.green_threads import new_event_loop  # noqa: PLC0415  # loads asyncio
 
         loop = new_event_loop()
 

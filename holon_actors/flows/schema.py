@@ -39,7 +39,7 @@ from holon_actors.flows.stages import summary_of
 from holon_actors.typed_values.files import UploadFile
 from holon_actors.typed_values.hint_checks import Check, adapter_of, check_of
 from holon_actors.typed_values.responses import sent_hint
-from holon_actors.util.secret_types import MASK, SecretType, secret_type
+from holon_actors.util.values.secret_types import MASK, SecretType, secret_type
 
 if TYPE_CHECKING:
     from holon_actors.flows.flow import Flow

@@ -30,7 +30,7 @@ from holon_actors.flows.probe import Recorder, active_probe
 from holon_actors.flows.running import current_execution
 from holon_actors.flows.stages import Limit, Settings, attempt_of
 from holon_actors.typed_values.setting_checks import require
-from holon_actors.util.asyncio_private import running_loop, set_running_loop
+from holon_actors.util.loops.asyncio_private import running_loop, set_running_loop
 
 P = ParamSpec("P")
 R = TypeVar("R")

@@ -103,14 +103,14 @@ class DirectCall:
         if cancellations() > self._before:
             from asyncio import current_task  # noqa: PLC0415
 
-            from holon_actors.util.asyncio_private import exiting_groups  # noqa: PLC0415
+            from holon_actors.util.loops.asyncio_private import exiting_groups  # noqa: PLC0415
 
             self._groups |= exiting_groups(self.watched)
             self._stop = self._stop or Stop(partial(self._is_cancelled, current_task())).__enter__()
         return self.watched.throw(*error)
 
     def _is_cancelled(self, task: Task[Any] | None) -> bool:
-        from holon_actors.util.asyncio_private import has_cancelled_owner  # noqa: PLC0415
+        from holon_actors.util.loops.asyncio_private import has_cancelled_owner  # noqa: PLC0415
 
         return cancellations(task) > self._before + sum(map(has_cancelled_owner, self._groups))
 

@@ -22,9 +22,9 @@ from types import FunctionType
 from typing import Any, Literal, NamedTuple, TypeAlias
 
 from holon_actors.errors import builtin_base
-from holon_actors.util.secret_errors import without_secrets
 from holon_actors.util.tracebacks import TRACEBACK_TITLE, application_frames
 from holon_actors.util.user_errors import error_text
+from holon_actors.util.values.secret_errors import without_secrets
 
 # Pickled forms of one exception. The receiver takes the first one that it can load.
 PackedError: TypeAlias = tuple[bytes, ...]

@@ -32,7 +32,7 @@ from holon_actors.interprocess.log_setup import (
     uncaught_logged,
 )
 from holon_actors.interprocess.task_output import Output, PrintCapture, current_output
-from holon_actors.util.secret_errors import without_secrets
+from holon_actors.util.values.secret_errors import without_secrets
 
 if TYPE_CHECKING:
     import asyncio  # slow to import, and worker processes import this module

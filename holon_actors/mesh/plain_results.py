@@ -14,8 +14,8 @@ from uuid import UUID
 from holon_actors.flows.results import Err, Ok
 from holon_actors.typed_values.json_walker import json_walker
 from holon_actors.typed_values.responses import Response, with_value
-from holon_actors.util.hidden_fields import shown_fields
-from holon_actors.util.lazy_items import dump_model
+from holon_actors.util.values.hidden_fields import shown_fields
+from holon_actors.util.values.lazy_items import dump_model
 
 # Frequent classes that every caller has. They skip the slower checks.
 _STANDARD = frozenset({date, datetime, timedelta, Decimal, UUID})

@@ -23,7 +23,7 @@ from typing import Any
 from holon_actors.flows import Flow
 from holon_actors.interprocess.context_parts import code_dumps, code_pickler
 from holon_actors.interprocess.module_places import with_places
-from holon_actors.util.lazy_items import with_lists
+from holon_actors.util.values.lazy_items import with_lists
 
 ADVICE = (
     "In worker processes, plain pickle and multiprocessing can find a script's functions and"

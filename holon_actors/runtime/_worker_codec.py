@@ -101,7 +101,7 @@ def pack(value: Any) -> Any:
     try:
         return pickled(code_dumps(value))
     except TypeError:  # it may have an iterator of pydantic
-        from holon_actors.util.lazy_items import with_lists  # noqa: PLC0415  # rarely needed
+        from holon_actors.util.values.lazy_items import with_lists  # noqa: PLC0415  # rarely needed
 
         return pickled(code_dumps(with_lists(value)[0]))
 

@@ -27,8 +27,8 @@ from holon_actors.flows.schema import ExternalInput, masked_input, masked_items
 from holon_actors.runtime.node_timings import SPANS_MAX, NodeTimings, Sampler
 from holon_actors.runtime.outcomes import is_rejection
 from holon_actors.runtime.trace import Span, Trace
-from holon_actors.util.hidden_fields import shown_fields
-from holon_actors.util.secret_errors import without_secrets
+from holon_actors.util.values.hidden_fields import shown_fields
+from holon_actors.util.values.secret_errors import without_secrets
 
 if TYPE_CHECKING:
     from holon_actors.runtime.execution import Execution

@@ -14,8 +14,8 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
 from typing import Any
 
-from holon_actors.util.asyncio_private import quiet_shield, running_loop
 from holon_actors.util.libraries import has_django
+from holon_actors.util.loops.asyncio_private import quiet_shield, running_loop
 
 _CONCURRENCY = 16  # each call may hold a connection, and PostgreSQL allows 100 by default
 _POOL_SIZE = 4  # the default of psycopg

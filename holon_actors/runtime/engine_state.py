@@ -20,7 +20,7 @@ from holon_actors.runtime.process_pool import FlowCodes, ProcessPools, ProcessSe
 from holon_actors.runtime.resources import AdmissionCheck, ResourceLimits
 from holon_actors.runtime.threads import Completions, ExitingThreads, WorkerThread
 from holon_actors.runtime.workload import Workload
-from holon_actors.util.loop_clock import precise_clock
+from holon_actors.util.loops.loop_clock import precise_clock
 
 if TYPE_CHECKING:
     from holon_actors.runtime.worker_slot import WorkerSlot

@@ -29,8 +29,8 @@ from holon_actors.runtime.nesting import current_execution, held_permits
 from holon_actors.runtime.offload_threads import CancelScope, OffloadThreads, current_scope
 from holon_actors.runtime.planner import Permit
 from holon_actors.runtime.process_stage import ProcessCall, Stage
-from holon_actors.util.asyncio_private import quiet_shield
 from holon_actors.util.interrupts import is_from_user
+from holon_actors.util.loops.asyncio_private import quiet_shield
 from holon_actors.util.user_errors import attempt
 
 if TYPE_CHECKING:

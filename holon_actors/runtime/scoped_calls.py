@@ -21,7 +21,6 @@ from inspect import isasyncgen
 from traceback import walk_tb
 from typing import Any
 
-from holon_actors.actors.kernel._tasks import steps_in
 from holon_actors.flows._injection import CallResources
 from holon_actors.flows.function_calls import FunctionCalls, RunningFunction, running_function
 from holon_actors.flows.probe import IdleProbe, active_probe
@@ -31,6 +30,7 @@ from holon_actors.flows.running import current_call
 from holon_actors.runtime import django_calls
 from holon_actors.runtime.errors import FlowExited
 from holon_actors.util.libraries import has_django, has_sentry
+from holon_actors.util.loops.eager_tasks import steps_in
 from holon_actors.util.tracebacks import exc_info_of
 
 Call = Callable[[Any], Any]

@@ -14,7 +14,6 @@ from collections import deque
 from contextvars import Context, copy_context
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from holon_actors.actors.kernel._tasks import steps_in
 from holon_actors.flows import Flow, Isolation, coerce_input
 from holon_actors.flows.durations import Duration
 from holon_actors.flows.read_once.readers import readers_of
@@ -41,6 +40,7 @@ from holon_actors.runtime.trace import Trace
 from holon_actors.typed_values.setting_checks import check_seconds
 from holon_actors.typed_values.units import to_seconds
 from holon_actors.util.interrupts import is_from_user
+from holon_actors.util.loops.eager_tasks import steps_in
 
 if TYPE_CHECKING:
     from holon_actors.runtime.engine import Engine

@@ -18,7 +18,7 @@ from typing import Any
 
 from holon_actors.runtime.execution import Execution, begin, perform
 from holon_actors.runtime.planner import SLICE_S, SlotLease
-from holon_actors.util.green_threads import threads_are_green
+from holon_actors.util.loops.green_threads import threads_are_green
 
 AnyLease = SlotLease[Execution[Any]]
 

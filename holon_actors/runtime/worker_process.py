@@ -30,7 +30,7 @@ from holon_actors.runtime._worker_codec import WorkerReply, WorkerRequest
 from holon_actors.runtime.errors import WorkerStartError
 from holon_actors.runtime.process_pool import KnownFlows
 from holon_actors.runtime.worker_output import OutputReceiver
-from holon_actors.util.asyncio_private import quiet_shield
+from holon_actors.util.loops.asyncio_private import quiet_shield
 
 _LOOK_S = 0.1  # between two looks at a process that the kernel does not report
 

@@ -19,7 +19,6 @@ from contextvars import copy_context
 from dataclasses import dataclass, field
 from typing import Any
 
-from holon_actors.actors.kernel._tasks import steps_in
 from holon_actors.flows import Flow, coerce_input, flow
 from holon_actors.flows.combinators.group import gather_all
 from holon_actors.flows.combinators.pacing import BatchBody
@@ -36,8 +35,9 @@ from holon_actors.runtime.outcomes import (
     is_stop_request,
     outcome_of_error,
 )
-from holon_actors.util.snapshots import IMMUTABLE, snapshot
+from holon_actors.util.loops.eager_tasks import steps_in
 from holon_actors.util.user_errors import add_note, error_text
+from holon_actors.util.values.item_copies import IMMUTABLE, snapshot
 from holon_actors.util.wire_names import wire_named
 
 Apply = Callable[[Any], Any]

@@ -28,7 +28,7 @@ from holon_actors.serving.statistics import FlowStatistics
 from holon_actors.serving.stored_answers import Encoding
 from holon_actors.typed_values.units import to_seconds
 from holon_actors.util.forks import ParentHandler, new_rng
-from holon_actors.util.loop_clock import precise_clock
+from holon_actors.util.loops.loop_clock import precise_clock
 from holon_actors.util.random_source import RandomSource
 
 if TYPE_CHECKING:

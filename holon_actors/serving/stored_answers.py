@@ -25,7 +25,7 @@ from holon_actors.serving.errors import KeyInUse, KeyReused, OutcomeUnknown, Sto
 from holon_actors.serving.idempotency import IdempotencyStore, Record
 from holon_actors.serving.large_results import is_large
 from holon_actors.typed_values.responses import Response, settings_of, with_settings
-from holon_actors.util.asyncio_private import quiet_shield
+from holon_actors.util.loops.asyncio_private import quiet_shield
 
 HOLD_S = 10.0  # longer: a key of a server that died is free later; shorter: more renewals
 KEEP_S = 24 * 3600.0

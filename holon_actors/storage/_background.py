@@ -10,7 +10,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from typing import TypeVar
 
-from holon_actors.util.asyncio_private import quiet_shield, retrieve_exception
+from holon_actors.util.loops.asyncio_private import quiet_shield, retrieve_exception
 
 T = TypeVar("T")
 

@@ -30,7 +30,11 @@ from holon_actors.storage.store import (
     Write,
     locked_stores,
 )
-from holon_actors.util.green_threads import call_in_native_thread, halt_if_forked, threads_are_green
+from holon_actors.util.loops.green_threads import (
+    call_in_native_thread,
+    halt_if_forked,
+    threads_are_green,
+)
 
 T = TypeVar("T")
 

@@ -14,7 +14,7 @@ from contextlib import closing, suppress
 from typing import Protocol, TypeGuard
 
 from holon_actors.errors import HolonError
-from holon_actors.util.green_threads import halt_if_forked
+from holon_actors.util.loops.green_threads import halt_if_forked
 
 MISSED = 1 << 8  # for a listener: it has connected or lost its connection, and may have missed any
 

@@ -20,7 +20,7 @@ from typing import Literal, TypeAlias
 
 from holon_actors.trace_context import TraceContext, current_trace
 from holon_actors.util.random_source import RandomSource
-from holon_actors.util.secret_errors import without_secrets
+from holon_actors.util.values.secret_errors import without_secrets
 from holon_actors.util.wire_names import wire_named
 
 Attributes: TypeAlias = Mapping[str, str | int | float]

@@ -29,7 +29,7 @@ from holon_actors.testing.conditions import assert_not_false, call_check, withou
 from holon_actors.testing.engine import TestEngine, add_timeline
 from holon_actors.testing.errors import CrashTestFailed
 from holon_actors.typed_values.setting_checks import check_one_of, require
-from holon_actors.util.asyncio_private import running_loop
+from holon_actors.util.loops.asyncio_private import running_loop
 
 __tracebackhide__ = True  # pytest shows the frames of the test, and not those of this module
 

@@ -35,7 +35,7 @@ from holon_actors.testing.probes import Probe
 from holon_actors.testing.store import SimStore
 from holon_actors.testing.trace import Trace
 from holon_actors.typed_values.setting_checks import check_one_of, require
-from holon_actors.util.asyncio_private import running_loop
+from holon_actors.util.loops.asyncio_private import running_loop
 
 T = TypeVar("T")
 

@@ -9,7 +9,7 @@ from itertools import cycle
 from typing import Any, get_args, get_origin
 
 from holon_actors.errors import ResultNotJson
-from holon_actors.util.core_schemas import schemas_in, with_parts
+from holon_actors.util.values.core_schemas import schemas_in, with_parts
 
 
 def with_arrays(schema: Any, hint: Any) -> Any:

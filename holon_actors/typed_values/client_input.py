@@ -25,8 +25,8 @@ from holon_actors.typed_values.hint_checks import adapter_of
 from holon_actors.typed_values.json_walker import NoJsonForm, json_walker
 from holon_actors.typed_values.served_values import is_model, json_key
 from holon_actors.typed_values.to_json import in_order, plain
-from holon_actors.util.core_schemas import with_parts
-from holon_actors.util.lazy_items import has_lazy_fields, with_lists
+from holon_actors.util.values.core_schemas import with_parts
+from holon_actors.util.values.lazy_items import has_lazy_fields, with_lists
 
 _CLASSES = ("model", "dataclass")
 _READERS = ("json", "function-before", "function-after", "function-wrap", "function-plain")

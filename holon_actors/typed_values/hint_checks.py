@@ -44,9 +44,9 @@ from holon_actors.typed_values.hints import resolved_hints
 from holon_actors.typed_values.json_records import keeps_undeclared_keys, record_of
 from holon_actors.typed_values.pydantic_private import build_validator
 from holon_actors.typed_values.units import parse_duration
-from holon_actors.util.core_schemas import choices_of, schemas_in, with_parts
-from holon_actors.util.secret_errors import hiding_secrets
-from holon_actors.util.secret_types import secret_type
+from holon_actors.util.values.core_schemas import choices_of, schemas_in, with_parts
+from holon_actors.util.values.secret_errors import hiding_secrets
+from holon_actors.util.values.secret_types import secret_type
 
 if TYPE_CHECKING:
     from pydantic import TypeAdapter

@@ -16,7 +16,7 @@ from typing import Any
 from holon_actors.typed_values.hint_checks import adapter_of, check_of
 from holon_actors.typed_values.json_records import ANY, RECORDS, RecordSchema, record_of
 from holon_actors.typed_values.json_values import MARK, JsonFloat, bytes_of, without_marks
-from holon_actors.util.core_schemas import choices_of
+from holon_actors.util.values.core_schemas import choices_of
 
 Path = tuple[Any, ...]  # (the path of the parent, a key or an index); () is the whole value
 Schema = Mapping[str, Any]

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from holon_actors.util.core_schemas import is_required
+from holon_actors.util.values.core_schemas import is_required
 
 ANY = {"type": "any"}
 RECORDS = frozenset({"typed-dict", "model-fields", "dataclass-args", "named-tuple", "call"})

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from holon_actors.util.core_schemas import schemas_in
 from holon_actors.util.private_names import missing_private_name
+from holon_actors.util.values.core_schemas import schemas_in
 
 _FIRST_VERSION_WITH_PARAMETER = (2, 13)
 

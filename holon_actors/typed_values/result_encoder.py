@@ -33,9 +33,9 @@ from holon_actors.typed_values.served_values import (
     without_marked,
 )
 from holon_actors.typed_values.to_json import in_order, plain
-from holon_actors.util.core_schemas import is_required, item_schemas
-from holon_actors.util.hidden_fields import shown_fields
-from holon_actors.util.lazy_items import makes_iterators, with_lists
+from holon_actors.util.values.core_schemas import is_required, item_schemas
+from holon_actors.util.values.hidden_fields import shown_fields
+from holon_actors.util.values.lazy_items import makes_iterators, with_lists
 
 Schema = Mapping[str, Any]
 Check = Callable[[Any], bool]

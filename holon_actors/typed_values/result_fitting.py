@@ -17,7 +17,7 @@ from typing import Any
 from holon_actors.typed_values.arrays import labelled
 from holon_actors.typed_values.json_records import ANY
 from holon_actors.typed_values.to_json import in_order
-from holon_actors.util.core_schemas import choices_of, is_required, item_schemas
+from holon_actors.util.values.core_schemas import choices_of, is_required, item_schemas
 
 Schema = Mapping[str, Any]
 

@@ -17,7 +17,7 @@ from holon_actors.errors import ResultNotJson
 from holon_actors.typed_values.json_values import bytes_text
 from holon_actors.typed_values.json_walker import fields_of, json_walker
 from holon_actors.typed_values.to_json import plain
-from holon_actors.util.lazy_items import dump_model
+from holon_actors.util.values.lazy_items import dump_model
 
 # Stands in front of bytes until the JSON is written. No text of a user can be taken for it.
 _MARK = os.urandom(16).hex()

@@ -25,8 +25,8 @@ from holon_actors.typed_values.files import FileResponse
 from holon_actors.typed_values.json_values import bytes_text
 from holon_actors.typed_values.json_walker import NoJsonForm, json_walker
 from holon_actors.typed_values.responses import Response
-from holon_actors.util.hidden_fields import shown_fields
-from holon_actors.util.lazy_items import dump_model, is_lazy, with_lists
+from holon_actors.util.values.hidden_fields import shown_fields
+from holon_actors.util.values.lazy_items import dump_model, is_lazy, with_lists
 
 __all__ = ["ResultNotJson", "dump_json", "in_order", "plain"]
 

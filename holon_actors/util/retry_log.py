@@ -7,8 +7,8 @@ from collections.abc import Callable
 from functools import lru_cache
 from threading import Lock
 
-from holon_actors.util.secret_errors import without_secrets
 from holon_actors.util.throttle import Throttle
+from holon_actors.util.values.secret_errors import without_secrets
 
 LOGGER = "holon_actors.retries"
 

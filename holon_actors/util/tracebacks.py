@@ -8,8 +8,8 @@ from contextlib import suppress
 from types import TracebackType
 from typing import Any
 
-from holon_actors.util.secret_errors import without_secrets
 from holon_actors.util.user_errors import add_note
+from holon_actors.util.values.secret_errors import without_secrets
 
 TRACEBACK_TITLE = "Traceback (most recent call last):"
 

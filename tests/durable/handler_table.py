@@ -13,7 +13,7 @@ from holon_actors.durable.replay.handler_depths import (
     is_supported,
     running_depth,
 )
-from holon_actors.util.asyncio_private import suspended_frames
+from holon_actors.util.loops.asyncio_private import suspended_frames
 
 SHAPES = []
 _REPEATS = 50  # so that the interpreter specializes the code

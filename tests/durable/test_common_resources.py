@@ -12,7 +12,7 @@ from holon_actors import current_call, flow, flows, needs, resource
 from holon_actors.durable import DurableEngine, Entity
 from holon_actors.flows import ResourceError
 from holon_actors.testing import Simulation, TestEngine
-from holon_actors.util.asyncio_private import running_loop
+from holon_actors.util.loops.asyncio_private import running_loop
 
 engines = pytest.mark.parametrize(
     "new_engine", [partial(DurableEngine, ":memory:"), TestEngine], ids=["durable", "test"]

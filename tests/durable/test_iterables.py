@@ -21,7 +21,7 @@ from holon_actors.flows.schema import ExternalInput
 from holon_actors.typed_values.hint_checks import check_of
 from holon_actors.typed_values.result_encoder import ResultEncoder
 from holon_actors.typed_values.to_json import plain
-from holon_actors.util import lazy_items
+from holon_actors.util.values import lazy_items
 from tests.durable.kit import durable, simulated
 
 

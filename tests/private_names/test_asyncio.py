@@ -10,7 +10,7 @@ from contextvars import copy_context
 import pytest
 
 from holon_actors.testing._loop.loop import SimLoop
-from holon_actors.util import asyncio_private as private
+from holon_actors.util.loops import asyncio_private as private
 
 THIS_ASYNCIO = f"asyncio of Python {platform.python_version()}"
 TIMER_MEMBERS = ("_cancelled", "_scheduled")

@@ -19,7 +19,7 @@ from holon_actors.durable.codec import dump_error, error_traceback
 from holon_actors.flows.schema import masked_input, takes_secrets
 from holon_actors.integrations.grpc import GrpcClient, GrpcServer
 from holon_actors.integrations.http import HttpServer
-from holon_actors.util.secret_types import MASK
+from holon_actors.util.values.secret_types import MASK
 from tests.distributed.processes import Started
 from tests.promises import secret_flows
 from tests.promises.secret_flows import CALLS, NO_USER, SECRET, WHOLE, Login

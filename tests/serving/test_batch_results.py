@@ -11,7 +11,7 @@ from pydantic import BaseModel
 
 from holon_actors import Engine, flow
 from holon_actors.serving.each import Batch, each
-from holon_actors.util.snapshots import snapshot
+from holon_actors.util.values.item_copies import snapshot
 
 
 @dataclass

@@ -10,7 +10,7 @@ from pydantic import BaseModel, ConfigDict, Field, SecretStr, create_model
 
 import holon_actors
 from holon_actors.typed_values.hint_checks import check_of, has_secrets
-from holon_actors.util.lazy_items import has_lazy_fields
+from holon_actors.util.values.lazy_items import has_lazy_fields
 
 KEYS = ["metadata", "type", "strict_schema", "default", "config", "serialization", "expected"]
 

@@ -21,7 +21,7 @@ from uuid import UUID
 
 from holon_actors.actors.kernel.message import wire_name
 from holon_actors.actors.kernel.ref import ActorRef
-from holon_actors.util.hidden_fields import Audience, shown_fields
+from holon_actors.util.values.hidden_fields import Audience, shown_fields
 
 _DEPTH_MAX = 48
 _ITEMS_MAX = 1_000_000

@@ -18,14 +18,15 @@ from typing import Any
 
 from holon_actors.actors.admin import _tracing
 from holon_actors.actors.admin.messages import NamedStack, Stack, StackFrame
-from holon_actors.actors.kernel import _tasks, dispatcher, running
-from holon_actors.actors.kernel._tasks import StartsFirst, steps_in
+from holon_actors.actors.kernel import dispatcher, running
 from holon_actors.actors.kernel.cells import behaviours, handling, thread_cell
 from holon_actors.actors.kernel.cells import cell as cell_module
 from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.dispatcher import Dispatcher
 from holon_actors.actors.kernel.lifecycle import hooks, transitions
 from holon_actors.actors.kernel.ref import ActorRef
+from holon_actors.util.loops import eager_tasks
+from holon_actors.util.loops.eager_tasks import StartsFirst, steps_in
 
 _FRAMES_MAX = 200
 _CODE_MAX = 200
@@ -41,7 +42,7 @@ _MACHINERY = frozenset(
         transitions,
         running,
         hooks,
-        _tasks,
+        eager_tasks,
         thread_cell,
         _tracing,
     )
@@ -69,7 +70,7 @@ _CALLERS = frozenset(
 # Generators that drive an awaitable by hand, and the local variable that holds the awaitable.
 _DRIVERS: dict[CodeType, str] = {
     Dispatcher.watched.__code__: "awaitable",
-    _tasks._SpareTask._continue.__code__: "work",
+    eager_tasks._SpareTask._continue.__code__: "work",
     steps_in.__code__: "work",
 }
 

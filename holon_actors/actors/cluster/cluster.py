@@ -39,7 +39,7 @@ from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.remote.endpoints import endpoint_text, endpoint_url, named_peer
 from holon_actors.actors.remote.packets import INVITES, Greeting
 from holon_actors.errors import ConfigError
-from holon_actors.util.asyncio_private import quiet_shield
+from holon_actors.util.loops.asyncio_private import quiet_shield
 
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem

@@ -13,7 +13,6 @@ from collections.abc import Awaitable, Callable, Coroutine, MutableMapping
 from typing import TYPE_CHECKING, Any, ClassVar, Protocol, TypeVar, overload
 
 from holon_actors.actors.errors import AlreadyReplied, MailboxFull, MessageUnhandled, NotInHandler
-from holon_actors.actors.kernel._tasks import cancelled_from_outside
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.cells import behaviours
 from holon_actors.actors.kernel.cells.flags import ELSEWHERE
@@ -40,6 +39,7 @@ from holon_actors.actors.kernel.signals import (
     Terminated,
 )
 from holon_actors.actors.kernel.supervision import Strategy, check_shutdown
+from holon_actors.util.loops.eager_tasks import cancelled_from_outside
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.cells.cell import Cell

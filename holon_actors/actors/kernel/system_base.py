@@ -14,7 +14,6 @@ from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from holon_actors.actors.errors import ActorStopped, SystemNotRunning
-from holon_actors.actors.kernel._tasks import HandlerTasks, StartsFirst
 from holon_actors.actors.kernel.asks.thread_asks import AskFuture
 from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.dispatcher import Dispatcher
@@ -34,6 +33,7 @@ from holon_actors.actors.kernel.lifecycle.construction import release_loop
 from holon_actors.actors.kernel.message import DeadLetterSuppression
 from holon_actors.actors.kernel.reasons import FORKED
 from holon_actors.actors.kernel.ref import ActorRef
+from holon_actors.util.loops.eager_tasks import HandlerTasks, StartsFirst
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.actor import Actor

@@ -25,9 +25,9 @@ from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.remote.error_classes import STAND_IN, has_lineage, identity_of
 from holon_actors.actors.remote.error_records import RECORD, ErrorRecord, Reader, Writer
 from holon_actors.errors import ConfigError, HolonError, Rejected, builtin_base, rejection_class
-from holon_actors.util.secret_errors import without_secrets
 from holon_actors.util.tracebacks import application_frames
 from holon_actors.util.user_errors import add_note, traceback_entries
+from holon_actors.util.values.secret_errors import without_secrets
 from holon_actors.util.wire_names import former_names, other_spellings, stable_name
 
 E = TypeVar("E", bound=type[Exception])

@@ -23,8 +23,8 @@ from holon_transports.codec.stored import Classes, Extensions, decode, encode, e
 
 from holon_actors.actors.remote import error_classes
 from holon_actors.errors import builtin_base
-from holon_actors.util.secret_errors import without_secrets
 from holon_actors.util.user_errors import error_text
+from holon_actors.util.values.secret_errors import without_secrets
 
 ErrorRecord = dict[str, Any]
 

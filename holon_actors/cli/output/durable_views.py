@@ -10,7 +10,7 @@ from holon_actors.cli.output.reporting import counted, printable, shortened, vis
 from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.writing import json_line
 from holon_actors.durable import DurableJobDetails, JobInfo, StepInfo
-from holon_actors.util.progress_values import shown_progress
+from holon_actors.durable.admin.progress_values import shown_progress
 
 if TYPE_CHECKING:
     from holon_actors.durable.admin import CheckReport

@@ -18,7 +18,11 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from enum import Enum, auto
 
-from holon_actors.util.watchdog_pipe import report_to_watchdog, set_watchdog_pipe, watchdog_pipe
+from holon_actors.interprocess.watchdog_pipe import (
+    report_to_watchdog,
+    set_watchdog_pipe,
+    watchdog_pipe,
+)
 
 CHECK_S = 0.5  # between two checks, and between two heartbeats
 CLOSE_S = 40.0  # beyond the drain, for resources to close

@@ -26,8 +26,8 @@ from holon_actors.interprocess.log_setup import (
     replaced,
     uncaught_logged,
 )
-from holon_actors.util.secret_errors import without_secrets
 from holon_actors.util.tracebacks import application_frames
+from holon_actors.util.values.secret_errors import without_secrets
 
 if TYPE_CHECKING:
     from holon_actors.cli.servers.serving import ServingOptions

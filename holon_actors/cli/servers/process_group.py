@@ -38,8 +38,8 @@ from holon_actors.serving import MemoryStore
 from holon_actors.serving.lifecycle import DRAINING, STARTING, Startable
 from holon_actors.serving.shield import whole
 from holon_actors.storage.addresses import store_at
-from holon_actors.util.asyncio_private import quiet_shield
 from holon_actors.util.backoff import backoff_s
+from holon_actors.util.loops.asyncio_private import quiet_shield
 
 Address = tuple[str, int]
 

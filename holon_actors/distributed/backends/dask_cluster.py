@@ -32,7 +32,7 @@ from holon_actors.distributed.backends.dask_moves import (
     next_step,
 )
 from holon_actors.distributed.packed import Packed
-from holon_actors.util.asyncio_private import quiet_shield, retrieve_exception
+from holon_actors.util.loops.asyncio_private import quiet_shield, retrieve_exception
 
 CONNECT_S = 10.0
 _WORKER_WAIT_S = 2.0  # of `scatter`, for a worker to exist

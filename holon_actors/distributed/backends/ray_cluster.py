@@ -28,7 +28,7 @@ from holon_actors.distributed.backends.cluster import (
     reply_of,
 )
 from holon_actors.distributed.packed import Packed
-from holon_actors.util.asyncio_private import quiet_shield, retrieve_exception
+from holon_actors.util.loops.asyncio_private import quiet_shield, retrieve_exception
 
 T = TypeVar("T")
 

@@ -20,7 +20,7 @@ from holon_actors.distributed.slices import check_partitionable, sliced
 from holon_actors.distributed.table_slices import library_of
 from holon_actors.errors import ConfigError
 from holon_actors.flows.inputs import NO_INPUT, Args
-from holon_actors.util.snapshots import snapshot
+from holon_actors.util.values.item_copies import snapshot
 
 
 async def send_job(

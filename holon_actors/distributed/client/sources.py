@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import AsyncIterable, Iterable
 from typing import Any, Protocol
 
-from holon_actors.util.snapshots import snapshot
+from holon_actors.util.values.item_copies import snapshot
 
 _READ_S = 0.01  # then what was read is sent, and results are taken
 

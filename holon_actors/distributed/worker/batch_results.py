@@ -22,8 +22,8 @@ from holon_transports.codec.lists import ListEncoder
 from holon_actors.distributed.packed import FEW_BUFFERS, PART_BYTES, Packed, pack_parts
 from holon_actors.flows import Err
 from holon_actors.mesh.plain_results import without_classes
-from holon_actors.util.secret_errors import without_secrets
-from holon_actors.util.snapshots import IMMUTABLE, is_flat
+from holon_actors.util.values.item_copies import IMMUTABLE, is_flat
+from holon_actors.util.values.secret_errors import without_secrets
 
 # A part ends once it has this many buffers. With those of its last result, which `FEW_BUFFERS`
 # limits, that is still few enough for a node of an older release.

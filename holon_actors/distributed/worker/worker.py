@@ -32,7 +32,7 @@ from holon_actors.serving.lifecycle import FlowHost, flow_server
 from holon_actors.serving.server import DRAIN_RETRY_S
 from holon_actors.typed_values.setting_checks import check_integer, check_one_of, require
 from holon_actors.util.cgroups import available_cores
-from holon_actors.util.loop_clock import precise_clock
+from holon_actors.util.loops.loop_clock import precise_clock
 
 if TYPE_CHECKING:
     from holon_transports.security import Curve

@@ -26,7 +26,7 @@ from typing import IO
 from holon_actors.durable.claiming import lease_keeper_main as program
 from holon_actors.durable.rows import Lease
 from holon_actors.interprocess.processes import import_path
-from holon_actors.util.watchdog_pipe import report_to_watchdog, watchdog_pipe
+from holon_actors.interprocess.watchdog_pipe import report_to_watchdog, watchdog_pipe
 
 _CHECK_S = 2.5  # between two checks that the process runs
 _RETRY_S = 60.0  # after it has failed

@@ -37,7 +37,7 @@ from holon_actors.durable.connection import POLL_S, Idle, PeriodicTask, StoreCon
 from holon_actors.durable.replay import Permit
 from holon_actors.durable.rows import KeyTurn, keys, staged_rows
 from holon_actors.storage.store import Range, Row
-from holon_actors.util.loop_clock import is_simulated
+from holon_actors.util.loops.loop_clock import is_simulated
 
 _CLAIMS = 256  # in one poll
 _ROWS_MAX = 2_048  # of one queue in a poll

@@ -56,7 +56,7 @@ from holon_actors.jobs import FINISHED, JobInfo, JobStatus, Progress
 from holon_actors.runtime.execution import PriorityLevel
 from holon_actors.storage.store import BlockingConnection, Store
 from holon_actors.typed_values.setting_checks import check_integer, require
-from holon_actors.util.loop_states import LoopStates
+from holon_actors.util.loops.loop_states import LoopStates
 
 _CLOCK_VALID_S = 60.0
 

@@ -42,8 +42,8 @@ from holon_actors.serving.errors import KeyReused
 from holon_actors.storage.store import Range, Write
 from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.setting_checks import check_one_of, require
-from holon_actors.util.snapshots import snapshot
 from holon_actors.util.user_errors import add_note
+from holon_actors.util.values.item_copies import snapshot
 
 IfQueued = Literal["append", "skip", "replace"]
 Tags = str | Iterable[str]

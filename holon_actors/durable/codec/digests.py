@@ -35,7 +35,7 @@ from holon_actors.flows.inputs import (
 )
 from holon_actors.flows.schema import ExternalInput
 from holon_actors.flows.shape import entry_of
-from holon_actors.util.lazy_items import with_lists
+from holon_actors.util.values.lazy_items import with_lists
 
 # The inputs that stand for arguments, and are not an argument themselves.
 _CALLS = frozenset({Args, CallArguments, ExternalInput, NamedInput, NoInput})

@@ -70,7 +70,7 @@ from holon_actors.typed_values.json_values import (
 )
 from holon_actors.typed_values.json_walker import json_walker
 from holon_actors.typed_values.to_json import dump_json, in_order, plain
-from holon_actors.util.hidden_fields import Audience
+from holon_actors.util.values.hidden_fields import Audience
 from holon_actors.util.wire_names import wire_named
 
 VALUE_BYTES_MAX = 16 * 1024 * 1024

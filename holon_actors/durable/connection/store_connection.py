@@ -29,7 +29,7 @@ from holon_actors.storage.store import (
     locked_stores,
 )
 from holon_actors.util.backoff import backoff_s
-from holon_actors.util.loop_clock import is_simulated, precise_clock
+from holon_actors.util.loops.loop_clock import is_simulated, precise_clock
 
 _DRIFT = 1e-3  # by which two clocks may differ, in seconds per second
 _SLEW = 0.1  # the same, while a time daemon corrects one of them

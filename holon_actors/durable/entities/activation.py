@@ -32,7 +32,7 @@ from holon_actors.durable.entities.turns import Handled, Turns
 from holon_actors.durable.entities.used_ids import UsedIds
 from holon_actors.durable.entities.write_buffer import WriteBuffer
 from holon_actors.durable.rows import DeadLetter, EntityHead, Name, Stored, UsedId, id_rows
-from holon_actors.util.asyncio_private import quiet_shield
+from holon_actors.util.loops.asyncio_private import quiet_shield
 
 if TYPE_CHECKING:
     from holon_actors.durable.entities.host import EntityHost

@@ -49,7 +49,7 @@ from holon_actors.durable.rows import EntityHead, Lease, Name, Reminder, keys, t
 from holon_actors.errors import ConfigError
 from holon_actors.runtime.workload import CommonResources
 from holon_actors.storage.store import ABSENT
-from holon_actors.util.asyncio_private import quiet_shield
+from holon_actors.util.loops.asyncio_private import quiet_shield
 
 _TICK_S = 0.21
 _HANDOVERS = 10  # in a tick, so at most 50 in any second

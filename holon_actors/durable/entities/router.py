@@ -45,8 +45,8 @@ from holon_actors.durable.entities.waits import ClosingWaits, Deadlines, RemoteC
 from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.rows import EntityHead, Lease, Name, Stored, UsedId, entity_layouts, keys
 from holon_actors.trace_context import current_trace
-from holon_actors.util.asyncio_private import quiet_shield
 from holon_actors.util.backoff import backoff_s
+from holon_actors.util.loops.asyncio_private import quiet_shield
 
 _REMEMBERED = 10_000  # routes
 _MARK_S = 60.0  # for which a row outlasts the timeout of its caller

@@ -71,9 +71,9 @@ from holon_actors.flows.resources import Resource, needs_of
 from holon_actors.typed_values.hint_checks import check_of
 from holon_actors.typed_values.hints import hints_of
 from holon_actors.util.annotations import signature_of
-from holon_actors.util.hidden_fields import hidden_fields
-from holon_actors.util.lazy_items import is_lazy
-from holon_actors.util.secret_types import MASK
+from holon_actors.util.values.hidden_fields import hidden_fields
+from holon_actors.util.values.lazy_items import is_lazy
+from holon_actors.util.values.secret_types import MASK
 
 STATE_BYTES_MAX = 1024 * 1024
 

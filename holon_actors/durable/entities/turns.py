@@ -25,7 +25,6 @@ from sys import getrefcount
 from typing import Any, Protocol
 
 from holon_actors.actors import HandlerCancelled, HandlerExited
-from holon_actors.actors.kernel._tasks import steps_in
 from holon_actors.durable.codec import values
 from holon_actors.durable.connection import StoreConnection, current_engine
 from holon_actors.durable.entities.attributes import AttributeValues
@@ -43,6 +42,7 @@ from holon_actors.flows.function_calls import (
     running_function,
 )
 from holon_actors.runtime.workload import CommonResources
+from holon_actors.util.loops.eager_tasks import steps_in
 
 _SLOW_TURN_S = 30.0
 _STOPPED_S = 10.0

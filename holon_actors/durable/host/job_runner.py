@@ -63,7 +63,7 @@ from holon_actors.jobs import FINISHED
 from holon_actors.runtime import Engine
 from holon_actors.runtime.flow_spans import tracer_of
 from holon_actors.storage.store import Range, Row, Write
-from holon_actors.util.asyncio_private import quiet_shield
+from holon_actors.util.loops.asyncio_private import quiet_shield
 
 _EXPIRED = 200  # in one call
 _EVERY_S = 1.0

@@ -11,7 +11,7 @@ from collections import deque
 from types import SimpleNamespace
 from typing import Any
 
-from holon_actors.util.asyncio_private import suspended_frames
+from holon_actors.util.loops.asyncio_private import suspended_frames
 
 
 def starts_anyio_thread(coroutine: Any) -> bool:

@@ -12,7 +12,7 @@ from holon_actors.durable.rows import JobRecord, Kind
 from holon_actors.flows import Flow
 from holon_actors.flows._body import AsyncCall
 from holon_actors.flows.durations import Rate
-from holon_actors.util.asyncio_private import running_loop
+from holon_actors.util.loops.asyncio_private import running_loop
 
 if TYPE_CHECKING:
     from holon_actors.durable.replay.program import Program

@@ -22,7 +22,7 @@ import sys
 from types import FrameType, MethodType
 from typing import Any
 
-from holon_actors.util.asyncio_private import suspended_frames
+from holon_actors.util.loops.asyncio_private import suspended_frames
 
 
 def is_anyio_scope(value: object) -> bool:

@@ -22,7 +22,7 @@ from typing import Any, NamedTuple
 from holon_actors.durable.codec import values
 from holon_actors.durable.replay.calls import LATE_ATTEMPT, JobCall, current_position
 from holon_actors.durable.rows import JobRecord
-from holon_actors.util.asyncio_private import callback_of, run_handle
+from holon_actors.util.loops.asyncio_private import callback_of, run_handle
 
 _ROUNDING_S = 1e-4  # by which a stored time may lie before its deadline
 

@@ -41,7 +41,7 @@ from holon_actors.flows.running import StepInfo, current_caller, current_step, e
 from holon_actors.flows.wiring import note_path
 from holon_actors.runtime.outcomes import error_of_run
 from holon_actors.trace_context import TraceContext, current_trace
-from holon_actors.util.asyncio_private import running_loop
+from holon_actors.util.loops.asyncio_private import running_loop
 
 BUSY = "busy"  # `advance` has more to do
 _RESULTS_PER_TURN = 200  # so that a long replay does not block the event loop

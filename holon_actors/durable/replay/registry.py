@@ -15,8 +15,8 @@ from holon_actors.flows.combinators.waiting import ChildBody
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.requirements import labels_of, stages_of
 from holon_actors.serving.catalog import Catalog, Flows
-from holon_actors.util.asyncio_private import running_loop
-from holon_actors.util.loop_clock import is_simulated
+from holon_actors.util.loops.asyncio_private import running_loop
+from holon_actors.util.loops.loop_clock import is_simulated
 
 AnyFlow = Flow[Any, Any]
 

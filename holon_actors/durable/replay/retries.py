@@ -29,7 +29,7 @@ from holon_actors.flows.read_once.readers import readers_of
 from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.retrying import AttemptNumbers, RetryWait
 from holon_actors.serving import errors as serving_errors
-from holon_actors.util.asyncio_private import suspended_frames
+from holon_actors.util.loops.asyncio_private import suspended_frames
 
 ATTEMPTS_KEPT = 4
 

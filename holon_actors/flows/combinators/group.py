@@ -75,7 +75,7 @@ async def gather_all(branches: Sequence[Coroutine[Any, Any, Any]]) -> list[Any]:
     """
     from asyncio import CancelledError, TaskGroup, current_task  # noqa: PLC0415
 
-    from holon_actors.util.asyncio_private import uncancel_owner  # noqa: PLC0415
+    from holon_actors.util.loops.asyncio_private import uncancel_owner  # noqa: PLC0415
 
     failure: BaseExceptionGroup[BaseException] | None = None
     tasks = []

@@ -24,7 +24,7 @@ from holon_actors.flows.read_once.holders import is_started
 from holon_actors.flows.read_once.search import is_plain, kind_of, position_of, search
 from holon_actors.flows.read_once.sizes import ItemSizes
 from holon_actors.flows.read_once.stand_ins import SharedInput, StandIn, stand_in_class
-from holon_actors.util.lazy_items import is_lazy
+from holon_actors.util.values.lazy_items import is_lazy
 
 IN_MEMORY = frozenset({type(iter([])), type(iter(())), type(iter(range(0)))})
 ITEMS_MAX = 10_000

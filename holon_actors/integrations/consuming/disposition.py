@@ -10,8 +10,8 @@ from holon_actors.integrations.store_outages import is_store_outage
 from holon_actors.serving import Answer, Call, Code
 from holon_actors.util.backoff import jittered_backoff_s
 from holon_actors.util.random_source import UniformSource
-from holon_actors.util.secret_errors import without_secrets
 from holon_actors.util.tracebacks import traceback_text
+from holon_actors.util.values.secret_errors import without_secrets
 
 Verdict = Literal["done", "again", "dead"]
 FIRST_PAUSE_S = 0.2

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any, Protocol, Self
 
 from holon_actors.errors import HolonError
-from holon_actors.util.secret_types import MASK, masked_paths, with_masks
+from holon_actors.util.values.secret_types import MASK, masked_paths, with_masks
 from holon_actors.util.wire_names import wire_named
 
 ALL_SECRET = "[[]]"  # noqa: S105  # the path of the content itself

@@ -17,7 +17,6 @@ from contextvars import copy_context
 from functools import partial
 from typing import Any, TypeVar
 
-from holon_actors.actors.kernel._tasks import steps_in
 from holon_actors.flows.clock import unix_time
 from holon_actors.flows.stages import is_durable
 from holon_actors.integrations.consuming.batches import Answers, Batches, Pairs
@@ -32,6 +31,7 @@ from holon_actors.integrations.consuming.intake import Intake
 from holon_actors.integrations.consuming.settings import ConsumerSettings
 from holon_actors.integrations.consuming.source import BrokerRefused, Message, Settled, Source
 from holon_actors.serving import Answer, Call, FlowServer, OutcomeUnknown
+from holon_actors.util.loops.eager_tasks import steps_in
 from holon_actors.util.random_source import RandomSource, UniformSource
 
 RETRY_S = 1.0  # before a broker that is unreachable is asked again

@@ -21,7 +21,7 @@ from holon_actors.integrations.django.client import jobs
 from holon_actors.integrations.django.project import load_project
 from holon_actors.jobs import FINISHED, STATUSES
 from holon_actors.serving.catalog import allow_hinted_classes
-from holon_actors.util.core_schemas import schemas_in
+from holon_actors.util.values.core_schemas import schemas_in
 
 # The `pk` of a job is its id, with percent escapes for what a URL, form or column would not keep.
 _ESCAPED = re.compile(r"^\.|[%\x00-\x1f\ud800-\udfff]")

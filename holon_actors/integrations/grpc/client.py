@@ -21,7 +21,7 @@ from holon_actors.telemetry.tracer import hop
 from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.client_input import has_unset, request_value, with_unset_where
 from holon_actors.typed_values.units import to_seconds
-from holon_actors.util.loop_states import LoopStates
+from holon_actors.util.loops.loop_states import LoopStates
 
 if TYPE_CHECKING:
     import grpc

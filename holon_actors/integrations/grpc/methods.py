@@ -35,8 +35,8 @@ from holon_actors.serving.errors import late_response
 from holon_actors.serving.large_results import is_large
 from holon_actors.trace_context import TraceContext
 from holon_actors.typed_values.responses import Response
-from holon_actors.util.asyncio_private import quiet_shield
 from holon_actors.util.headers import joined
+from holon_actors.util.loops.asyncio_private import quiet_shield
 
 _OPEN = f"/{health.SERVICE_NAME}/"  # probes have no tokens
 _ALTERNATIVE_NAMES = {

@@ -56,7 +56,7 @@ from holon_actors.trace_context import TraceContext
 from holon_actors.typed_values.files import BINARY, FileResponse, UploadFile
 from holon_actors.typed_values.responses import Response as FlowResponse
 from holon_actors.typed_values.units import parse_duration
-from holon_actors.util.asyncio_private import quiet_shield
+from holon_actors.util.loops.asyncio_private import quiet_shield
 
 _KEY_MAX = 255
 _NOTHING: Mapping[str, Any] = {}

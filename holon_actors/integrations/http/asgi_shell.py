@@ -8,10 +8,10 @@ from contextvars import copy_context
 from typing import Any
 from urllib.parse import unquote
 
-from holon_actors.actors.kernel._tasks import steps_in
 from holon_actors.integrations.http.body_reading import BodyLimits, pass_within
 from holon_actors.integrations.http.messages import CallerLeft, Request, Response, Take
 from holon_actors.util.headers import joined
+from holon_actors.util.loops.eager_tasks import steps_in
 
 Answer = Callable[[Request], Awaitable[Response]]
 Receive = Callable[[], Awaitable[dict[str, Any]]]

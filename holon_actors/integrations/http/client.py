@@ -39,7 +39,7 @@ from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.client_input import has_bytes, has_unset, json_input
 from holon_actors.typed_values.served_values import served_json
 from holon_actors.typed_values.units import to_seconds
-from holon_actors.util.loop_states import LoopStates
+from holon_actors.util.loops.loop_states import LoopStates
 
 if TYPE_CHECKING:
     import ssl

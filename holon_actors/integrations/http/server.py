@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Any
 from holon_transports import EndpointInUse
 
 from holon_actors import durable
-from holon_actors.actors.kernel._tasks import steps_in
 from holon_actors.errors import ConfigError, MissingExtra
 from holon_actors.flows.durations import Duration
 from holon_actors.flows.route import METHODS
@@ -48,6 +47,7 @@ from holon_actors.serving.shield import whole
 from holon_actors.typed_values.setting_checks import check_integer, check_seconds
 from holon_actors.typed_values.units import parse_duration, parse_size, to_seconds
 from holon_actors.util.headers import joined
+from holon_actors.util.loops.eager_tasks import steps_in
 
 if TYPE_CHECKING:
     import ssl

@@ -27,7 +27,7 @@ from holon_actors.integrations.kafka.rejections import missing_permission, permi
 from holon_actors.integrations.kafka.results import Results, Writer
 from holon_actors.integrations.kafka.topics import Topics, consumer_defaults, no_topic, revoke_s
 from holon_actors.integrations.kafka.transactions import PartitionTransactions
-from holon_actors.util.asyncio_private import quiet_shield
+from holon_actors.util.loops.asyncio_private import quiet_shield
 
 POLL_MS = 200
 FULL_POLL_S = 0.5  # between polls while some partitions are full, which are paused then

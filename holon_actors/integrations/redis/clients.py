@@ -36,7 +36,7 @@ from holon_actors.integrations.redis.failures import (
 )
 from holon_actors.integrations.redis.sentinel import PrimaryWatcher
 from holon_actors.integrations.redis.urls import RedisUrl
-from holon_actors.util.loop_states import LoopStates
+from holon_actors.util.loops.loop_states import LoopStates
 from holon_actors.util.private_names import missing_private_name
 
 RESPONSES_PER_TIMEOUT = 32

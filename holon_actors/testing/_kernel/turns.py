@@ -13,7 +13,6 @@ from contextvars import Context
 from threading import get_ident
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
-from holon_actors.actors.kernel._tasks import StartsFirst
 from holon_actors.actors.kernel.cells.cell import Cell
 from holon_actors.actors.kernel.dispatcher import NO_WATCHDOG, Dispatcher
 from holon_actors.actors.kernel.inspection.simulated import single_turn
@@ -21,6 +20,7 @@ from holon_actors.actors.kernel.mailbox import Envelope
 from holon_actors.testing._kernel.recording import RunRecorder
 from holon_actors.testing._loop.handles import TurnGiver
 from holon_actors.testing._loop.life import NODE
+from holon_actors.util.loops.eager_tasks import StartsFirst
 
 if TYPE_CHECKING:
     from holon_actors.testing._loop.loop import SimLoop

@@ -10,10 +10,10 @@ import warnings
 from collections.abc import Coroutine
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.actors.kernel._tasks import StartsFirst
 from holon_actors.testing import errors
 from holon_actors.testing._loop.life import CRASHED
-from holon_actors.util import asyncio_private
+from holon_actors.util.loops import asyncio_private
+from holon_actors.util.loops.eager_tasks import StartsFirst
 from holon_actors.util.user_errors import add_note
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ import types
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.kernel.ref import ActorRef
-from holon_actors.util.asyncio_private import arguments_of, awaited_by, callback_of
+from holon_actors.util.loops.asyncio_private import arguments_of, awaited_by, callback_of
 
 if TYPE_CHECKING:
     from holon_actors.testing._loop.life import Life

@@ -30,7 +30,7 @@ from holon_actors.testing._loop.life import CRASHED, NODE, PAUSED, UP, Life
 from holon_actors.testing._loop.scheduling import CallbackScheduler, Fifo
 from holon_actors.testing._loop.steps import StepTrace
 from holon_actors.testing._loop.virtual_time import VirtualTimeLoop
-from holon_actors.util.asyncio_private import (
+from holon_actors.util.loops.asyncio_private import (
     LOG_SHIELDED_ERROR,
     callback_of,
     context_of,

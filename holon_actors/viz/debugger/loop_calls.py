@@ -15,8 +15,8 @@ from contextlib import suppress
 from contextvars import Context, ContextVar, copy_context
 from typing import Any
 
-from holon_actors.util.asyncio_private import quiet_shield
 from holon_actors.util.interrupts import is_from_user
+from holon_actors.util.loops.asyncio_private import quiet_shield
 from holon_actors.util.user_errors import attempt
 
 LoopCallOutcome = tuple[bool, Any]  # (True, result) or (False, error)

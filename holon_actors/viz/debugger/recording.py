@@ -23,7 +23,7 @@ from holon_actors.typed_values.json_values import (
 )
 from holon_actors.typed_values.served_values import served_plain
 from holon_actors.typed_values.to_json import dump_json, plain
-from holon_actors.util.secret_errors import without_secrets
+from holon_actors.util.values.secret_errors import without_secrets
 from holon_actors.util.wire_names import wire_named
 from holon_actors.viz.debugger.errors import RecordingError
 from holon_actors.viz.debugger.node_run import NodeRun, as_one_input

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from holon_actors import ActorStopped, ActorSystem
-from holon_actors.actors.kernel._tasks import steps_in
+from holon_actors.util.loops.eager_tasks import steps_in
 from tests.actors.kit import Scripted, ended, turns
 
 

@@ -17,7 +17,7 @@ from holon_actors import flow
 from holon_actors.cli.main import cli
 from holon_actors.integrations.consuming.letters import LetterNotFound
 from holon_actors.integrations.kafka import KafkaDeadLetters, KafkaRunner
-from holon_actors.util.secret_types import MASK
+from holon_actors.util.values.secret_types import MASK
 from tests.integrations.dead_letters import dlq, listed
 from tests.integrations.kafka.conftest import Topics
 from tests.promises.secret_flows import NO_USER, SECRET, fails

@@ -20,7 +20,7 @@ from holon_actors import flow
 from holon_actors.cli.main import cli
 from holon_actors.integrations.consuming.letters import LetterNotFound
 from holon_actors.integrations.redis import RedisDeadLetters, RedisStreamConsumer
-from holon_actors.util.secret_types import MASK
+from holon_actors.util.values.secret_types import MASK
 from tests.integrations.dead_letters import dlq, listed
 from tests.promises.secret_flows import NO_USER, SECRET, WHOLE, Login
 from tests.support.waiting import until

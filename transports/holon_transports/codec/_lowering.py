@@ -18,7 +18,7 @@ import uuid
 from collections.abc import Callable, Iterator, MappingView
 from typing import TYPE_CHECKING, Any, NoReturn
 
-from holon_actors.util.lazy_items import is_lazy
+from holon_actors.util.values.lazy_items import is_lazy
 from holon_transports.codec import _arrays, _zones, django_values
 from holon_transports.codec._checks import LEAVES
 from holon_transports.codec._marks import PACKED, Code

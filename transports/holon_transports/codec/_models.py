@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from operator import attrgetter
 from typing import Any
 
-from holon_actors.util.secret_errors import without_secrets
+from holon_actors.util.values.secret_errors import without_secrets
 from holon_transports.errors import CodecError
 
 # These are sent after the fields of a model. No field can have such a name.

@@ -29,7 +29,7 @@ from typing import Any
 
 from holon_actors.errors import builtin_base
 from holon_actors.util.annotations import signature_of
-from holon_actors.util.hidden_fields import Audience, Hidden, HiddenFields, hidden_fields
+from holon_actors.util.values.hidden_fields import Audience, Hidden, HiddenFields, hidden_fields
 from holon_transports.codec._attributes import (
     attributes_of,
     is_data,

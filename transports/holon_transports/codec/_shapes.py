@@ -16,7 +16,7 @@ from functools import cached_property
 from typing import Any, Literal
 
 from holon_actors.util.annotations import signature_of
-from holon_actors.util.lazy_items import has_lazy_fields, with_lists
+from holon_actors.util.values.lazy_items import has_lazy_fields, with_lists
 from holon_transports.codec import _models
 from holon_transports.codec._checks import Check, check_of
 from holon_transports.codec._hints import resolved_hints

@@ -12,8 +12,8 @@ from contextlib import suppress
 from functools import lru_cache, partial
 from typing import Any, Literal
 
-from holon_actors.util.hidden_fields import Audience
 from holon_actors.util.lazy_names import load_own_classes
+from holon_actors.util.values.hidden_fields import Audience
 from holon_transports.codec._definitions import Definition, Maker
 from holon_transports.codec._extensions import EXTENSION, Extensions
 from holon_transports.codec._lifting import LIFTERS, Lifter

@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 
 from msgpack import Packer
 
-from holon_actors.util.lazy_items import with_lists
+from holon_actors.util.values.lazy_items import with_lists
 from holon_transports.codec._checks import LEAVES
 from holon_transports.codec._lowering import LOWERERS, LazyItemsFound, Lowerer, lowerer_for
 from holon_transports.codec._marks import PACKED, PACKED_MESSAGE, Code

@@ -14,7 +14,7 @@ from typing import Any
 
 import msgpack
 
-from holon_actors.util.hidden_fields import Audience
+from holon_actors.util.values.hidden_fields import Audience
 from holon_transports.codec._attributes import is_data
 from holon_transports.codec._extensions import EXTENSION, Extensions, extension
 from holon_transports.codec._frames import Unframer

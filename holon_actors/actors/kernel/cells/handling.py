@@ -12,7 +12,6 @@ from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.errors import ActorStopped, HandlerCancelled, HandlerExited
-from holon_actors.actors.kernel._tasks import cancelled_from_outside
 from holon_actors.actors.kernel.asks.reject import reject
 from holon_actors.actors.kernel.cells.flags import BUSY, CONTROL, EXITS
 from holon_actors.actors.kernel.lifecycle import transitions
@@ -26,6 +25,7 @@ from holon_actors.actors.kernel.mailbox import (
     opened,
 )
 from holon_actors.actors.kernel.reasons import KILLED
+from holon_actors.util.loops.eager_tasks import cancelled_from_outside
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.cells.cell import Cell

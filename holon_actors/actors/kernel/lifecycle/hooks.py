@@ -7,10 +7,10 @@ from collections.abc import Callable, Coroutine
 from contextvars import copy_context
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.actors.kernel._tasks import cancelled_from_outside
 from holon_actors.actors.kernel.cells.flags import BUSY
 from holon_actors.actors.kernel.lifecycle.shutdown_limit import detach
 from holon_actors.actors.kernel.running import call_as
+from holon_actors.util.loops.eager_tasks import cancelled_from_outside
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.actor import Actor

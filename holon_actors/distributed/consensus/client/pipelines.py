@@ -37,7 +37,7 @@ from holon_actors.distributed.consensus.errors import (
 )
 from holon_actors.distributed.consensus.settings import RaftSettings
 from holon_actors.distributed.consensus.wire import requests
-from holon_actors.util.asyncio_private import quiet_shield
+from holon_actors.util.loops.asyncio_private import quiet_shield
 
 if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem

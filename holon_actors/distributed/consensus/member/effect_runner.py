@@ -12,7 +12,6 @@ from collections.abc import Awaitable
 from typing import TYPE_CHECKING
 
 from holon_actors.actors import PipeFailed
-from holon_actors.actors.kernel._tasks import cancelled_from_outside
 from holon_actors.distributed.consensus.member.apply_queue import ApplyQueue
 from holon_actors.distributed.consensus.member.calls import MemberCall
 from holon_actors.distributed.consensus.member.log_writer import LogWriter
@@ -20,6 +19,7 @@ from holon_actors.distributed.consensus.member.peer_transport import PeerTranspo
 from holon_actors.distributed.consensus.member.pending_calls import PendingCalls
 from holon_actors.distributed.consensus.member.snapshotting import Snapshotting
 from holon_actors.distributed.consensus.wire.peer_messages import Blobs
+from holon_actors.util.loops.eager_tasks import cancelled_from_outside
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.cells.cell import Cell

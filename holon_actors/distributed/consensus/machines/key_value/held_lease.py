@@ -24,7 +24,7 @@ from holon_actors.distributed.consensus.machines.key_value.errors import (
 )
 from holon_actors.distributed.consensus.machines.key_value.queries import GetTicket
 from holon_actors.errors import ConfigError, HolonError
-from holon_actors.util.loop_clock import precise_clock
+from holon_actors.util.loops.loop_clock import precise_clock
 
 # The number of times a lease is extended per ttl: one attempt may fail without a loss.
 _KEPT_PER_TTL = 3

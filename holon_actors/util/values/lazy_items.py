@@ -16,7 +16,7 @@ from operator import is_, length_hint
 from types import SimpleNamespace
 from typing import Any
 
-from holon_actors.util.core_schemas import schemas_in
+from holon_actors.util.values.core_schemas import schemas_in
 
 _ITEMS_MAX = 1_000_000  # of a generator, which may be endless
 _LAZY = ("ValidatorIterator", "SerializationIterator", "LazyReader", "ValidatedCollection")

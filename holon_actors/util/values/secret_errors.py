@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any, TypeVar
 
-from holon_actors.util.secret_types import MASK, SecretType, secret_type
+from holon_actors.util.values.secret_types import MASK, SecretType, secret_type
 
 E = TypeVar("E", bound=BaseException)
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from holon_actors.util.core_schemas import choices_of, schemas_in
+from holon_actors.util.values.core_schemas import choices_of, schemas_in
 
 MASK = "**********"
 

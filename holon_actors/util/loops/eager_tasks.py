@@ -14,7 +14,7 @@ from collections.abc import Callable, Coroutine, Generator
 from contextvars import Context
 from typing import Any, Protocol, TypeVar
 
-from holon_actors.util.asyncio_private import enter_task, leave_task
+from holon_actors.util.loops.asyncio_private import enter_task, leave_task
 
 T = TypeVar("T")
 

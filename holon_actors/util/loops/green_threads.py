@@ -19,7 +19,7 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 from weakref import WeakKeyDictionary, WeakSet
 
-from holon_actors.util.asyncio_private import running_loop, set_running_loop
+from holon_actors.util.loops.asyncio_private import running_loop, set_running_loop
 
 T = TypeVar("T")
 

@@ -23,8 +23,8 @@ from contextlib import suppress
 from functools import lru_cache
 from typing import Any, Literal, NamedTuple, Optional
 
-from holon_actors.util.core_schemas import schemas_in
-from holon_actors.util.secret_types import MASK
+from holon_actors.util.values.core_schemas import schemas_in
+from holon_actors.util.values.secret_types import MASK
 
 Audience = Literal["caller", "operator"]
 

@@ -1,0 +1,1 @@
+"""Helpers for event loops, tasks and green threads."""

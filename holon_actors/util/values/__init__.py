@@ -1,0 +1,1 @@
+"""Helpers for users' values: their schemas, secrets, hidden fields and lazy items."""
