@@ -320,7 +320,7 @@ READERS = {
         "flows/contract.py",
         "actors/remote/error_classes.py",  # of an exception's constructor
         "integrations/openai_agents/tools.py",  # of a tool, which is no flow
-        "durable/entities/states.py",  # of an entity's handler
+        "durable/entities/state/codec.py",  # of an entity's handler
     },
     "with_real_defaults": {"flows/contract.py"},
     "field_defaults": {
@@ -334,8 +334,8 @@ READERS = {
         "flows/_batch_items.py",  # of an item that comes from an earlier stage
         "durable/codec/values.py",  # of an event
         "typed_values/json_fitting.py",
-        "durable/entities/origins.py",
-        "durable/entities/states.py",
+        "durable/entities/state/upgraded_dicts.py",
+        "durable/entities/state/codec.py",
     },
 }
 

@@ -9,7 +9,7 @@ from holon_actors import ActorNotFound, blocking
 from holon_actors.durable import DurableEngine, Entity, PoisonMessage
 from holon_actors.durable.admin.dead_letters import list_dead_letters, replay_dead_letters
 from holon_actors.durable.codec import values
-from holon_actors.durable.entities import asks, inbox
+from holon_actors.durable.entities.owner import asks, inbox
 from holon_actors.durable.rows import Name, Stored, entity_layouts, keys, pack
 from holon_actors.storage.store import ABSENT, Write
 from tests.durable.bank import Account, Balance, Deposit, Read, action
@@ -361,7 +361,7 @@ async def test_a_message_that_a_host_cannot_decode_goes_to_one_with_other_classe
         monkeypatch.setattr(module, "load_ask", load)
     for cls in (Old, Knows):
         monkeypatch.setattr(
-            "holon_actors.durable.entities.host.message_classes_digest", cls.__name__.lower
+            "holon_actors.durable.entities.owner.host.message_classes_digest", cls.__name__.lower
         )
         await host_of(world, cls)
     for ref in (world.client.ref(Old, key) for key in "abcdefgh"):

@@ -15,7 +15,7 @@ from pydantic import AfterValidator, BaseModel, Field, field_validator, model_va
 from holon_actors import ConfigError, Request, flow, message
 from holon_actors.durable import CodecError, DurableEngine, Entity, StateUnreadable
 from holon_actors.durable.codec import values
-from holon_actors.durable.entities.states import STATE_BYTES_MAX, EntityType
+from holon_actors.durable.entities.state.codec import STATE_BYTES_MAX, EntityType
 from holon_actors.durable.rows import Name
 from tests.durable.bank import Account, Balance, action
 from tests.durable.kit import simulated

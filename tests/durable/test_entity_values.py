@@ -16,9 +16,11 @@ from pydantic import AfterValidator, BaseModel, Field, PrivateAttr, model_valida
 from holon_actors import ConfigError, message
 from holon_actors.durable import CodecError, Entity, EntityRef, StateUnreadable
 from holon_actors.durable.codec import values, wire_digest
-from holon_actors.durable.entities import effects, inbox, states
+from holon_actors.durable.entities import effects
+from holon_actors.durable.entities.owner import inbox
 from holon_actors.durable.entities.sends import digest_of
-from holon_actors.durable.entities.states import EntityType
+from holon_actors.durable.entities.state import codec
+from holon_actors.durable.entities.state.codec import EntityType
 from holon_actors.durable.rows import UsedId, pack, unpack
 from holon_actors.serving.errors import KeyReused
 from tests.durable.kit import simulated
@@ -337,7 +339,7 @@ def test_earlier_releases_and_operators_see_only_the_fields_of_a_state_with_a_sh
     shared, copied = (orders(latest=line, a=each)[1] for each in (line, [1]))
     assert unpack(shared)[3:] == unpack(copied)
     assert unpack(shared)[0] == unpack(copied)[0]
-    assert states.plain_state(shared) == states.plain_state(copied)
+    assert codec.plain_state(shared) == codec.plain_state(copied)
 
 
 def test_an_upgrade_that_renames_or_removes_a_field_keeps_shared_objects():
@@ -545,7 +547,7 @@ async def test_an_id_is_reused_if_a_private_attribute_or_an_error_differs(world,
 def test_a_state_without_room_for_its_paths_is_stored_with_a_warning(caplog, monkeypatch):
     line = [1]
     copied = orders(latest=line, a=[1])[1]
-    monkeypatch.setattr(states, "STATE_BYTES_MAX", len(copied))
+    monkeypatch.setattr(codec, "STATE_BYTES_MAX", len(copied))
     assert orders(latest=line, a=line)[1] == copied
     assert "twice" in caplog.text
 

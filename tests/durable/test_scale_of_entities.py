@@ -9,7 +9,7 @@ import weakref
 import pytest
 
 from holon_actors.durable import DurableEngine
-from holon_actors.durable.entities.states import EntityType
+from holon_actors.durable.entities.state.codec import EntityType
 from holon_actors.durable.rows.entity_layouts import EntityHead, Name
 from holon_actors.storage.store import ABSENT, Write
 from tests.durable.bank import Account, Balance, Deposit, Read, action, log_of

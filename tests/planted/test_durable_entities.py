@@ -5,12 +5,12 @@ from dataclasses import replace
 import pytest
 
 from holon_actors.durable import CodecError
-from holon_actors.durable.entities import asks, host
-from holon_actors.durable.entities.activation import Activation, CrashGuard
-from holon_actors.durable.entities.asks import Asks
-from holon_actors.durable.entities.commits import Commits
-from holon_actors.durable.entities.inbox import Inbox
-from holon_actors.durable.entities.write_buffer import WriteBuffer
+from holon_actors.durable.entities.owner import asks, host
+from holon_actors.durable.entities.owner.activation import Activation, CrashGuard
+from holon_actors.durable.entities.owner.asks import Asks
+from holon_actors.durable.entities.owner.commits import Commits
+from holon_actors.durable.entities.owner.inbox import Inbox
+from holon_actors.durable.entities.owner.write_buffer import WriteBuffer
 from holon_actors.durable.rows.entity_layouts import Stored, delivery
 from holon_actors.storage.store import ABSENT, Write
 from tests.durable.simulation.entities import takeovers
@@ -82,7 +82,7 @@ def test_a_poison_reminder_that_repeats_is_found(monkeypatch):
     def keep_interval(value, **changes):
         return value if "every_s" in changes else replace(value, **changes)
 
-    monkeypatch.setattr("holon_actors.durable.entities.inbox.replace", keep_interval)
+    monkeypatch.setattr("holon_actors.durable.entities.owner.inbox.replace", keep_interval)
     scenario = mutant(poison_messages, kinds=["periodic"])
     assert_found(scenario, AssertionError, "it has crashed", **OPTIONS)
 

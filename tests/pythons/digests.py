@@ -17,7 +17,7 @@ from holon_actors.distributed.client.input_digests import digests_of
 from holon_actors.durable import Entity
 from holon_actors.durable.codec import values
 from holon_actors.durable.codec.digests import value_digest
-from holon_actors.durable.entities.states import EntityType
+from holon_actors.durable.entities.state.codec import EntityType
 from holon_actors.flows.fingerprint import fingerprint_of
 
 Cents = NewType("Cents", int)

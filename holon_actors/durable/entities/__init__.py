@@ -9,10 +9,11 @@ if TYPE_CHECKING:
     from holon_actors.durable.entities.engine_part import Entities
     from holon_actors.durable.entities.entity import Entity, JobUpdate
     from holon_actors.durable.entities.histories import read_events
-    from holon_actors.durable.entities.host import EntityHost, types_of
-    from holon_actors.durable.entities.inbox import message_of
     from holon_actors.durable.entities.json_messages import JsonMessage
     from holon_actors.durable.entities.load_comparison import compare_with_load
+    from holon_actors.durable.entities.owner.host import EntityHost, types_of
+    from holon_actors.durable.entities.owner.inbox import message_of
+    from holon_actors.durable.entities.owner.write_buffer import WriteBuffer
     from holon_actors.durable.entities.placement import HostInfo, Hosts
     from holon_actors.durable.entities.refs import (
         ASK_TIMEOUT_S,
@@ -23,8 +24,7 @@ if TYPE_CHECKING:
     )
     from holon_actors.durable.entities.router import client_system
     from holon_actors.durable.entities.sends import start_send_of_task
-    from holon_actors.durable.entities.states import EntityType, allow_classes_of, plain_state
-    from holon_actors.durable.entities.write_buffer import WriteBuffer
+    from holon_actors.durable.entities.state.codec import EntityType, allow_classes_of, plain_state
 else:
     __getattr__, __dir__ = on_first_use(__name__)
 

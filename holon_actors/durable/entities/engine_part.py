@@ -17,7 +17,7 @@ from holon_actors.typed_values.setting_checks import check_integer
 
 if TYPE_CHECKING:
     from holon_actors.actors import ActorSystem
-    from holon_actors.durable.entities.host import EntityHost
+    from holon_actors.durable.entities.owner.host import EntityHost
     from holon_actors.durable.entities.router import Router
     from holon_actors.durable.host import JobRunner
 
@@ -30,7 +30,7 @@ class Entities:
     ) -> None:
         self.types = {}
         if classes != ():
-            from holon_actors.durable.entities.host import types_of  # noqa: PLC0415
+            from holon_actors.durable.entities.owner.host import types_of  # noqa: PLC0415
 
             self.types = types_of(classes)
         self.host: EntityHost | None = None
@@ -56,7 +56,7 @@ class Entities:
     async def start(self, runner: JobRunner, jobs: JobStore, system: ActorSystem) -> None:
         """Host the entities, if there are any. Call this before the lease is written."""
         if self.types:
-            from holon_actors.durable.entities.host import EntityHost  # noqa: PLC0415
+            from holon_actors.durable.entities.owner.host import EntityHost  # noqa: PLC0415
 
             self.host = EntityHost(
                 self._engine,

@@ -10,9 +10,9 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
-from holon_actors.durable.entities.attributes import digest_or_none
-from holon_actors.durable.entities.shared_objects import contents_of, other_names
-from holon_actors.durable.entities.states import EntityType
+from holon_actors.durable.entities.state.attributes import digest_or_none
+from holon_actors.durable.entities.state.codec import EntityType
+from holon_actors.durable.entities.state.shared_objects import contents_of, other_names
 from holon_actors.durable.errors import StateUnreadable
 
 _OUTDATED = (

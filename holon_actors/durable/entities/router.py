@@ -24,10 +24,8 @@ from holon_actors.actors import (
 )
 from holon_actors.durable.codec import load_error, values
 from holon_actors.durable.connection import POLL_S, StoreConnection
-from holon_actors.durable.entities.activation import Activation
 from holon_actors.durable.entities.effects import asking_entity
 from holon_actors.durable.entities.histories import read_events
-from holon_actors.durable.entities.host import EntityHost
 from holon_actors.durable.entities.messages import (
     MOVED,
     Activate,
@@ -36,11 +34,13 @@ from holon_actors.durable.entities.messages import (
     failed,
     sendable,
 )
+from holon_actors.durable.entities.owner.activation import Activation
+from holon_actors.durable.entities.owner.host import EntityHost
+from holon_actors.durable.entities.owner.used_ids import reused
 from holon_actors.durable.entities.placement import HostInfo, Hosts
 from holon_actors.durable.entities.refs import CallOptions, EntityEngine, load_with_refs
 from holon_actors.durable.entities.sends import RecentSends, SendMark, stored_message
-from holon_actors.durable.entities.states import EntityType
-from holon_actors.durable.entities.used_ids import reused
+from holon_actors.durable.entities.state.codec import EntityType
 from holon_actors.durable.entities.waits import ClosingWaits, Deadlines, RemoteCalls
 from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.rows import EntityHead, Lease, Name, Stored, UsedId, entity_layouts, keys

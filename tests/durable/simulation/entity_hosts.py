@@ -10,7 +10,8 @@ from unittest.mock import patch
 
 from holon_actors.durable import CodecError, PoisonMessage
 from holon_actors.durable.codec import load_error
-from holon_actors.durable.entities import asks, host, inbox, json_messages
+from holon_actors.durable.entities import json_messages
+from holon_actors.durable.entities.owner import asks, host, inbox
 from holon_actors.durable.rows.entity_layouts import DEAD_LETTERS, DeadLetter
 from tests.durable.simulation.books import Order
 from tests.durable.simulation.cluster import LEASE_S

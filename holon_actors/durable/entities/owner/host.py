@@ -25,7 +25,6 @@ from holon_actors.durable.connection import (
     StoreConnection,
 )
 from holon_actors.durable.entities import placement
-from holon_actors.durable.entities.activation import Activation, EntityActor, count_activation
 from holon_actors.durable.entities.entity import Entity
 from holon_actors.durable.entities.histories import delete_expired
 from holon_actors.durable.entities.messages import (
@@ -37,12 +36,13 @@ from holon_actors.durable.entities.messages import (
     failed,
     message_classes_digest,
 )
+from holon_actors.durable.entities.owner.activation import Activation, EntityActor, count_activation
+from holon_actors.durable.entities.owner.polling import EntityPoller
+from holon_actors.durable.entities.owner.turns import AfterTurn
+from holon_actors.durable.entities.owner.write_buffer import WriteBuffer
 from holon_actors.durable.entities.placement import Hosts, Wanted
-from holon_actors.durable.entities.polling import EntityPoller
 from holon_actors.durable.entities.refs import EntityEngine
-from holon_actors.durable.entities.states import EntityType, Loaded
-from holon_actors.durable.entities.turns import AfterTurn
-from holon_actors.durable.entities.write_buffer import WriteBuffer
+from holon_actors.durable.entities.state.codec import EntityType, Loaded
 from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.host import TimeSlice
 from holon_actors.durable.rows import EntityHead, Lease, Name, Reminder, keys, topics, unpack

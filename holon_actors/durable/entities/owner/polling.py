@@ -30,7 +30,7 @@ from holon_actors.serving.errors import KeyReused
 from holon_actors.storage.store import Row, Write
 
 if TYPE_CHECKING:
-    from holon_actors.durable.entities.host import EntityHost
+    from holon_actors.durable.entities.owner.host import EntityHost
 
 
 _ROWS = 256  # of each kind in one poll

@@ -13,7 +13,7 @@ from contextvars import Context
 from typing import Any, Protocol
 
 from holon_actors.durable.connection import SharedReads, StoreConnection
-from holon_actors.durable.entities.write_buffer import WriteBuffer
+from holon_actors.durable.entities.owner.write_buffer import WriteBuffer
 from holon_actors.durable.rows import keys
 from holon_actors.storage.store import Row
 

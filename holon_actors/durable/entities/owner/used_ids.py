@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Sequence
 
-from holon_actors.durable.entities.commits import Commits
+from holon_actors.durable.entities.owner.commits import Commits
 from holon_actors.durable.rows import UsedId
 from holon_actors.serving.errors import KeyReused
 from holon_actors.storage.store import Row

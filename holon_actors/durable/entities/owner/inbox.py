@@ -15,9 +15,9 @@ from holon_actors.durable.claiming import CRASHES_TO_ISOLATE, POISON_BLAMES
 from holon_actors.durable.codec import dump_error, error_text, values
 from holon_actors.durable.entities.entity import JobUpdate
 from holon_actors.durable.entities.json_messages import load_ask
-from holon_actors.durable.entities.turn_spans import TurnSpan
-from holon_actors.durable.entities.turns import Handled, TurnOutcome
-from holon_actors.durable.entities.used_ids import reused
+from holon_actors.durable.entities.owner.turn_spans import TurnSpan
+from holon_actors.durable.entities.owner.turns import Handled, TurnOutcome
+from holon_actors.durable.entities.owner.used_ids import reused
 from holon_actors.durable.errors import PoisonMessage
 from holon_actors.durable.rows import Reminder, SendId, Stored, UsedId, entity_layouts, keys
 from holon_actors.errors import Rejected
@@ -25,7 +25,7 @@ from holon_actors.flows.retrying import asked_backoff
 from holon_actors.storage.store import Row
 
 if TYPE_CHECKING:
-    from holon_actors.durable.entities.activation import Activation
+    from holon_actors.durable.entities.owner.activation import Activation
 
 
 PAGE = 64  # turns, after which the inbox is read again

@@ -20,7 +20,7 @@ from typing import Any, NamedTuple
 from holon_transports.errors import CodecError
 
 from holon_actors.durable.codec import choices_of, hints_by_field, hints_within, values
-from holon_actors.durable.entities.attributes import attributes_of
+from holon_actors.durable.entities.state.attributes import attributes_of
 
 Path = tuple[Any, ...]  # the name of a field, and the keys and positions within it
 

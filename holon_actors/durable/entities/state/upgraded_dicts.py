@@ -4,7 +4,7 @@ An upgrade gets plain dicts and returns plain dicts, so which stored object a di
 be inferred from identities. That is a guess. It stays because the manual promises its results and
 stored states depend on them, and it runs only after a deploy.
 
-This module and `stored_leaves.py` are frozen: add no further rule. An upgrade for which the guess
+This module and `revalidation.py` are frozen: add no further rule. An upgrade for which the guess
 is wrong can return objects instead of dicts. What is merely suspect is reported by
 `holon entities check`, and never by a running engine.
 """
@@ -18,14 +18,14 @@ from typing import Any, NamedTuple
 
 from holon_transports.codec.stored import record_of
 
-from holon_actors.durable.entities.attributes import attributes_of
-from holon_actors.durable.entities.shared_objects import DICTS
-from holon_actors.durable.entities.stored_leaves import (
+from holon_actors.durable.entities.state.attributes import attributes_of
+from holon_actors.durable.entities.state.revalidation import (
     are_equal,
     plain_of,
     stored_form,
     with_untouched,
 )
+from holon_actors.durable.entities.state.shared_objects import DICTS
 from holon_actors.typed_values.hint_checks import check_of
 
 Origin = tuple[Any, Any]  # a stored value without its classes and with them, or None twice

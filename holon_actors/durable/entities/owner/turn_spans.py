@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 from contextvars import copy_context
 from typing import Any, Literal
 
-from holon_actors.durable.entities.turns import Handled, TurnOutcome, Turns
+from holon_actors.durable.entities.owner.turns import Handled, TurnOutcome, Turns
 from holon_actors.durable.rows import Name
 from holon_actors.telemetry.tracer import Tracer, current_tracer
 from holon_actors.trace_context import TraceContext, current_trace

@@ -27,11 +27,11 @@ from typing import Any, Protocol
 from holon_actors.actors import HandlerCancelled, HandlerExited
 from holon_actors.durable.codec import values
 from holon_actors.durable.connection import StoreConnection, current_engine
-from holon_actors.durable.entities.attributes import AttributeValues
 from holon_actors.durable.entities.effects import Effects, current_turn
 from holon_actors.durable.entities.entity import Entity
 from holon_actors.durable.entities.refs import EntityEngine, allow_reply, bound_ref
-from holon_actors.durable.entities.states import STATE_BYTES_MAX, EntityType, Fields, Loaded
+from holon_actors.durable.entities.state.attributes import AttributeValues
+from holon_actors.durable.entities.state.codec import STATE_BYTES_MAX, EntityType, Fields, Loaded
 from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.rows import Name
 from holon_actors.flows.clock import store_clock

@@ -21,21 +21,21 @@ from holon_actors.actors.kernel.message import DeadLetterSuppression
 from holon_actors.durable.claiming import CRASHES_TO_ISOLATE, CrashedCode, Release
 from holon_actors.durable.codec import dump_error, error_text
 from holon_actors.durable.connection import BackgroundTasks
-from holon_actors.durable.entities.asks import Asks, Turn
-from holon_actors.durable.entities.commits import Commits
-from holon_actors.durable.entities.inbox import PAGE, CheckInbox, Inbox
 from holon_actors.durable.entities.messages import MOVED
+from holon_actors.durable.entities.owner.asks import Asks, Turn
+from holon_actors.durable.entities.owner.commits import Commits
+from holon_actors.durable.entities.owner.inbox import PAGE, CheckInbox, Inbox
+from holon_actors.durable.entities.owner.turns import Handled, Turns
+from holon_actors.durable.entities.owner.used_ids import UsedIds
+from holon_actors.durable.entities.owner.write_buffer import WriteBuffer
 from holon_actors.durable.entities.placement import Wanted
 from holon_actors.durable.entities.sends import OwnSends, Sent
-from holon_actors.durable.entities.states import EntityType, Loaded
-from holon_actors.durable.entities.turns import Handled, Turns
-from holon_actors.durable.entities.used_ids import UsedIds
-from holon_actors.durable.entities.write_buffer import WriteBuffer
+from holon_actors.durable.entities.state.codec import EntityType, Loaded
 from holon_actors.durable.rows import DeadLetter, EntityHead, Name, Stored, UsedId, id_rows
 from holon_actors.util.loops.asyncio_private import quiet_shield
 
 if TYPE_CHECKING:
-    from holon_actors.durable.entities.host import EntityHost
+    from holon_actors.durable.entities.owner.host import EntityHost
 
 
 _ASKING_S = 2.0

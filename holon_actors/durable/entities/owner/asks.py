@@ -15,15 +15,15 @@ from holon_actors.durable.claiming import CRASHES_TO_ISOLATE
 from holon_actors.durable.entities.effects import asking_entity
 from holon_actors.durable.entities.json_messages import load_ask
 from holon_actors.durable.entities.messages import MOVED, AskEntity, Reply, failed
-from holon_actors.durable.entities.turn_spans import TurnSpan
-from holon_actors.durable.entities.turns import Handled, TurnOutcome
-from holon_actors.durable.entities.used_ids import reused
+from holon_actors.durable.entities.owner.turn_spans import TurnSpan
+from holon_actors.durable.entities.owner.turns import Handled, TurnOutcome
+from holon_actors.durable.entities.owner.used_ids import reused
 from holon_actors.durable.errors import PoisonMessage
 from holon_actors.durable.rows import SendId, Stored, UsedId, entity_layouts, keys, pack, unpack
 from holon_actors.storage.store import Snapshot
 
 if TYPE_CHECKING:
-    from holon_actors.durable.entities.activation import Activation
+    from holon_actors.durable.entities.owner.activation import Activation
 
 
 T = TypeVar("T")

@@ -45,12 +45,11 @@ from holon_actors.durable.codec import (
     names_in,
     values,
 )
-from holon_actors.durable.entities import shared_objects
-from holon_actors.durable.entities.attributes import Attributes
 from holon_actors.durable.entities.entity import Entity
-from holon_actors.durable.entities.origins import Origins, lost_field, parts_of, with_dict_classes
 from holon_actors.durable.entities.refs import allow_reply
-from holon_actors.durable.entities.stored_leaves import (
+from holon_actors.durable.entities.state import shared_objects
+from holon_actors.durable.entities.state.attributes import Attributes
+from holon_actors.durable.entities.state.revalidation import (
     INLINE,
     Forms,
     Restorer,
@@ -61,6 +60,12 @@ from holon_actors.durable.entities.stored_leaves import (
     plain_of,
     stored_form,
     with_untouched,
+)
+from holon_actors.durable.entities.state.upgraded_dicts import (
+    Origins,
+    lost_field,
+    parts_of,
+    with_dict_classes,
 )
 from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.rows import Name, pack, unpack

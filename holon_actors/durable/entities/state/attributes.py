@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 from holon_transports.errors import CodecError
 
 from holon_actors.durable.codec import value_digest, wire_digest
-from holon_actors.durable.entities.shared_objects import Contents, contents_of
+from holon_actors.durable.entities.state.shared_objects import Contents, contents_of
 
 
 class Attribute(NamedTuple):

@@ -1,0 +1,1 @@
+"""The engine that owns an entity: it activates it, runs its turns and commits their effects."""

@@ -1,0 +1,1 @@
+"""How an entity's state is stored, loaded and upgraded."""
