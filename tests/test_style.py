@@ -169,7 +169,7 @@ BANNED = {
 SIMULATED = {"actors", "runtime", "distributed", "durable"}
 # Worker processes and the clusters of others are outside any simulation.
 OUTSIDE = {
-    "runtime/_worker_main.py",
+    "runtime/processes/worker_main.py",
     "distributed/backends/batch_task.py",
     "distributed/backends/dask_cluster.py",
     "distributed/backends/ray_cluster.py",
@@ -183,7 +183,7 @@ OUTSIDE = {
     "durable/testing/driver.py",
     "durable/testing/engine.py",
     "runtime/threads.py",  # it waits for real threads
-    "runtime/worker_slot.py",  # it relates the store's clock to that of a real process
+    "runtime/processes/worker_slot.py",  # it relates the store's clock to that of a real process
 }
 
 

@@ -296,7 +296,7 @@ class DurableEngine(ScheduleClient):
         from holon_actors.durable.host import JobRunner, StagedWatcher
         from holon_actors.durable.metrics import EngineMetrics
         from holon_actors.runtime import Engine
-        from holon_actors.runtime.flow_spans import offer_for_tracing
+        from holon_actors.runtime.monitoring.flow_spans import offer_for_tracing
 
         if self._is_redirected:
             return

@@ -40,7 +40,7 @@ from holon_actors.flows.stages import is_durable
 from holon_actors.jobs import FINISHED, JobNotFound, JobTimeout
 from holon_actors.runtime import Engine
 from holon_actors.runtime.execution import level_of
-from holon_actors.runtime.flow_spans import tracer_of
+from holon_actors.runtime.monitoring.flow_spans import tracer_of
 from holon_actors.runtime.outcomes import error_of_run
 from holon_actors.serving import errors
 from holon_actors.serving.call import Answer, Call, Code, answer_to_error

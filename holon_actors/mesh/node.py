@@ -380,7 +380,7 @@ def _node_of_flow() -> Node | None:
 
 
 def _why_no_node() -> str:
-    if any("holon_actors.runtime._worker_main" in word for word in sys.orig_argv):
+    if any("holon_actors.runtime.processes.worker_main" in word for word in sys.orig_argv):
         return (
             'does not work with isolation="process", because the node is in another process: make'
             ' the call in a stage without it, or use isolation="thread"'

@@ -33,18 +33,18 @@ from holon_actors.flows.meta import ISOLATIONS
 from holon_actors.flows.resource_set import ResourceSet
 from holon_actors.flows.resources import Resources, checked_resources
 from holon_actors.runtime import preparation
-from holon_actors.runtime.call_log import CallLog
 from holon_actors.runtime.engine_actors import EngineSupervisor
 from holon_actors.runtime.engine_state import EngineState
 from holon_actors.runtime.errors import EngineClosed, WrongIsolation, WrongThread
 from holon_actors.runtime.execution import Execution, PriorityLevel
-from holon_actors.runtime.flow_spans import offer_for_tracing
-from holon_actors.runtime.flow_watch import FlowWatch
-from holon_actors.runtime.isolation import IsolationResolver
-from holon_actors.runtime.metrics import read_engine
+from holon_actors.runtime.isolation.resolver import IsolationResolver
+from holon_actors.runtime.monitoring.call_log import CallLog
+from holon_actors.runtime.monitoring.flow_spans import offer_for_tracing
+from holon_actors.runtime.monitoring.flow_watch import FlowWatch
+from holon_actors.runtime.monitoring.metrics import read_engine
 from holon_actors.runtime.nesting import current_execution
 from holon_actors.runtime.planner import Planner, SlotLease
-from holon_actors.runtime.process_pool import ProcessSettings
+from holon_actors.runtime.processes.process_pool import ProcessSettings
 from holon_actors.runtime.rate_limit import RateLimit, TokenBucket
 from holon_actors.runtime.recovery import ErrorRecovery
 from holon_actors.runtime.resources import AdmissionCheck, ResourceLimits, probe_of

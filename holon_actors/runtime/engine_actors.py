@@ -26,8 +26,8 @@ from holon_actors.flows.durations import Duration
 from holon_actors.runtime.engine_state import EngineState
 from holon_actors.runtime.errors import ExecutionCancelled
 from holon_actors.runtime.executor import Executor
-from holon_actors.runtime.flow_watch import FlowWatch
 from holon_actors.runtime.messages import AddExecutors, RemoveExecutor, RunLease, Wake
+from holon_actors.runtime.monitoring.flow_watch import FlowWatch
 from holon_actors.runtime.planner import SLICE_S
 from holon_actors.runtime.stats import EngineStats
 from holon_actors.util.wire_names import wire_named

@@ -14,16 +14,16 @@ from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar
 from holon_actors.actors import ActorRef
 from holon_actors.runtime.errors import ExecutorCrashed
 from holon_actors.runtime.execution import Execution
+from holon_actors.runtime.isolation.offloading import Offloader
 from holon_actors.runtime.messages import AnyLease, Wake
-from holon_actors.runtime.offloading import Offloader
-from holon_actors.runtime.process_pool import FlowCodes, ProcessPools, ProcessSettings
+from holon_actors.runtime.processes.process_pool import FlowCodes, ProcessPools, ProcessSettings
 from holon_actors.runtime.resources import AdmissionCheck, ResourceLimits
 from holon_actors.runtime.threads import Completions, ExitingThreads, WorkerThread
 from holon_actors.runtime.workload import Workload
 from holon_actors.util.loops.loop_clock import precise_clock
 
 if TYPE_CHECKING:
-    from holon_actors.runtime.worker_slot import WorkerSlot
+    from holon_actors.runtime.processes.worker_slot import WorkerSlot
 
 
 E = TypeVar("E", bound=Hashable)
@@ -161,7 +161,7 @@ class EngineState:
             self.scheduler.tell(_WAKE)
 
     def _new_worker_slot(self) -> WorkerSlot:
-        from holon_actors.runtime.worker_slot import WorkerSlot  # noqa: PLC0415  # slow to import
+        from holon_actors.runtime.processes.worker_slot import WorkerSlot  # noqa: PLC0415  # slow to import
 
         return WorkerSlot(self)
 

@@ -27,7 +27,7 @@ from holon_actors.util.interrupts import is_from_user
 if TYPE_CHECKING:
     from holon_actors.flows import Flow
     from holon_actors.flows.read_once.readers import Readers
-    from holon_actors.runtime.isolation import Placement
+    from holon_actors.runtime.isolation.resolver import Placement
     from holon_actors.runtime.planner import ExecutionLimits, Permit, SlotLease
     from holon_actors.runtime.workload import Workload
 

@@ -23,8 +23,8 @@ from holon_actors.util.interrupts import is_from_user
 
 if TYPE_CHECKING:
     from holon_actors.runtime.engine_state import EngineState
-    from holon_actors.runtime.process_pool import ProcessPool
-    from holon_actors.runtime.worker_slot import WorkerSlot
+    from holon_actors.runtime.processes.process_pool import ProcessPool
+    from holon_actors.runtime.processes.worker_slot import WorkerSlot
 
 
 _STOPPED = "it was stopped"  # why an execution has lost its executor

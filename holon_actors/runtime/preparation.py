@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.flows.errors import ResourceError
 from holon_actors.flows.stages import Limit
-from holon_actors.runtime.process_stage import Stage
+from holon_actors.runtime.processes.process_stage import Stage
 
 if TYPE_CHECKING:
     from holon_actors.runtime.engine_state import EngineState
-    from holon_actors.runtime.isolation import Placement
-    from holon_actors.runtime.worker_slot import WorkerSlot
+    from holon_actors.runtime.isolation.resolver import Placement
+    from holon_actors.runtime.processes.worker_slot import WorkerSlot
 
 
 _log = logging.getLogger("holon_actors.resources")

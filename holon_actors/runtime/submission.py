@@ -27,8 +27,8 @@ from holon_actors.runtime.execution import (
     level_of,
     perform,
 )
-from holon_actors.runtime.flow_spans import trace_execution
 from holon_actors.runtime.messages import AnyLease, RunLease
+from holon_actors.runtime.monitoring.flow_spans import trace_execution
 from holon_actors.runtime.nesting import (
     current_execution,
     inherit,
@@ -45,7 +45,7 @@ from holon_actors.util.loops.eager_tasks import steps_in
 if TYPE_CHECKING:
     from holon_actors.runtime.engine import Engine
     from holon_actors.runtime.engine_state import EngineState
-    from holon_actors.runtime.isolation import Placement
+    from holon_actors.runtime.isolation.resolver import Placement
 
 
 T = TypeVar("T")

@@ -141,7 +141,7 @@ class Trace:
 
         Raises `MissingExtra` if OpenTelemetry is not installed.
         """
-        from holon_actors.runtime._opentelemetry import export  # noqa: PLC0415  # optional
+        from holon_actors.runtime.monitoring.opentelemetry import export  # noqa: PLC0415  # optional
 
         export(self, tracer)
 

@@ -26,9 +26,9 @@ from holon_actors.flows.function_calls import internal
 from holon_actors.flows.running import Origin, current_origin
 from holon_actors.flows.schema import ExternalInput, note_item_flow
 from holon_actors.interprocess.error_parts import pack_error, type_name, unpack_error
-from holon_actors.runtime.call_log import BatchResult
 from holon_actors.runtime.errors import RemoteFlowError
-from holon_actors.runtime.isolation import Placement
+from holon_actors.runtime.isolation.resolver import Placement
+from holon_actors.runtime.monitoring.call_log import BatchResult
 from holon_actors.runtime.outcomes import (
     CallOutcome,
     error_of_run,

@@ -26,8 +26,8 @@ from holon_actors.flows.named_texts import read_named_texts
 from holon_actors.flows.schema import ExternalInput, prepare_input
 from holon_actors.flows.stages import is_durable
 from holon_actors.runtime import Engine, EngineClosed, EngineOverloaded, Execution, WrongIsolation
-from holon_actors.runtime.flow_spans import follow_call, tracer_of
-from holon_actors.runtime.isolation import Placement
+from holon_actors.runtime.isolation.resolver import Placement
+from holon_actors.runtime.monitoring.flow_spans import follow_call, tracer_of
 from holon_actors.runtime.nesting import retried_elsewhere
 from holon_actors.runtime.outcomes import is_stop_request
 from holon_actors.runtime.streaming import submit_stream

@@ -18,7 +18,7 @@ from holon_actors.durable.codec import OutputCodec, values
 from holon_actors.durable.entities.state.codec import EntityType, plain_state
 from holon_actors.durable.rows import Name, pack, unpack
 from holon_actors.mesh.plain_results import without_classes
-from holon_actors.runtime.call_log import input_text
+from holon_actors.runtime.monitoring.call_log import input_text
 from holon_actors.typed_values.result_encoder import ResultEncoder
 from holon_actors.typed_values.to_json import dump_json
 from tests.durable.kit import simulated

@@ -14,7 +14,7 @@ from holon_actors.distributed.coordinator import coordinator as coordinator
 from holon_actors.durable import metrics as durable
 from holon_actors.integrations.consuming import metrics as consumers
 from holon_actors.mesh import metrics as mesh
-from holon_actors.runtime import metrics as engine
+from holon_actors.runtime.monitoring import metrics as engine
 from holon_actors.serving import metrics as flows
 from holon_actors.telemetry import store_losses
 from holon_actors.telemetry.metric_values import Metric

@@ -10,8 +10,8 @@ import pytest
 from holon_actors import flows
 from holon_actors.runtime import Engine
 from holon_actors.runtime.engine_actors import WatchFlows
-from holon_actors.runtime.flow_watch import IDLE_S, FlowWatch
-from holon_actors.runtime.node_timings import Timing
+from holon_actors.runtime.monitoring.flow_watch import IDLE_S, FlowWatch
+from holon_actors.runtime.monitoring.node_timings import Timing
 from tests.runtime.sample_flows import echo, fail
 
 

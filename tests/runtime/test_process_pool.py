@@ -6,9 +6,9 @@ import threading
 import pytest
 
 from holon_actors.flows import flow
-from holon_actors.runtime import process_pool
 from holon_actors.runtime.errors import UnpicklableFlow
-from holon_actors.runtime.process_pool import FlowCodes, KnownFlows
+from holon_actors.runtime.processes import process_pool
+from holon_actors.runtime.processes.process_pool import FlowCodes, KnownFlows
 from tests.runtime.sample_flows import add
 
 

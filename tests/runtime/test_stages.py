@@ -106,7 +106,7 @@ async def test_branches_run_concurrently_in_one_slot_and_keep_their_order(
 async def test_an_async_map_does_not_start_a_process_for_each_item(
     concurrency, processes, tmp_path, monkeypatch
 ):
-    monkeypatch.setattr("holon_actors.runtime.staging.processes_at_once", lambda: 2)
+    monkeypatch.setattr("holon_actors.runtime.isolation.staging.processes_at_once", lambda: 2)
     pid = flow(lambda _: meet(tmp_path, processes) or os.getpid(), isolation="process")
     async with Engine() as engine:
         pids = await engine.execute((visit_async() | pid).map(concurrency), [[]] * 20)

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from holon_actors.runtime._worker_codec import PickledValue, is_plain, pack, unpack
+from holon_actors.runtime.processes.worker_codec import PickledValue, is_plain, pack, unpack
 from tests.runtime.sample_flows import Point
 from tests.support.soak import runs
 

@@ -11,10 +11,11 @@ from pathlib import Path
 import psutil
 import pytest
 
-from holon_actors.runtime import WorkerStartError, worker_process
-from holon_actors.runtime._worker_codec import WorkerRequest
-from holon_actors.runtime.process_pool import FlowCodes
-from holon_actors.runtime.worker_process import WorkerDied, WorkerProcess
+from holon_actors.runtime import WorkerStartError
+from holon_actors.runtime.processes import worker_process
+from holon_actors.runtime.processes.process_pool import FlowCodes
+from holon_actors.runtime.processes.worker_codec import WorkerRequest
+from holon_actors.runtime.processes.worker_process import WorkerDied, WorkerProcess
 from tests.runtime.sample_flows import add, sleep_forever
 
 pytestmark = pytest.mark.system
@@ -110,7 +111,7 @@ def test_no_worker_outlives_an_engine_that_is_killed(tmp_path: Path) -> None:
 def test_a_worker_imports_little() -> None:
     heavy = "asyncio", "pydantic", "psutil", "rich", "click", "zmq", "holon_actors.runtime.engine"
     program = (
-        "import sys, holon_actors.runtime._worker_main;"
+        "import sys, holon_actors.runtime.processes.worker_main;"
         f"print([name for name in {heavy!r} if name in sys.modules])"
     )
     shown = subprocess.run(

@@ -141,7 +141,7 @@ async def exported_traces(
     if options.traces is None and not any(name.startswith("OTEL_") for name in os.environ):
         yield lambda systems: None
         return
-    from holon_actors.runtime.flow_spans import system_recorder  # noqa: PLC0415  # slow to import
+    from holon_actors.runtime.monitoring.flow_spans import system_recorder  # noqa: PLC0415  # slow to import
 
     traces = _ServerTraces(options)
     token = system_recorder.set(traces.add)

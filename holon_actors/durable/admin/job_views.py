@@ -32,7 +32,7 @@ from holon_actors.durable.rows import (
     unpack,
 )
 from holon_actors.jobs import FINISHED, STATUSES
-from holon_actors.runtime.call_log import input_text
+from holon_actors.runtime.monitoring.call_log import input_text
 from holon_actors.storage.store import Range, Row
 
 # The statuses that each filter lets pass.

@@ -61,7 +61,7 @@ from holon_actors.flows import Flow
 from holon_actors.flows.running import current_step
 from holon_actors.jobs import FINISHED
 from holon_actors.runtime import Engine
-from holon_actors.runtime.flow_spans import tracer_of
+from holon_actors.runtime.monitoring.flow_spans import tracer_of
 from holon_actors.storage.store import Range, Row, Write
 from holon_actors.util.loops.asyncio_private import quiet_shield
 

@@ -39,8 +39,8 @@ from holon_actors.runtime.errors import (
     WorkerStartError,
 )
 from holon_actors.runtime.execution import Execution
+from holon_actors.runtime.processes.worker_process import WorkerDied
 from holon_actors.runtime.submission import submit_valid
-from holon_actors.runtime.worker_process import WorkerDied
 from holon_actors.serving.errors import OutcomeUnknown
 
 _NO_WORK = ("timeout", "loop")

@@ -26,7 +26,7 @@ from holon_actors.flows.inputs import AS_IT_IS, NO_INPUT, CallArguments, Paramet
 from holon_actors.flows.shape import entry_of
 from holon_actors.runtime import Engine, WrongIsolation
 from holon_actors.runtime.execution import Execution
-from holon_actors.runtime.isolation import Placement
+from holon_actors.runtime.isolation.resolver import Placement
 from holon_actors.runtime.submission import submit_valid
 
 T = TypeVar("T")

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from holon_actors.runtime.call_log import INTERVAL_S, INTERVALS, CallCounts
+from holon_actors.runtime.monitoring.call_log import INTERVAL_S, INTERVALS, CallCounts
 
 _POINTS = 60  # The most points in a chart.
 _POINTS_MIN = 15

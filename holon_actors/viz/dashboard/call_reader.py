@@ -15,8 +15,8 @@ from typing import Any
 
 from holon_actors.actors.admin import AskActor, FindActors
 from holon_actors.errors import HolonError
-from holon_actors.runtime.call_log import INTERVAL_S, INTERVALS
 from holon_actors.runtime.engine_actors import ReadCalls, WatchFlows
+from holon_actors.runtime.monitoring.call_log import INTERVAL_S, INTERVALS
 from holon_actors.viz.dashboard.call_history import EngineHistory
 from holon_actors.viz.dashboard.parts import KINDS
 from holon_actors.viz.dashboard.routes import Source

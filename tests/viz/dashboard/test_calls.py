@@ -17,9 +17,9 @@ from holon_actors.actors.admin import AskActor
 from holon_actors.distributed import Coordinator, Worker
 from holon_actors.durable import DurableEngine
 from holon_actors.errors import HolonError
-from holon_actors.runtime.call_log import CallCounts
 from holon_actors.runtime.engine_actors import WatchFlows
-from holon_actors.runtime.node_timings import SPANS_MAX
+from holon_actors.runtime.monitoring.call_log import CallCounts
+from holon_actors.runtime.monitoring.node_timings import SPANS_MAX
 from holon_actors.viz.dashboard.call_history import alerts_of
 from holon_actors.viz.dashboard.call_reader import CallReader
 from holon_actors.viz.dashboard.call_routes import CallRoutes

@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from holon_actors.flows.job_output import Retries, current_retries
 from holon_actors.flows.running import earlier_attempts
-from holon_actors.runtime._worker_codec import is_plain
+from holon_actors.runtime.processes.worker_codec import is_plain
 
 if TYPE_CHECKING:
     import asyncio

@@ -36,12 +36,12 @@ class WorkerRequest(NamedTuple):
     trace: tuple[str, str, str, str, int] | None = None  # of the flow, see `Trace._parts`
     action: str = "run"  # or "prepare": only open the flow's resources; or "close": close all
     caller: str | None = None  # the identity
-    overrides: tuple[tuple[Any, ...], ...] = ()  # of resources; see `_worker_resources`
+    overrides: tuple[tuple[Any, ...], ...] = ()  # of resources; see `worker_resources`
     origin: tuple[Any, ...] | None = None  # the fields of an `Origin`
     output: int = 0  # see `LogReceiver.direct_to`
     step: tuple[Any, ...] | None = None  # the fields of a `StepInfo`
     earlier_attempts: int = 0
-    is_served: bool = False  # the engine is that of a server; see `_worker_signals`
+    is_served: bool = False  # the engine is that of a server; see `worker_signals`
     job: tuple[int, int, bytes] | None = None  # see `OutputReceiver.direct_to`
     django: dict[str, Any] | None = None  # with `flow`: see `databases_for_workers`
 

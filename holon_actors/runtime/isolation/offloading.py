@@ -25,16 +25,20 @@ from holon_actors.flows.stages import Limit, StageCancelled, waiting_for
 from holon_actors.flows.stopping import Stop, main_task, raise_if_stopped, stops
 from holon_actors.runtime.errors import EngineClosed
 from holon_actors.runtime.execution import AttemptOutcome, Execution
+from holon_actors.runtime.isolation.offload_threads import (
+    CancelScope,
+    OffloadThreads,
+    current_scope,
+)
 from holon_actors.runtime.nesting import current_execution, held_permits
-from holon_actors.runtime.offload_threads import CancelScope, OffloadThreads, current_scope
 from holon_actors.runtime.planner import Permit
-from holon_actors.runtime.process_stage import ProcessCall, Stage
+from holon_actors.runtime.processes.process_stage import ProcessCall, Stage
 from holon_actors.util.interrupts import is_from_user
 from holon_actors.util.loops.asyncio_private import quiet_shield
 from holon_actors.util.user_errors import attempt
 
 if TYPE_CHECKING:
-    from holon_actors.runtime.process_pool import ProcessPools
+    from holon_actors.runtime.processes.process_pool import ProcessPools
     from holon_actors.runtime.threads import ExitingThreads
     from holon_actors.runtime.workload import Workload
 

@@ -27,19 +27,19 @@ from holon_actors.interprocess.log_records import Levels, LogSender
 from holon_actors.interprocess.pinned_sources import pin_sources
 from holon_actors.interprocess.processes import FrameReader, end_with_parent, flush_output, framed
 from holon_actors.interprocess.task_output import current_output
-from holon_actors.runtime._worker_codec import (
+from holon_actors.runtime.processes.worker_codec import (
     FlowWithResources,
     WorkerReply,
     WorkerRequest,
     pack,
     unpack,
 )
-from holon_actors.runtime._worker_signals import TermHandler, Terminated
+from holon_actors.runtime.processes.worker_signals import TermHandler, Terminated
 from holon_actors.util.interrupts import EXITS
 from holon_actors.util.user_errors import error_text
 
 if TYPE_CHECKING:
-    from holon_actors.runtime._worker_resources import WorkerResources
+    from holon_actors.runtime.processes.worker_resources import WorkerResources
 
 try:
     import resource
@@ -139,7 +139,7 @@ class _Worker:
         if request.forget is not None:
             self._flows.pop(request.forget, None)
         if self._resources is None:
-            from holon_actors.runtime._worker_resources import WorkerResources  # noqa: PLC0415
+            from holon_actors.runtime.processes.worker_resources import WorkerResources  # noqa: PLC0415
 
             self._resources = WorkerResources(self._finish)
         resources = self._resources
@@ -197,7 +197,7 @@ class _Worker:
                     self._set_up_django(request.django)
                 self._flows[request.flow_key] = pickle.loads(request.flow)  # noqa: S301  # see processes.py
         flow = self._flows[request.flow_key]
-        if type(flow) is tuple:  # with what plain pickle has to find; see `_main_script`
+        if type(flow) is tuple:  # with what plain pickle has to find; see `main_script`
             flow, names = flow
             vars(sys.modules["__main__"]).update(names)
         return flow if type(flow) is FlowWithResources else ((), flow)
@@ -227,7 +227,7 @@ class _Worker:
             and not request.traced
         ):
             return self._finish(calls.thread_work(flow.apply, value))
-        from holon_actors.runtime._worker_extras import surrounded  # noqa: PLC0415  # rarely needed
+        from holon_actors.runtime.processes.worker_extras import surrounded  # noqa: PLC0415  # rarely needed
 
         with surrounded(request, flow, spans, time.monotonic, self._logs.send) as call:
             return self._finish(calls.thread_work(call, value))

@@ -15,14 +15,14 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.flows import Flow
 from holon_actors.flows.resources import Resource
-from holon_actors.runtime._main_script import dumps_flow
-from holon_actors.runtime._worker_codec import FlowWithResources
 from holon_actors.runtime.errors import UnpicklableFlow
-from holon_actors.runtime.process_stage import Stage
+from holon_actors.runtime.processes.main_script import dumps_flow
+from holon_actors.runtime.processes.process_stage import Stage
+from holon_actors.runtime.processes.worker_codec import FlowWithResources
 
 if TYPE_CHECKING:
     from holon_actors.flows.stages import Limit
-    from holon_actors.runtime.worker_slot import WorkerSlot
+    from holon_actors.runtime.processes.worker_slot import WorkerSlot
 
 
 _REMEMBERED = 256

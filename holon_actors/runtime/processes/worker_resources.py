@@ -17,7 +17,7 @@ from holon_actors.runtime.workload import CommonResources
 from holon_actors.util.retry_log import cause_of
 
 if TYPE_CHECKING:
-    from holon_actors.runtime.process_stage import Stage
+    from holon_actors.runtime.processes.process_stage import Stage
 
 
 # The token, the pickled resource, and the pickled value or the reason why there is none.
@@ -45,7 +45,7 @@ def _value(override: Override) -> bytes | str:
 
 
 def _dumps(value: Any) -> bytes:
-    from holon_actors.runtime._main_script import dumps_value  # noqa: PLC0415  # slow to import
+    from holon_actors.runtime.processes.main_script import dumps_value  # noqa: PLC0415  # slow to import
 
     return dumps_value(with_places(value))
 

@@ -22,15 +22,15 @@ from holon_actors.flows.stages import Limit, summary_of
 from holon_actors.flows.steps import as_in_thread
 from holon_actors.flows.wiring import rooted
 from holon_actors.runtime.errors import WrongIsolation
+from holon_actors.runtime.isolation.offload_threads import CancelScope, current_scope
 from holon_actors.runtime.nesting import current_execution
-from holon_actors.runtime.offload_threads import CancelScope, current_scope
 from holon_actors.runtime.planner import ExecutionLimits, Pace
-from holon_actors.runtime.process_stage import Stage, place_of_whole
+from holon_actors.runtime.processes.process_stage import Stage, place_of_whole
 from holon_actors.typed_values.setting_checks import check_one_of
 
 if TYPE_CHECKING:
     from holon_actors.flows.resources import Resource
-    from holon_actors.runtime.offloading import Call, Offloader
+    from holon_actors.runtime.isolation.offloading import Call, Offloader
 
 
 AnyFlow = Flow[Any, Any]
@@ -161,7 +161,7 @@ class IsolationResolver:
         self, flow: AnyFlow, isolation: str, streams: bool, sync_in_threads: bool
     ) -> Placement:
         # Imported here, as a program that runs single functions does not need the combinators.
-        from holon_actors.runtime import staging  # noqa: PLC0415
+        from holon_actors.runtime.isolation import staging  # noqa: PLC0415
 
         summary = summary_of(flow)
         # A generator runs while its items are read, after its own stage has returned.

@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.flows import FlowGraph
-from holon_actors.runtime.node_timings import NODES_MAX, NodeTimings, Sampler, Timing
+from holon_actors.runtime.monitoring.node_timings import NODES_MAX, NodeTimings, Sampler, Timing
 
 if TYPE_CHECKING:
     from holon_actors.flows import Flow

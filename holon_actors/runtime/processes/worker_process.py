@@ -1,5 +1,5 @@
 """Starts a worker process, sends it requests and ends it. The program that runs there is
-`_worker_main.py`.
+`worker_main.py`.
 
 The process leads its own session. A Ctrl-C at the terminal therefore reaches only the engine, and a
 signal to the process group also ends the processes that a flow has started. Standard output and
@@ -26,10 +26,10 @@ from holon_actors.interprocess.log_records import LevelWatch, LogReceiver
 from holon_actors.interprocess.pinned_sources import KEPT_SOURCES
 from holon_actors.interprocess.processes import FrameReader, framed, import_path
 from holon_actors.interprocess.task_output import Output
-from holon_actors.runtime._worker_codec import WorkerReply, WorkerRequest
 from holon_actors.runtime.errors import WorkerStartError
-from holon_actors.runtime.process_pool import KnownFlows
-from holon_actors.runtime.worker_output import OutputReceiver
+from holon_actors.runtime.processes.process_pool import KnownFlows
+from holon_actors.runtime.processes.worker_codec import WorkerReply, WorkerRequest
+from holon_actors.runtime.processes.worker_output import OutputReceiver
 from holon_actors.util.loops.asyncio_private import quiet_shield
 
 _LOOK_S = 0.1  # between two looks at a process that the kernel does not report
@@ -38,7 +38,7 @@ _LOOK_S = 0.1  # between two looks at a process that the kernel does not report
 # the rest of sys.path.
 _BOOT = (
     "import sys; sys.path.insert(0, sys.argv.pop());"
-    "from holon_actors.runtime._worker_main import main; main()"
+    "from holon_actors.runtime.processes.worker_main import main; main()"
 )
 _ROOT = str(Path(__file__).resolve().parents[2])
 _READ_BYTES = 1 << 18

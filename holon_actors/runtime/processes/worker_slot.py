@@ -32,16 +32,6 @@ from holon_actors.interprocess.context_parts import packed_variables
 from holon_actors.interprocess.error_parts import unpack_error
 from holon_actors.interprocess.module_places import with_places
 from holon_actors.interprocess.task_output import current_output
-from holon_actors.runtime._main_script import ADVICE, dumps_value
-from holon_actors.runtime._worker_codec import (
-    CLOSE,
-    WorkerReply,
-    WorkerRequest,
-    is_plain,
-    pickled,
-    unpack,
-)
-from holon_actors.runtime._worker_resources import packed_overrides
 from holon_actors.runtime.django_calls import databases_for_workers
 from holon_actors.runtime.errors import (
     CpuTimeExceeded,
@@ -55,10 +45,20 @@ from holon_actors.runtime.errors import (
     WorkerCrashed,
 )
 from holon_actors.runtime.execution import AttemptOutcome, Execution
-from holon_actors.runtime.node_timings import NodeTimings
-from holon_actors.runtime.process_pool import FlowCodes
-from holon_actors.runtime.process_stage import ProcessCall, Stage
-from holon_actors.runtime.worker_process import WorkerDied, WorkerProcess
+from holon_actors.runtime.monitoring.node_timings import NodeTimings
+from holon_actors.runtime.processes.main_script import ADVICE, dumps_value
+from holon_actors.runtime.processes.process_pool import FlowCodes
+from holon_actors.runtime.processes.process_stage import ProcessCall, Stage
+from holon_actors.runtime.processes.worker_codec import (
+    CLOSE,
+    WorkerReply,
+    WorkerRequest,
+    is_plain,
+    pickled,
+    unpack,
+)
+from holon_actors.runtime.processes.worker_process import WorkerDied, WorkerProcess
+from holon_actors.runtime.processes.worker_resources import packed_overrides
 from holon_actors.util.libraries import has_django
 from holon_actors.util.user_errors import add_note
 

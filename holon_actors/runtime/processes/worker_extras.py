@@ -13,9 +13,9 @@ from holon_actors.flows import running
 from holon_actors.flows.job_output import current_sink
 from holon_actors.flows.stopping import Stop, raise_if_stopped
 from holon_actors.interprocess.context_parts import set_variables
-from holon_actors.runtime._worker_codec import WorkerRequest
 from holon_actors.runtime.nesting import inherited_deadline
-from holon_actors.runtime.worker_output import OutputSender
+from holon_actors.runtime.processes.worker_codec import WorkerRequest
+from holon_actors.runtime.processes.worker_output import OutputSender
 from holon_actors.trace_context import TraceContext
 
 
@@ -61,7 +61,7 @@ def surrounded(
         before = active_probe.get()
         stack.callback(active_probe.set, before)
         if request.summed:
-            from holon_actors.runtime.node_timings import NodeTimings  # noqa: PLC0415
+            from holon_actors.runtime.monitoring.node_timings import NodeTimings  # noqa: PLC0415
 
             timings = NodeTimings(flow.meta.name, {})
             trace: Trace = timings

@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Any, Self
 from holon_actors.flows.errors import failure_path
 from holon_actors.flows.inputs import NO_INPUT, CallArguments
 from holon_actors.flows.schema import ExternalInput, masked_input, masked_items
-from holon_actors.runtime.node_timings import SPANS_MAX, NodeTimings, Sampler
+from holon_actors.runtime.monitoring.node_timings import SPANS_MAX, NodeTimings, Sampler
 from holon_actors.runtime.outcomes import is_rejection
 from holon_actors.runtime.trace import Span, Trace
 from holon_actors.util.values.hidden_fields import shown_fields
@@ -32,7 +32,7 @@ from holon_actors.util.values.secret_errors import without_secrets
 
 if TYPE_CHECKING:
     from holon_actors.runtime.execution import Execution
-    from holon_actors.runtime.flow_watch import FlowWatch
+    from holon_actors.runtime.monitoring.flow_watch import FlowWatch
 
 
 INTERVAL_S = 2.0  # calls are counted by the interval in which they finish

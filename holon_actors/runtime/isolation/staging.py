@@ -31,8 +31,8 @@ from holon_actors.flows.resources import Resource
 from holon_actors.flows.shape import is_async_generator
 from holon_actors.flows.stages import NO_SETTINGS, Limit, summary_of
 from holon_actors.flows.steps import as_in_thread
-from holon_actors.runtime.offloading import Call, Offload, Offloader
-from holon_actors.runtime.process_stage import Stage, place_of_whole
+from holon_actors.runtime.isolation.offloading import Call, Offload, Offloader
+from holon_actors.runtime.processes.process_stage import Stage, place_of_whole
 from holon_actors.util.cgroups import available_cores
 from holon_actors.util.flow_warnings import warn_once
 

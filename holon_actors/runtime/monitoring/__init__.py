@@ -1,0 +1,1 @@
+"""What an engine records of its calls: logs, metrics, spans and timings."""

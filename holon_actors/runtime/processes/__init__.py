@@ -1,0 +1,1 @@
+"""Worker processes for `isolation="process"`: the engine's side, and the code that runs in them."""
