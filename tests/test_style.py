@@ -317,21 +317,24 @@ READERS = {
     },
     "get_type_hints": {"typed_values/hints.py"},
     "hints_of": {
-        "flows/contract.py",
+        "flows/signatures/contract.py",
         "actors/remote/error_classes.py",  # of an exception's constructor
         "integrations/openai_agents/tools.py",  # of a tool, which is no flow
         "durable/entities/state/codec.py",  # of an entity's handler
     },
-    "with_real_defaults": {"flows/contract.py"},
+    "with_real_defaults": {"flows/signatures/contract.py"},
     "field_defaults": {
-        "flows/contract.py",
+        "flows/signatures/contract.py",
         "typed_values/hints.py",
     },
-    "isasyncgenfunction": {"flows/_callables.py"},
-    "isgeneratorfunction": {"flows/_callables.py", "distributed/consensus/apply/applier.py"},
+    "isasyncgenfunction": {"flows/signatures/callables.py"},
+    "isgeneratorfunction": {
+        "flows/signatures/callables.py",
+        "distributed/consensus/apply/applier.py",
+    },
     "check_of": {
-        "flows/schema.py",
-        "flows/_batch_items.py",  # of an item that comes from an earlier stage
+        "flows/signatures/schema.py",
+        "flows/combinators/batch_items.py",  # of an item that comes from an earlier stage
         "durable/codec/values.py",  # of an event
         "typed_values/json_fitting.py",
         "durable/entities/state/upgraded_dicts.py",

@@ -23,8 +23,8 @@ from holon_actors.distributed.client.reducers import Reduce, known_by_name
 from holon_actors.distributed.failed_task import failed_task_of
 from holon_actors.errors import ConfigError, HolonError
 from holon_actors.flows import Flow
+from holon_actors.flows.combinators.keep_going import keep_going as with_failures
 from holon_actors.flows.errors import is_in_flow
-from holon_actors.flows.keep_going import keep_going as with_failures
 from holon_actors.serving import StreamNeeded
 
 if TYPE_CHECKING:

@@ -14,7 +14,7 @@ from holon_actors.cli.errors import FlowFailed, ItemsFailed
 from holon_actors.cli.execution import FinishedRun, RunOptions, run_flow
 from holon_actors.cli.output.progress import ProgressBar
 from holon_actors.flows import Flow, FlowInputError, coerce_input
-from holon_actors.flows.keep_going import excerpt, failure
+from holon_actors.flows.combinators.keep_going import excerpt, failure
 from holon_actors.runtime import Engine, WrongIsolation
 
 IN_FLIGHT = 1_000  # items that the engine has, running or queued

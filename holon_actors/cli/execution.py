@@ -20,7 +20,7 @@ from holon_actors.cli.errors import FlowFailed, FlowTimedOut
 from holon_actors.cli.streamed_run import Show, StreamedRun
 from holon_actors.flows import Flow, failure_path
 from holon_actors.flows.resources import Resource
-from holon_actors.flows.shape import is_generator
+from holon_actors.flows.signatures.shape import is_generator
 from holon_actors.runtime import Engine, ErrorRecovery, Execution, FlowExited, ResourceLimits, Span
 from holon_actors.runtime.outcomes import CallOutcome, is_stop_request, outcome_of_error
 from holon_actors.util.values.secret_errors import without_secrets

@@ -19,8 +19,8 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 from holon_actors.flows import Flow, coerce_input, flow
-from holon_actors.flows.function_calls import internal
-from holon_actors.flows.shape import is_async_generator
+from holon_actors.flows.calling.engine_hooks import internal
+from holon_actors.flows.signatures.shape import is_async_generator
 from holon_actors.runtime import Engine, Execution
 from holon_actors.runtime.streaming import is_in_process, items_of, pass_on_from_loop, submit_stream
 from holon_actors.runtime.submission import make_execution

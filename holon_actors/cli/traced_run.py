@@ -15,7 +15,7 @@ from holon_actors.cli.output.logs import readable_logs
 from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.writing import data_only_stdout
 from holon_actors.flows import Flow
-from holon_actors.flows.shape import is_generator
+from holon_actors.flows.signatures.shape import is_generator
 from holon_actors.runtime import Span
 from holon_actors.typed_values.units import parse_size
 

@@ -25,11 +25,11 @@ from holon_actors.durable.rows import Head, Outcome
 from holon_actors.durable.schedules import Schedule, ScheduleClient, declare
 from holon_actors.errors import ConfigError
 from holon_actors.flows import ISOLATIONS, Isolation, active_probe
+from holon_actors.flows.calling.engine_hooks import running_function
 from holon_actors.flows.clock import store_clock
 from holon_actors.flows.context import Context as FlowContext
 from holon_actors.flows.context import context_variable
 from holon_actors.flows.durations import Duration, seconds_of
-from holon_actors.flows.function_calls import running_function
 from holon_actors.flows.meta import FlowMeta
 from holon_actors.flows.resources import CLASS_RESOURCES, Resources, checked_resources, resource
 from holon_actors.flows.running import (

@@ -35,7 +35,7 @@ from holon_actors.errors import ConfigError, OutcomeUnknown
 from holon_actors.flows import Flow, FlowInputError
 from holon_actors.flows.errors import is_in_flow
 from holon_actors.flows.flow import goes_by_kind
-from holon_actors.flows.schema import takes_secrets
+from holon_actors.flows.signatures.schema import takes_secrets
 from holon_actors.flows.stages import is_durable
 from holon_actors.jobs import FINISHED, JobNotFound, JobTimeout
 from holon_actors.runtime import Engine

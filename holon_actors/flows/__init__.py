@@ -28,7 +28,7 @@ if TYPE_CHECKING:  # After a change of these imports, run `make names`.
         using_clock as using_clock,
     )
     from holon_actors.flows.clock import now as now
-    from holon_actors.flows.function_calls import inline_executor as inline_executor
+    from holon_actors.flows.calling.engine_hooks import inline_executor as inline_executor
     from holon_actors.flows.combinators.basic import (
         constant as constant,
         identity as identity,
@@ -115,7 +115,7 @@ if TYPE_CHECKING:  # After a change of these imports, run `make names`.
     )
     from holon_actors.flows.results import Err as Err, Ok as Ok
     from holon_actors.flows.retrying import RetryAfter as RetryAfter
-    from holon_actors.flows.schema import coerce_input as coerce_input
+    from holon_actors.flows.signatures.schema import coerce_input as coerce_input
     from holon_actors.flows.steps import (
         in_durable_function as in_durable_function,
         record as record,

@@ -11,10 +11,10 @@ from inspect import cleandoc
 from typing import Any, Literal, Protocol, TypedDict, TypeVar, Unpack, overload
 
 from holon_actors.errors import ConfigError
-from holon_actors.flows._function import FunctionBody
-from holon_actors.flows._loaded_sources import keep_sources
+from holon_actors.flows.calling.function_body import FunctionBody
 from holon_actors.flows.durations import Duration
 from holon_actors.flows.errors import NotAFlow
+from holon_actors.flows.fingerprints.loaded_sources import keep_sources
 from holon_actors.flows.flow import AsyncFunction, Flow, P, SyncFunction, build
 from holon_actors.flows.meta import FlowMeta, Isolation
 from holon_actors.flows.resources import Resource
@@ -248,7 +248,7 @@ def _with_facts(function: Any, options: dict[str, Any]) -> Any:
         kind = type(function).__name__
         raise NotAFlow(f"expected a flow, a function or another callable; got {kind} {function!r}")
     if transaction is not None:
-        from holon_actors.flows.transactions import with_transaction  # noqa: PLC0415
+        from holon_actors.flows.injection.transactions import with_transaction  # noqa: PLC0415
 
         made = build(with_transaction(made.body, transaction), made.meta, made.settings)
     return made

@@ -30,12 +30,13 @@ from typing import (
     overload,
 )
 
-from holon_actors.flows import _fluent, wiring
-from holon_actors.flows._body import Body
-from holon_actors.flows._function import FunctionBody
-from holon_actors.flows._naming import find_importable, importable
+from holon_actors.flows import fluent
+from holon_actors.flows.calling import wiring
+from holon_actors.flows.calling.body import Body
+from holon_actors.flows.calling.function_body import FunctionBody
 from holon_actors.flows.inputs import Args, CallArguments
 from holon_actors.flows.meta import FlowMeta
+from holon_actors.flows.pickled_names import find_importable, importable
 from holon_actors.flows.probe import Recorder, active_probe
 from holon_actors.flows.stages import NO_SETTINGS, Limit, Settings, attempt_of
 from holon_actors.interprocess.module_places import portable
@@ -66,7 +67,7 @@ if TYPE_CHECKING:
         def __call__(self, value: In, /) -> Out: ...
 
 
-class Flow(_fluent.Fluent, Generic[In, Out]):
+class Flow(fluent.Fluent, Generic[In, Out]):
     """A function from `In` to `Out` that composes with `|` and the combinators.
 
     Flows are created by `flow(...)` and by the combinators, not by this constructor.
@@ -108,7 +109,7 @@ class Flow(_fluent.Fluent, Generic[In, Out]):
         if body.is_async:
             facts.setdefault("__name__", self.label)  # `inspect` requires it of a function
         if meta is not None and meta.durable and body.parts:
-            from holon_actors.flows.result_type import check_job_result  # noqa: PLC0415
+            from holon_actors.flows.signatures.result_type import check_job_result  # noqa: PLC0415
 
             check_job_result(self)
 
@@ -146,7 +147,7 @@ class Flow(_fluent.Fluent, Generic[In, Out]):
             FlowInputError: the input does not match the parameters.
         """
         if type(value) is Args:
-            from holon_actors.flows.plain_input import plain_input  # noqa: PLC0415
+            from holon_actors.flows.signatures.plain_input import plain_input  # noqa: PLC0415
 
             value = plain_input(self, value)
         if active_probe.get() is None:
@@ -179,19 +180,19 @@ class Flow(_fluent.Fluent, Generic[In, Out]):
     @cached_property
     def signature(self) -> Signature:
         """The parameters of the first stage and the return type of the last."""
-        from holon_actors.flows.shape import signature_of  # noqa: PLC0415
+        from holon_actors.flows.signatures.shape import signature_of  # noqa: PLC0415
 
         return signature_of(self)
 
     def input_schema(self) -> dict[str, Any]:
         """Return the JSON Schema of the input, from the type hints."""
-        from holon_actors.flows.schema import input_schema  # noqa: PLC0415
+        from holon_actors.flows.signatures.schema import input_schema  # noqa: PLC0415
 
         return input_schema(self)
 
     def output_schema(self) -> dict[str, Any]:
         """Return the JSON Schema of the result, from the type hints."""
-        from holon_actors.flows.schema import output_schema  # noqa: PLC0415
+        from holon_actors.flows.signatures.schema import output_schema  # noqa: PLC0415
 
         return output_schema(self)
 
@@ -252,7 +253,7 @@ class Flow(_fluent.Fluent, Generic[In, Out]):
     if not TYPE_CHECKING:
         # The subclasses declare its types.
         def __ror__(self, other: Any) -> Any:
-            return _fluent.pipe(other, self) if callable(other) else NotImplemented
+            return fluent.pipe(other, self) if callable(other) else NotImplemented
 
     def __setattr__(self, name: str, value: object) -> NoReturn:
         raise AttributeError(f"flow {self.label!r} is immutable: cannot set {name!r}")
@@ -261,7 +262,7 @@ class Flow(_fluent.Fluent, Generic[In, Out]):
         raise AttributeError(f"flow {self.label!r} is immutable: cannot delete {name!r}")
 
     def __repr__(self) -> str:
-        from holon_actors.flows.shape import describe  # noqa: PLC0415
+        from holon_actors.flows.signatures.shape import describe  # noqa: PLC0415
 
         return f"<flow {describe(attempt_of(self))}>"
 

@@ -11,8 +11,8 @@ from collections.abc import Iterator
 from dataclasses import asdict, dataclass, field
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.flows.shape import signature_text
-from holon_actors.flows.wiring import child_path
+from holon_actors.flows.calling.wiring import child_path
+from holon_actors.flows.signatures.shape import signature_text
 from holon_actors.util.wire_names import wire_named
 
 if TYPE_CHECKING:

@@ -198,7 +198,7 @@ AS_IT_IS = Parameters(("value",), frozenset({"value"}), frozenset({"value"}))
 
 def read_parameters(function: Callable[..., Any]) -> Parameters:
     """Return the parameters of a function that is no flow."""
-    from holon_actors.flows.contract import Contract  # noqa: PLC0415
+    from holon_actors.flows.signatures.contract import Contract  # noqa: PLC0415
 
     return Contract(function).parameters
 

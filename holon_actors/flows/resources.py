@@ -1,7 +1,7 @@
 """`resource` and `needs`: things that flows use and that are opened and closed, such as a model or
 a database connection.
 
-This module has the declarations. `resource_set` keeps the instances, and `_injection` passes them
+This module has the declarations. `resource_set` keeps the instances, and `calls` passes them
 to functions.
 """
 
@@ -31,9 +31,9 @@ from typing import (
 )
 
 from holon_actors.errors import ConfigError
-from holon_actors.flows._callables import generator_kind, is_async
-from holon_actors.flows._naming import Token, find_importable, importable, new_token
 from holon_actors.flows.errors import ResourceError
+from holon_actors.flows.pickled_names import Token, find_importable, importable, new_token
+from holon_actors.flows.signatures.callables import generator_kind, is_async
 from holon_actors.interprocess.module_places import portable
 from holon_actors.typed_values.hints import annotated_in, without_aliases
 from holon_actors.typed_values.setting_checks import check_one_of, require

@@ -11,7 +11,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, NamedTuple
 
 from holon_actors.errors import ConfigError, Unauthenticated
-from holon_actors.flows.function_calls import RunningFunction, running_function
+from holon_actors.flows.calling.engine_hooks import RunningFunction, running_function
 from holon_actors.typed_values.setting_checks import require
 from holon_actors.util.headers import Cookies, Headers
 from holon_actors.util.wire_names import wire_named

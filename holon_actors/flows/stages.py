@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from holon_actors.flows._naming import Token, new_token
+from holon_actors.flows.pickled_names import Token, new_token
 from holon_actors.flows.running import current_execution
 
 if TYPE_CHECKING:

@@ -14,16 +14,16 @@ from types import ModuleType
 from typing import TYPE_CHECKING, Any, Literal, ParamSpec, TypeVar, overload
 
 from holon_actors.errors import ConfigError
-from holon_actors.flows._function import FunctionBody
-from holon_actors.flows.durations import Duration
-from holon_actors.flows.errors import NotAFlow
-from holon_actors.flows.flow import AnyFlow, Flow, build
-from holon_actors.flows.function_calls import (
+from holon_actors.flows.calling.engine_hooks import (
     FunctionCalls,
     hidden_loop,
     running_function,
     thread_work,
 )
+from holon_actors.flows.calling.function_body import FunctionBody
+from holon_actors.flows.durations import Duration
+from holon_actors.flows.errors import NotAFlow
+from holon_actors.flows.flow import AnyFlow, Flow, build
 from holon_actors.flows.inputs import NO_INPUT, Args, CallArguments, bind_input
 from holon_actors.flows.meta import FlowMeta
 from holon_actors.flows.probe import Recorder, active_probe

@@ -28,9 +28,9 @@ from holon_actors.actors.kernel.lifecycle.construction import release_loop
 from holon_actors.actors.system import is_simulated
 from holon_actors.flows import Flow, Isolation, ResourceError
 from holon_actors.flows.durations import Duration
+from holon_actors.flows.injection.resource_set import ResourceSet
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.flows.meta import ISOLATIONS
-from holon_actors.flows.resource_set import ResourceSet
 from holon_actors.flows.resources import Resources, checked_resources
 from holon_actors.runtime import preparation
 from holon_actors.runtime.engine_actors import EngineSupervisor

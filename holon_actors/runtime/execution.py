@@ -15,8 +15,8 @@ from functools import partial
 from types import CoroutineType
 from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias, TypeVar
 
-from holon_actors.flows.function_calls import PLAIN_CALLS, running_function
-from holon_actors.flows.stopping import Stop, main_task, stops
+from holon_actors.flows.calling.engine_hooks import PLAIN_CALLS, running_function
+from holon_actors.flows.calling.stopping import Stop, main_task, stops
 from holon_actors.runtime.nesting import current_execution
 from holon_actors.runtime.outcomes import error_of_run
 from holon_actors.runtime.trace import SpanRecorder, Trace

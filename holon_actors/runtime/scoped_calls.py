@@ -21,10 +21,10 @@ from inspect import isasyncgen
 from traceback import walk_tb
 from typing import Any
 
-from holon_actors.flows._injection import CallResources
-from holon_actors.flows.function_calls import FunctionCalls, RunningFunction, running_function
+from holon_actors.flows.calling.engine_hooks import FunctionCalls, RunningFunction, running_function
+from holon_actors.flows.injection.calls import CallResources
+from holon_actors.flows.injection.resource_set import ResourceSet
 from holon_actors.flows.probe import IdleProbe, active_probe
-from holon_actors.flows.resource_set import ResourceSet
 from holon_actors.flows.resources import Resource
 from holon_actors.flows.running import current_call
 from holon_actors.runtime import django_calls

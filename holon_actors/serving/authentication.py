@@ -10,7 +10,7 @@ from typing import Any
 from holon_actors.errors import ConfigError, Rejected
 from holon_actors.flows import Flow, FlowOutputError, flow
 from holon_actors.flows.running import Origin, current_caller, current_origin
-from holon_actors.flows.shape import entry_of
+from holon_actors.flows.signatures.shape import entry_of
 from holon_actors.runtime import Engine, EngineClosed, EngineOverloaded
 from holon_actors.runtime.submission import submit_now
 from holon_actors.serving.call import Answer, Code

@@ -15,12 +15,12 @@ from holon_transports.codec.stored import REGISTRY_LOCK
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, flow
-from holon_actors.flows._callables import without_partials
-from holon_actors.flows._function import FunctionBody
+from holon_actors.flows.calling.function_body import FunctionBody
 from holon_actors.flows.flow import goes_by_kind
 from holon_actors.flows.requirements import stages_of
-from holon_actors.flows.result_type import check_job_result
-from holon_actors.flows.shape import is_generator
+from holon_actors.flows.signatures.callables import without_partials
+from holon_actors.flows.signatures.result_type import check_job_result
+from holon_actors.flows.signatures.shape import is_generator
 from holon_actors.flows.stages import is_durable
 from holon_actors.interprocess.module_places import PLACES
 from holon_actors.serving.errors import FlowNotServed, NameNeeded

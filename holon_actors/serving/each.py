@@ -20,11 +20,11 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from holon_actors.flows import Flow, coerce_input, flow
+from holon_actors.flows.calling.engine_hooks import internal
 from holon_actors.flows.combinators.group import gather_all
 from holon_actors.flows.combinators.pacing import BatchBody
-from holon_actors.flows.function_calls import internal
 from holon_actors.flows.running import Origin, current_origin
-from holon_actors.flows.schema import ExternalInput, note_item_flow
+from holon_actors.flows.signatures.schema import ExternalInput, note_item_flow
 from holon_actors.interprocess.error_parts import pack_error, type_name, unpack_error
 from holon_actors.runtime.errors import RemoteFlowError
 from holon_actors.runtime.isolation.resolver import Placement

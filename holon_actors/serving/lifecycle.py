@@ -15,7 +15,7 @@ from holon_actors.actors.kernel.component import Component
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, ResourceError
 from holon_actors.flows.durations import Duration
-from holon_actors.flows.schema import prepare_input
+from holon_actors.flows.signatures.schema import prepare_input
 from holon_actors.flows.stages import is_durable
 from holon_actors.runtime import Engine
 from holon_actors.runtime.engine_actors import EngineActor

@@ -7,10 +7,10 @@ from contextlib import suppress
 from typing import Any
 
 from holon_actors.flows import Flow
-from holon_actors.flows._function import FunctionBody
+from holon_actors.flows.calling.function_body import FunctionBody
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.inputs import NO_INPUT, Args, Parameters, bind_input, by_parameter
-from holon_actors.flows.shape import entry_of
+from holon_actors.flows.signatures.shape import entry_of
 
 
 def entry_parameters(flow: Flow[Any, Any]) -> Parameters | None:

@@ -21,9 +21,9 @@ from typing import Any, Generic, TypeVar
 from weakref import WeakSet
 
 from holon_actors.flows import Context, Flow, FlowInputError, coerce_input, running
-from holon_actors.flows.json_input import InputTypes
-from holon_actors.flows.named_texts import read_named_texts
-from holon_actors.flows.schema import ExternalInput, prepare_input
+from holon_actors.flows.signatures.json_input import InputTypes
+from holon_actors.flows.signatures.schema import ExternalInput, prepare_input
+from holon_actors.flows.signatures.text_input import read_named_texts
 from holon_actors.flows.stages import is_durable
 from holon_actors.runtime import Engine, EngineClosed, EngineOverloaded, Execution, WrongIsolation
 from holon_actors.runtime.isolation.resolver import Placement

@@ -16,7 +16,7 @@ from holon_transports.codec.values import dumps_result, loads_result
 from holon_actors.actors.remote.error_codec import describe, rebuild
 from holon_actors.flows import FlowInputError
 from holon_actors.flows.inputs import NO_INPUT, Args, CallArguments
-from holon_actors.flows.plain_input import plain_input
+from holon_actors.flows.signatures.plain_input import plain_input
 from holon_actors.runtime import ExecutionTimeout
 from holon_actors.runtime.outcomes import is_rejection
 from holon_actors.serving.call import Answer, Call, Code

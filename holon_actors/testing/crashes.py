@@ -21,7 +21,7 @@ from typing import Any, Self
 from holon_actors.durable import JobPaused
 from holon_actors.durable.testing import FAULTS, Points, Reached
 from holon_actors.errors import ConfigError
-from holon_actors.flows._function import FunctionBody
+from holon_actors.flows.calling.function_body import FunctionBody
 from holon_actors.jobs import FINISHED
 from holon_actors.telemetry.tracer import error_line
 from holon_actors.testing._text.timeline_picture import timeline_svg

@@ -14,8 +14,8 @@ from uuid import uuid4
 import numpy as np
 
 from holon_actors import flow, flows, needs, resource
-from holon_actors.flows._naming import new_token
 from holon_actors.flows.clock import current_clock
+from holon_actors.flows.pickled_names import new_token
 from holon_actors.runtime.nesting import current_execution
 
 

@@ -18,7 +18,7 @@ from holon_actors.distributed.client.open_job import OpenedJob
 from holon_actors.distributed.client.sources import snapshot
 from holon_actors.distributed.messages import HoldJob, OpenJob
 from holon_actors.flows import FlowInputError
-from holon_actors.flows.keep_going import keep_going
+from holon_actors.flows.combinators.keep_going import keep_going
 from tests.distributed.kit import run_cluster, this_worker
 
 

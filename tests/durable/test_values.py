@@ -48,7 +48,7 @@ from holon_actors.durable.codec.values import (
 )
 from holon_actors.flows import Err, FlowInputError, Ok
 from holon_actors.flows.inputs import CallArguments, NamedInput
-from holon_actors.flows.schema import coerce_input
+from holon_actors.flows.signatures.schema import coerce_input
 from holon_actors.typed_values.json_values import exact_value
 from tests.durable.stored_types import (
     Currency,

@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
-from holon_actors.flows._cache import MISSING, Cache, key_of
+from holon_actors.flows.combinators.cache import MISSING, Cache, key_of
 from tests.support.soak import runs
 
 SIZE, TTL = 3, 5

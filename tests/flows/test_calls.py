@@ -10,8 +10,8 @@ from pydantic import Field, SecretStr
 
 from holon_actors import Args, FlowInputError, coerce_input, flow, flows, needs, resource
 from holon_actors.flows.inputs import NO_INPUT
-from holon_actors.flows.plain_input import plain_input
-from holon_actors.flows.schema import masked_input
+from holon_actors.flows.signatures.plain_input import plain_input
+from holon_actors.flows.signatures.schema import masked_input
 
 
 def call(made, given=NO_INPUT):

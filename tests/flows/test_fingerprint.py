@@ -16,7 +16,7 @@ import pytest
 
 from holon_actors import flows
 from holon_actors.flows import Flow, flow
-from holon_actors.flows.fingerprint import fingerprint_of, module_of
+from holon_actors.flows.fingerprints.fingerprint import fingerprint_of, module_of
 from holon_actors.flows.loading import load_flow
 
 PRICES = '''\
@@ -187,7 +187,7 @@ def test_an_object_that_raises_for_every_attribute_has_a_fingerprint() -> None:
 def test_a_script_agrees_with_its_file_loaded_elsewhere(tmp_path: Path) -> None:
     text = PRICES.replace("from . import", "import").replace("from .", "from ") + (
         'if __name__ == "__main__":\n'
-        "    from holon_actors.flows.fingerprint import *\n"
+        "    from holon_actors.flows.fingerprints.fingerprint import *\n"
         "    print(fingerprint_of(price.retry(2)), module_of(price.retry(2)))\n"
     )
     for directory in (tmp_path / "client", tmp_path / "worker"):

@@ -9,7 +9,7 @@ import pytest
 
 from holon_actors import flows
 from holon_actors.flows import coerce_input, flow
-from holon_actors.flows.json_input import InputTypes, UnknownKey
+from holon_actors.flows.signatures.json_input import InputTypes, UnknownKey
 from holon_actors.typed_values.json_values import read_float
 
 

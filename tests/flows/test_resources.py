@@ -22,8 +22,8 @@ from holon_actors import (
     needs,
     resource,
 )
-from holon_actors.flows._opening import Instance
-from holon_actors.flows.resource_set import _Keeper
+from holon_actors.flows.injection.opening import Instance
+from holon_actors.flows.injection.resource_set import _Keeper
 
 KINDS = ("function", "generator", "async function", "async generator")
 

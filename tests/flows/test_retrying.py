@@ -14,7 +14,7 @@ import pytest
 from holon_actors import ConfigError, HolonError, NotFound, current_call, flow, flows
 from holon_actors.actors.remote import error_codec
 from holon_actors.flows import FlowInputError, RetryAfter, using_clock
-from holon_actors.flows.as_data import composition_of
+from holon_actors.flows.composition_codec import composition_of
 from holon_actors.flows.retrying import asked_backoff
 from holon_actors.runtime import Engine, ErrorRecovery
 from holon_actors.testing import Simulation

@@ -12,7 +12,7 @@ from typing import Annotated, Any, Literal, TypeVar
 import pytest
 
 from holon_actors.flows import Flow, flow, load_flow
-from holon_actors.flows.shape import signature_text
+from holon_actors.flows.signatures.shape import signature_text
 
 
 @dataclass

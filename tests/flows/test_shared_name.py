@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from holon_actors import flow, flows
-from holon_actors.flows._shared_name import shared_name
+from holon_actors.flows.combinators.store_names import shared_name
 from tests.examples.pages import REPOSITORY
 
 

@@ -14,7 +14,7 @@ from pydantic import BaseModel
 
 from holon_actors import Conflict, Engine, flow, flows
 from holon_actors.durable import DurableEngine
-from holon_actors.flows.schema import output_schema
+from holon_actors.flows.signatures.schema import output_schema
 from holon_actors.integrations.grpc import GrpcCallError, GrpcClient, GrpcServer
 from holon_actors.integrations.http import Cookie, Response
 from holon_actors.mesh import MeshNode, Router, StaticDiscovery

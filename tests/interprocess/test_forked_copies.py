@@ -17,7 +17,7 @@ PROGRAM = """
 import os, random
 from holon_actors import Engine
 from holon_actors.distributed import Worker
-from holon_actors.flows._naming import new_token
+from holon_actors.flows.pickled_names import new_token
 from holon_actors.integrations.redis import RedisLock
 
 lock = RedisLock(url="redis://127.0.0.1:1", name="report")

@@ -2,8 +2,9 @@
 
 import pytest
 
-from holon_actors.flows import _closing, stopping
+from holon_actors.flows.calling import stopping
 from holon_actors.flows.combinators import failure, piping, streams, timing
+from holon_actors.flows.injection import closing
 from holon_actors.flows.read_once import readers
 from tests.flows.compositions import check
 
@@ -41,7 +42,7 @@ def test_a_sync_stage_after_a_timeout_is_found(monkeypatch):
 
 
 def test_a_cleanup_that_is_cut_off_is_found(monkeypatch):
-    monkeypatch.setattr(_closing.Cleanup, "hold_back", lambda cleanup: False)
+    monkeypatch.setattr(closing.Cleanup, "hold_back", lambda cleanup: False)
     finds("cleanup .* did not finish")
 
 

@@ -18,7 +18,7 @@ from holon_actors.durable import Entity
 from holon_actors.durable.codec import values
 from holon_actors.durable.codec.digests import value_digest
 from holon_actors.durable.entities.state.codec import EntityType
-from holon_actors.flows.fingerprint import fingerprint_of
+from holon_actors.flows.fingerprints.fingerprint import fingerprint_of
 
 Cents = NewType("Cents", int)
 

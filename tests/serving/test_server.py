@@ -15,7 +15,7 @@ from pydantic import AfterValidator
 from pydantic_core import core_schema
 
 from holon_actors import ConfigError, Engine, flow, flows
-from holon_actors.flows.fingerprint import fingerprint_of
+from holon_actors.flows.fingerprints.fingerprint import fingerprint_of
 from holon_actors.serving import (
     Answer,
     Call,

@@ -19,7 +19,7 @@ from typing_extensions import TypedDict
 
 from holon_actors import FlowInputError, coerce_input, flow, flows
 from holon_actors.errors import ResultNotJson
-from holon_actors.flows.result_type import result_encoder, result_hint
+from holon_actors.flows.signatures.result_type import result_encoder, result_hint
 from holon_actors.typed_values.result_encoder import ResultEncoder
 
 NOON = datetime(2024, 2, 29, 12, tzinfo=UTC)

@@ -16,7 +16,7 @@ from holon_actors.cli.formats import Document
 from holon_actors.cli.input.arguments import FlowInput
 from holon_actors.cli.input.loading import input_when_none_given
 from holon_actors.flows import Flow
-from holon_actors.flows.json_input import FittedInput
+from holon_actors.flows.signatures.json_input import FittedInput
 from holon_actors.runtime import Engine
 from holon_actors.typed_values.json_values import without_marks
 from holon_actors.typed_values.to_json import plain

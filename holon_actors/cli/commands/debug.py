@@ -17,7 +17,7 @@ from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.logs import readable_logs
 from holon_actors.cli.settings import Settings
 from holon_actors.cli.streamed_run import with_item_list
-from holon_actors.flows.shape import is_generator
+from holon_actors.flows.signatures.shape import is_generator
 from holon_actors.runtime.workload import without_engine
 from holon_actors.viz import Recording
 

@@ -44,7 +44,7 @@ from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.writing import json_line, terminal_width, value_text
 from holon_actors.distributed import JobDetails, JobError, JobNotFound, LogLine
-from holon_actors.flows.keep_going import name_within
+from holon_actors.flows.combinators.keep_going import name_within
 
 if TYPE_CHECKING:
     from holon_actors.cli.stored_jobs import StoredJobs

@@ -34,7 +34,7 @@ from holon_actors.cli.output.writing import (
 )
 from holon_actors.cli.servers.served_flows import flow_to_call
 from holon_actors.flows import Flow, as_caller
-from holon_actors.flows.shape import is_generator
+from holon_actors.flows.signatures.shape import is_generator
 from holon_actors.runtime import Span
 
 _OF_THIS_PROCESS = frozenset(

@@ -24,7 +24,7 @@ from holon_actors.cli.options.verbs import Verb, parse_verb
 from holon_actors.cli.output.logs import readable_logs
 from holon_actors.cli.servers.served_flows import flow_to_call
 from holon_actors.flows.inputs import NamedInput
-from holon_actors.flows.schema import ExternalInput
+from holon_actors.flows.signatures.schema import ExternalInput
 
 if TYPE_CHECKING:
     from holon_actors.durable import Schedule

@@ -24,8 +24,8 @@ from holon_actors.cli.input.documents import is_file, looks_like_file, read_file
 from holon_actors.cli.output.reporting import shortened
 from holon_actors.flows import Flow, FlowInputError, coerce_input
 from holon_actors.flows.inputs import parameters_of
-from holon_actors.flows.json_input import FittedInput, InputTypes
-from holon_actors.flows.schema import takes_secrets
+from holon_actors.flows.signatures.json_input import FittedInput, InputTypes
+from holon_actors.flows.signatures.schema import takes_secrets
 
 _ABSENT = object()  # in place of a cell that is left out
 _INLINE = "inline input"

@@ -19,8 +19,8 @@ from holon_actors.cli.output.reporting import note, shortened
 from holon_actors.cli.output.writing import json_line
 from holon_actors.flows import Flow, FlowInputError
 from holon_actors.flows.inputs import NO_INPUT
-from holon_actors.flows.json_input import FittedInput, UnknownKey
-from holon_actors.flows.named_texts import PADDING, read_named_texts
+from holon_actors.flows.signatures.json_input import FittedInput, UnknownKey
+from holon_actors.flows.signatures.text_input import PADDING, read_named_texts
 
 _EXPECTED = "pass a JSON list, JSON Lines or CSV as --input"
 _ONE_ITEM = "the list is one item of JSON Lines; for its elements, pass --input-format json"

@@ -16,7 +16,7 @@ from holon_actors.cli.output.reporting import printable
 from holon_actors.cli.servers.logs import notice
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
-from holon_actors.flows._function import FunctionBody
+from holon_actors.flows.calling.function_body import FunctionBody
 from holon_actors.flows.flow import goes_by_kind
 from holon_actors.flows.loading_errors import NoFlows
 from holon_actors.flows.stages import attempt_of

@@ -34,7 +34,7 @@ from holon_actors.distributed.packed import Packed, pack
 from holon_actors.distributed.reports import DescribeJobs, JobDetails, LogLine
 from holon_actors.distributed.worker.offers import code_of
 from holon_actors.flows import Flow, current_context, flow
-from holon_actors.flows.as_data import composition_of
+from holon_actors.flows.composition_codec import composition_of
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.flows.requirements import labels_of
 from holon_actors.flows.running import current_caller

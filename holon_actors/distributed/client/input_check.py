@@ -14,12 +14,12 @@ from holon_actors.distributed.packed import pack
 from holon_actors.distributed.slices import input_of_slice, sliced
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, FlowInputError
-from holon_actors.flows._function import FunctionBody
+from holon_actors.flows.calling.function_body import FunctionBody
 from holon_actors.flows.inputs import NO_INPUT, Args, bind_input, by_parameter, parameters_of
-from holon_actors.flows.plain_input import plain_input
 from holon_actors.flows.requirements import stages_of
-from holon_actors.flows.schema import coerce_input
-from holon_actors.flows.shape import entry_of
+from holon_actors.flows.signatures.plain_input import plain_input
+from holon_actors.flows.signatures.schema import coerce_input
+from holon_actors.flows.signatures.shape import entry_of
 from holon_actors.typed_values.hint_checks import runs_own_code
 from holon_actors.typed_values.setting_checks import check_encodable, check_seconds, require
 from holon_actors.util.user_errors import add_note

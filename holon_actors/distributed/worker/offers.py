@@ -11,8 +11,8 @@ from holon_actors.distributed.messages import PROTOCOL, FlowFacts, RunBatch, Wor
 from holon_actors.distributed.packed import unpack
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
-from holon_actors.flows.as_data import build, composition_of
-from holon_actors.flows.fingerprint import fingerprint_of, module_of
+from holon_actors.flows.composition_codec import build, composition_of
+from holon_actors.flows.fingerprints.fingerprint import fingerprint_of, module_of
 from holon_actors.flows.requirements import labels_of
 from holon_actors.serving import FlowServer
 from holon_actors.serving.catalog import Catalog, ServedFlow

@@ -14,7 +14,7 @@ from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.errors import JobPaused
 from holon_actors.durable.replay import Registry
 from holon_actors.durable.rows import Stored, keys
-from holon_actors.flows.schema import takes_secrets
+from holon_actors.flows.signatures.schema import takes_secrets
 from holon_actors.storage.store import ABSENT, Write
 from holon_actors.util.values.secret_types import MASK
 

@@ -50,7 +50,7 @@ from holon_actors.durable.codec.packing import (
 )
 from holon_actors.flows import Flow
 from holon_actors.flows.inputs import CallArguments, NoInput
-from holon_actors.flows.schema import ExternalInput
+from holon_actors.flows.signatures.schema import ExternalInput
 from holon_actors.util.user_errors import error_text
 from holon_actors.util.wire_names import stable_name
 

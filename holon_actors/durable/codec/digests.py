@@ -24,7 +24,7 @@ from holon_actors.durable.codec.contents import (
 from holon_actors.durable.codec.histories import Histories
 from holon_actors.durable.codec.packing import digest_of
 from holon_actors.flows import Flow, FlowInputError
-from holon_actors.flows._function import FunctionBody
+from holon_actors.flows.calling.function_body import FunctionBody
 from holon_actors.flows.inputs import (
     Args,
     CallArguments,
@@ -33,8 +33,8 @@ from holon_actors.flows.inputs import (
     Parameters,
     bind_input,
 )
-from holon_actors.flows.schema import ExternalInput
-from holon_actors.flows.shape import entry_of
+from holon_actors.flows.signatures.schema import ExternalInput
+from holon_actors.flows.signatures.shape import entry_of
 from holon_actors.util.values.lazy_items import with_lists
 
 # The inputs that stand for arguments, and are not an argument themselves.

@@ -14,7 +14,7 @@ from typing import Annotated, Any, Union, get_args, get_origin
 from holon_transports.codec.registry import hinted_classes
 
 from holon_actors.flows import Flow
-from holon_actors.flows._function import FunctionBody
+from holon_actors.flows.calling.function_body import FunctionBody
 from holon_actors.flows.requirements import stages_of
 from holon_actors.typed_values.hints import resolved_hints
 

@@ -54,10 +54,10 @@ from holon_actors.flows.inputs import (
     NoInput,
     without_flow,
 )
-from holon_actors.flows.json_input import InputTypes
-from holon_actors.flows.named_texts import read_named_texts
-from holon_actors.flows.plain_input import plain_input
-from holon_actors.flows.schema import ExternalInput, coerce_input, invalid_input
+from holon_actors.flows.signatures.json_input import InputTypes
+from holon_actors.flows.signatures.plain_input import plain_input
+from holon_actors.flows.signatures.schema import ExternalInput, coerce_input, invalid_input
+from holon_actors.flows.signatures.text_input import read_named_texts
 from holon_actors.serving.catalog import allow_classes, allow_hinted_classes
 from holon_actors.typed_values.hint_checks import adapter_of, check_of, has_secrets
 from holon_actors.typed_values.json_fitting import MISFIT, Fitting

@@ -29,8 +29,8 @@ from holon_actors.durable.replay import mark_as_message
 from holon_actors.durable.rows import Name, StagedCall, StagedSend
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, active_probe, flow
+from holon_actors.flows.calling.engine_hooks import internal
 from holon_actors.flows.durations import Duration, seconds_of
-from holon_actors.flows.function_calls import internal
 from holon_actors.flows.probe import Recorder
 from holon_actors.flows.running import current_step
 from holon_actors.serving.entity_failures import mark_as_of_entity

@@ -20,8 +20,8 @@ from holon_actors.durable.connection import POLL_S, StoreConnection
 from holon_actors.durable.rows import Head, JobRecord, keys
 from holon_actors.errors import ConfigError
 from holon_actors.flows.errors import ResourceError
+from holon_actors.flows.injection.transactions import NO_RECEIPT
 from holon_actors.flows.running import current_step
-from holon_actors.flows.transactions import NO_RECEIPT
 from holon_actors.runtime.errors import ExecutionCancelled
 from holon_actors.storage.app_connections import (
     AppConnection,

@@ -25,7 +25,7 @@ from holon_actors.durable.host.waits import Waits
 from holon_actors.durable.replay import JobCall, Limit, Pause, Permit, Step, pause_for
 from holon_actors.durable.rows import Head, JobRecord, life_cycle
 from holon_actors.flows import active_probe
-from holon_actors.flows._body import AsyncCall, Wiring
+from holon_actors.flows.calling.body import AsyncCall, Wiring
 from holon_actors.flows.combinators.timing import TimeoutBody
 from holon_actors.flows.job_output import current_sink
 from holon_actors.flows.requirements import stages_of

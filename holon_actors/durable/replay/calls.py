@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from holon_actors.durable.rows import JobRecord, Kind
 from holon_actors.flows import Flow
-from holon_actors.flows._body import AsyncCall
+from holon_actors.flows.calling.body import AsyncCall
 from holon_actors.flows.durations import Rate
 from holon_actors.util.loops.asyncio_private import running_loop
 

@@ -15,14 +15,14 @@ from holon_actors.durable.replay import combinators
 from holon_actors.durable.replay.calls import Limit, Permit, Step, current_position, run_at
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, identity
-from holon_actors.flows._body import AsyncCall, Wiring, lift
-from holon_actors.flows._function import FunctionBody
+from holon_actors.flows.calling.body import AsyncCall, Wiring, lift
+from holon_actors.flows.calling.function_body import FunctionBody
+from holon_actors.flows.calling.wiring import located
 from holon_actors.flows.combinators.waiting import ChildBody, EventBody, SleepBody
 from holon_actors.flows.durations import parse_rate
 from holon_actors.flows.flow import goes_by_kind
+from holon_actors.flows.injection.transactions import TransactionBody
 from holon_actors.flows.requirements import stages_of
-from holon_actors.flows.transactions import TransactionBody
-from holon_actors.flows.wiring import located
 
 _MESSAGE = "_is_message"
 _PACING = ("rate_limit", "throttle")

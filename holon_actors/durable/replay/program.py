@@ -31,14 +31,14 @@ from holon_actors.durable.rows import Head, JobInput, JobRecord, JobSpan, Kind
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Context as FlowContext
 from holon_actors.flows import Flow, active_probe
+from holon_actors.flows.calling.engine_hooks import RunningFunction, running_function
+from holon_actors.flows.calling.wiring import note_path
 from holon_actors.flows.clock import function_clock
 from holon_actors.flows.context import context_variable
 from holon_actors.flows.errors import add_note
-from holon_actors.flows.function_calls import RunningFunction, running_function
 from holon_actors.flows.inputs import CallArguments
 from holon_actors.flows.probe import Recorder
 from holon_actors.flows.running import StepInfo, current_caller, current_step, earlier_attempts
-from holon_actors.flows.wiring import note_path
 from holon_actors.runtime.outcomes import error_of_run
 from holon_actors.trace_context import TraceContext, current_trace
 from holon_actors.util.loops.asyncio_private import running_loop

@@ -23,7 +23,7 @@ from holon_actors.durable.replay.tasks import current_job_task
 from holon_actors.durable.rows import JobRecord
 from holon_actors.errors import OutcomeUnknown
 from holon_actors.flows import Flow
-from holon_actors.flows._body import AsyncCall
+from holon_actors.flows.calling.body import AsyncCall
 from holon_actors.flows.combinators.failure import RetryBody
 from holon_actors.flows.read_once.readers import readers_of
 from holon_actors.flows.requirements import stages_of

@@ -19,7 +19,7 @@ from types import CellType, CodeType, FunctionType, ModuleType
 from typing import Any
 
 from holon_actors.flows import Flow
-from holon_actors.flows._function import FunctionBody
+from holon_actors.flows.calling.function_body import FunctionBody
 from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.resources import Resource
 from holon_actors.serving.catalog import module_of

@@ -14,8 +14,8 @@ from holon_actors.durable.replay.calls import Step, current_position
 from holon_actors.durable.replay.compiling import step_name
 from holon_actors.durable.rows import JobRecord
 from holon_actors.flows import flow
+from holon_actors.flows.calling.engine_hooks import internal
 from holon_actors.flows.decorator import to_flow
-from holon_actors.flows.function_calls import internal
 
 _NAME_START = "submit("
 

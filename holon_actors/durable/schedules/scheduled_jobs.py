@@ -14,8 +14,8 @@ from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.rows import Head, Times, job_id_of, keys, moment_of
 from holon_actors.durable.schedules.planning import FiringPlan
 from holon_actors.flows import Flow
-from holon_actors.flows._function import FunctionBody
-from holon_actors.flows.shape import entry_of
+from holon_actors.flows.calling.function_body import FunctionBody
+from holon_actors.flows.signatures.shape import entry_of
 from holon_actors.jobs import FINISHED
 from holon_actors.storage.store import Row, Write
 

@@ -13,14 +13,14 @@ from dataclasses import dataclass, replace
 from typing import Any, ClassVar
 
 from holon_actors.errors import ConfigError
-from holon_actors.flows._body import Body
-from holon_actors.flows._function import FunctionBody
+from holon_actors.flows.calling.body import Body
+from holon_actors.flows.calling.function_body import FunctionBody
 from holon_actors.flows.combinators.failure import HandledBody, RetryBody, handled, retry_policy
 from holon_actors.flows.combinators.timing import TimeoutBody
 from holon_actors.flows.durations import seconds_of
 from holon_actors.flows.flow import AnyFlow, Flow, build, goes_by_kind
 from holon_actors.flows.retrying import check_retry_on
-from holon_actors.flows.shape import is_generator
+from holon_actors.flows.signatures.shape import is_generator
 from holon_actors.flows.stages import NO_SETTINGS, attempt_of
 from holon_actors.typed_values.setting_checks import check_integer
 

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any, ClassVar, overload
 
-from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring, WrappingBody
+from holon_actors.flows.calling.body import AsyncCall, Body, Part, SyncCall, Wiring, WrappingBody
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, C, F, FunctionOf
 from holon_actors.flows.combinators.basic import identity
 from holon_actors.flows.combinators.streams import without_items

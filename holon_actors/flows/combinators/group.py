@@ -13,9 +13,9 @@ from __future__ import annotations
 from collections.abc import Callable, Coroutine, Generator, Sequence
 from typing import TYPE_CHECKING, Any
 
+from holon_actors.flows.calling.stopping import Stop, cancellations, chain, stops
 from holon_actors.flows.errors import add_note
 from holon_actors.flows.results import Ok
-from holon_actors.flows.stopping import Stop, cancellations, chain, stops
 from holon_actors.util.interrupts import EXITS, is_from_user
 
 if TYPE_CHECKING:

@@ -16,9 +16,9 @@ from functools import cached_property, partial
 from math import inf
 from typing import TYPE_CHECKING, Any, ClassVar, Protocol, overload
 
-from holon_actors.flows._body import AsyncCall, Body, Wiring, WrappingBody
-from holon_actors.flows._cache import is_read_once
+from holon_actors.flows.calling.body import AsyncCall, Body, Wiring, WrappingBody
 from holon_actors.flows.combinators._types import A, AsyncFunctionOf, B, FunctionOf
+from holon_actors.flows.combinators.cache import is_read_once
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.errors import FlowOutputError
@@ -32,7 +32,7 @@ from holon_actors.typed_values.setting_checks import check_integer
 if TYPE_CHECKING:
     from asyncio import Event, Lock
 
-    from holon_actors.flows._shared import PerLoop, SharedRun
+    from holon_actors.flows.combinators.shared_runs import PerLoop, SharedRun
 
 
 @dataclass(frozen=True, eq=False, repr=False)
@@ -45,7 +45,7 @@ class PacedBody(WrappingBody):
     _states: PerLoop[Any] = field(init=False)
 
     def __post_init__(self) -> None:
-        from holon_actors.flows._shared import PerLoop  # noqa: PLC0415
+        from holon_actors.flows.combinators.shared_runs import PerLoop  # noqa: PLC0415
 
         object.__setattr__(self, "_states", PerLoop(self.new_state))
 
@@ -96,7 +96,7 @@ class DebounceBody(PacedBody):
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
         from asyncio import get_running_loop, sleep  # noqa: PLC0415
 
-        from holon_actors.flows._shared import SharedRun, start_for  # noqa: PLC0415
+        from holon_actors.flows.combinators.shared_runs import SharedRun, start_for  # noqa: PLC0415
 
         (call,) = wiring.calls
         states: PerLoop[dict[str | None, _Burst]] = self._states
@@ -358,7 +358,7 @@ class BatchBody(PacedBody):
     @cached_property
     def one_call(self) -> Flow[Any, Any]:
         """A flow with the item types of the batched function."""
-        from holon_actors.flows._batch_items import item_flow  # noqa: PLC0415
+        from holon_actors.flows.combinators.batch_items import item_flow  # noqa: PLC0415
 
         return item_flow(self.flow)
 
@@ -372,8 +372,8 @@ class BatchBody(PacedBody):
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
         import asyncio  # noqa: PLC0415
 
-        from holon_actors.flows._batch_items import item_check  # noqa: PLC0415
-        from holon_actors.flows._shared import SharedRun, start_for  # noqa: PLC0415
+        from holon_actors.flows.combinators.batch_items import item_check  # noqa: PLC0415
+        from holon_actors.flows.combinators.shared_runs import SharedRun, start_for  # noqa: PLC0415
 
         (call,) = wiring.calls
         label, check = wiring.label, item_check(self.one_call)

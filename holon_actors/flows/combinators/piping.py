@@ -12,14 +12,14 @@ from inspect import isasyncgen, isgenerator
 from itertools import pairwise
 from typing import Any, ClassVar, TypeVar, overload
 
-from holon_actors.flows._body import AsyncCall, Body, Part, SyncCall, Wiring
-from holon_actors.flows._function import inlined_pipe
+from holon_actors.flows.calling.body import AsyncCall, Body, Part, SyncCall, Wiring
+from holon_actors.flows.calling.function_body import inlined_pipe
+from holon_actors.flows.calling.generators import close_all, close_all_async, may_hold_resources
+from holon_actors.flows.calling.stopping import raise_if_stopped
+from holon_actors.flows.calling.wiring import extend_path
 from holon_actors.flows.combinators.basic import identity
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.flow import Flow, P, SyncFlow, SyncFunction, build
-from holon_actors.flows.generators import close_all, close_all_async, may_hold_resources
-from holon_actors.flows.stopping import raise_if_stopped
-from holon_actors.flows.wiring import extend_path
 
 A = TypeVar("A")
 B = TypeVar("B")

@@ -14,9 +14,9 @@ from functools import lru_cache
 from types import UnionType
 from typing import Annotated, Any, Literal, NotRequired, Required, Union, get_args, get_origin
 
-from holon_actors.flows._function import FunctionBody
+from holon_actors.flows.calling.function_body import FunctionBody
 from holon_actors.flows.flow import Flow
-from holon_actors.flows.shape import entry_of
+from holon_actors.flows.signatures.shape import entry_of
 from holon_actors.typed_values.hints import resolved_hints
 
 SCALARS = frozenset({int, str, bool, float, bytes, type(None)})

@@ -12,9 +12,9 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
 from holon_actors.flows import flow as make_flow
 from holon_actors.flows.durations import Duration
-from holon_actors.flows.json_input import InputTypes
-from holon_actors.flows.result_type import result_encoder
-from holon_actors.flows.schema import masked_input, takes_secrets
+from holon_actors.flows.signatures.json_input import InputTypes
+from holon_actors.flows.signatures.result_type import result_encoder
+from holon_actors.flows.signatures.schema import masked_input, takes_secrets
 from holon_actors.flows.stages import is_durable
 from holon_actors.integrations.consuming.letters import ALL_SECRET, secrets_header
 from holon_actors.integrations.consuming.source import Message

@@ -15,8 +15,8 @@ from django.core.exceptions import BadRequest
 from holon_actors.durable.admin import Search, Window, find_jobs, job_views, read_timeline
 from holon_actors.durable.client import JobStore
 from holon_actors.errors import ConfigError, HolonError
-from holon_actors.flows.json_input import InputTypes
-from holon_actors.flows.schema import takes_secrets
+from holon_actors.flows.signatures.json_input import InputTypes
+from holon_actors.flows.signatures.schema import takes_secrets
 from holon_actors.integrations.django.client import jobs
 from holon_actors.integrations.django.project import load_project
 from holon_actors.jobs import FINISHED, STATUSES

@@ -23,7 +23,7 @@ from google.protobuf.unknown_fields import UnknownFieldSet
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows.inputs import Parameters
-from holon_actors.flows.schema import input_schema, item_schema, output_schema
+from holon_actors.flows.signatures.schema import input_schema, item_schema, output_schema
 from holon_actors.integrations.grpc.field_types import FieldTypes, json_name, names_fit
 from holon_actors.integrations.grpc.forms import is_repeated, varint
 from holon_actors.integrations.grpc.proto_lock import ProtoLock

@@ -20,8 +20,8 @@ from grpc_status import rpc_status
 
 from holon_actors.errors import ResultNotJson
 from holon_actors.flows import FlowInputError
-from holon_actors.flows.result_type import result_encoder
 from holon_actors.flows.running import Origin
+from holon_actors.flows.signatures.result_type import result_encoder
 from holon_actors.integrations.grpc import descriptors
 from holon_actors.integrations.grpc.forms import Form, has_float_marks
 from holon_actors.integrations.grpc.misfits import Misfit

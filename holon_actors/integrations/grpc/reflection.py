@@ -16,7 +16,7 @@ from grpc_reflection.v1alpha import reflection_pb2
 from holon_actors.errors import ResultNotJson
 from holon_actors.flows import FlowInputError
 from holon_actors.flows.inputs import Args, Parameters, bind_input, by_parameter
-from holon_actors.flows.schema import UNSETTABLE
+from holon_actors.flows.signatures.schema import UNSETTABLE
 from holon_actors.integrations.grpc.descriptors import (
     SCHEMA_KEY,
     described_models,

@@ -6,10 +6,10 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from holon_actors.flows._function import FunctionBody
+from holon_actors.flows.calling.function_body import FunctionBody
 from holon_actors.flows.inputs import NO_INPUT, Parameters
-from holon_actors.flows.schema import input_schema
-from holon_actors.flows.shape import entry_of
+from holon_actors.flows.signatures.schema import input_schema
+from holon_actors.flows.signatures.shape import entry_of
 from holon_actors.serving import ServedFlow
 
 WHOLE = "value"  # the field for an input that has no name

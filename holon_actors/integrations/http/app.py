@@ -18,7 +18,7 @@ from urllib.parse import unquote
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows.inputs import NO_INPUT, NamedInput
-from holon_actors.flows.result_type import item_reader
+from holon_actors.flows.signatures.result_type import item_reader
 from holon_actors.flows.stages import is_durable
 from holon_actors.integrations.content import UNTYPED, ContentError
 from holon_actors.integrations.http import jobs

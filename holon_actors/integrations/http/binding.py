@@ -13,14 +13,14 @@ from typing import Any
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
-from holon_actors.flows._function import FunctionBody
+from holon_actors.flows.calling.function_body import FunctionBody
 from holon_actors.flows.combinators.basic import identity
 from holon_actors.flows.combinators.branching import ParallelBody
 from holon_actors.flows.inputs import NO_INPUT, NamedInput, Parameters
-from holon_actors.flows.json_input import InputTypes
 from holon_actors.flows.route import Route
-from holon_actors.flows.schema import UNSETTABLE, schema_of
-from holon_actors.flows.shape import entry_chain, entry_of
+from holon_actors.flows.signatures.json_input import InputTypes
+from holon_actors.flows.signatures.schema import UNSETTABLE, schema_of
+from holon_actors.flows.signatures.shape import entry_chain, entry_of
 from holon_actors.integrations.content import ContentError
 from holon_actors.integrations.http.forms import FormFields, is_file, narrowed, resolved
 from holon_actors.typed_values.arrays import reader_of

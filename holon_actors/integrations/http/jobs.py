@@ -12,7 +12,7 @@ from urllib.parse import quote, unquote
 
 from holon_actors.distributed.errors import JobCancelled
 from holon_actors.errors import ConfigError
-from holon_actors.flows.result_type import result_encoder
+from holon_actors.flows.signatures.result_type import result_encoder
 from holon_actors.integrations.content import UNTYPED
 from holon_actors.integrations.http.content import JSON, Format, wanted_format
 from holon_actors.integrations.http.job_events import JobEvents

@@ -12,7 +12,7 @@ from pydantic.errors import PydanticUserError
 from pydantic.json_schema import GenerateJsonSchema
 from pydantic_core import to_jsonable_python
 
-from holon_actors.flows.result_type import result_hint
+from holon_actors.flows.signatures.result_type import result_hint
 from holon_actors.flows.stages import is_durable
 from holon_actors.integrations.http.binding import Binding
 from holon_actors.integrations.http.operations import ALSO_BYTES, PARAMETERS_KEY

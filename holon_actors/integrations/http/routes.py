@@ -11,8 +11,8 @@ from urllib.parse import unquote
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, flow
-from holon_actors.flows.result_type import result_encoder, result_hint
 from holon_actors.flows.route import METHODS, Route, Segment
+from holon_actors.flows.signatures.result_type import result_encoder, result_hint
 from holon_actors.flows.stages import is_durable
 from holon_actors.integrations.content import ContentError
 from holon_actors.integrations.http.binding import Binding

@@ -20,9 +20,9 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.flows import FlowTimeout
-from holon_actors.flows.function_calls import thread_work
+from holon_actors.flows.calling.engine_hooks import thread_work
+from holon_actors.flows.calling.stopping import Stop, main_task, raise_if_stopped, stops
 from holon_actors.flows.stages import Limit, StageCancelled, waiting_for
-from holon_actors.flows.stopping import Stop, main_task, raise_if_stopped, stops
 from holon_actors.runtime.errors import EngineClosed
 from holon_actors.runtime.execution import AttemptOutcome, Execution
 from holon_actors.runtime.isolation.offload_threads import (

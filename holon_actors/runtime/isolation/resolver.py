@@ -15,12 +15,12 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows import ISOLATIONS, Flow
+from holon_actors.flows.calling.wiring import rooted
 from holon_actors.flows.clock import SystemClock, ambient_clock, current_clock
 from holon_actors.flows.probe import active_probe
-from holon_actors.flows.shape import outcome_chain
+from holon_actors.flows.signatures.shape import outcome_chain
 from holon_actors.flows.stages import Limit, summary_of
 from holon_actors.flows.steps import as_in_thread
-from holon_actors.flows.wiring import rooted
 from holon_actors.runtime.errors import WrongIsolation
 from holon_actors.runtime.isolation.offload_threads import CancelScope, current_scope
 from holon_actors.runtime.nesting import current_execution

@@ -16,8 +16,10 @@ from functools import partial
 from itertools import groupby
 from typing import Any
 
-from holon_actors.flows import Flow, FlowMeta, wiring
-from holon_actors.flows._body import Part, Wiring
+from holon_actors.flows import Flow, FlowMeta
+from holon_actors.flows.calling import wiring
+from holon_actors.flows.calling.body import Part, Wiring
+from holon_actors.flows.calling.generators import read_to_end
 from holon_actors.flows.combinators.branching import ParallelBody, SplitBody
 from holon_actors.flows.combinators.items import MapBody
 from holon_actors.flows.combinators.pacing import ThrottleBody
@@ -26,9 +28,8 @@ from holon_actors.flows.combinators.sharing import RateLimitBody
 from holon_actors.flows.combinators.streams import started_in_thread
 from holon_actors.flows.combinators.timing import TimeoutBody
 from holon_actors.flows.flow import build
-from holon_actors.flows.generators import read_to_end
 from holon_actors.flows.resources import Resource
-from holon_actors.flows.shape import is_async_generator
+from holon_actors.flows.signatures.shape import is_async_generator
 from holon_actors.flows.stages import NO_SETTINGS, Limit, summary_of
 from holon_actors.flows.steps import as_in_thread
 from holon_actors.runtime.isolation.offloading import Call, Offload, Offloader

@@ -8,11 +8,11 @@ from dataclasses import replace
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.flows.generators import read_to_end
+from holon_actors.flows.calling.generators import read_to_end
+from holon_actors.flows.calling.stopping import stops
+from holon_actors.flows.calling.wiring import compile_traced
 from holon_actors.flows.probe import active_probe
 from holon_actors.flows.stages import summary_of
-from holon_actors.flows.stopping import stops
-from holon_actors.flows.wiring import compile_traced
 from holon_actors.runtime.errors import WorkerCrashed
 from holon_actors.runtime.trace import SpanRecorder, Trace
 

@@ -10,8 +10,8 @@ from contextlib import ExitStack, contextmanager
 from typing import Any
 
 from holon_actors.flows import running
+from holon_actors.flows.calling.stopping import Stop, raise_if_stopped
 from holon_actors.flows.job_output import current_sink
-from holon_actors.flows.stopping import Stop, raise_if_stopped
 from holon_actors.interprocess.context_parts import set_variables
 from holon_actors.runtime.nesting import inherited_deadline
 from holon_actors.runtime.processes.worker_codec import WorkerRequest

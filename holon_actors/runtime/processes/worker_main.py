@@ -21,7 +21,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.flows.stopping import Stop, stops
+from holon_actors.flows.calling.stopping import Stop, stops
 from holon_actors.interprocess.error_parts import pack_error, type_name
 from holon_actors.interprocess.log_records import Levels, LogSender
 from holon_actors.interprocess.pinned_sources import pin_sources

@@ -9,8 +9,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.flows.function_calls import FunctionCalls, running_function
-from holon_actors.flows.resource_set import ResourceSet, outside_engines
+from holon_actors.flows.calling.engine_hooks import FunctionCalls, running_function
+from holon_actors.flows.injection.resource_set import ResourceSet, outside_engines
 from holon_actors.flows.resources import OVERRIDES, Override, Resource
 from holon_actors.interprocess.module_places import with_places
 from holon_actors.runtime.workload import CommonResources
@@ -72,7 +72,7 @@ class WorkerResources:
             known = self._overrides
             self._overrides = {each[0]: known.get(each[0]) or _loaded(*each) for each in overrides}
             OVERRIDES[:] = filter(None, self._overrides.values())
-        return bool(common) or "holon_actors.flows._injection" in sys.modules
+        return bool(common) or "holon_actors.flows.injection.calls" in sys.modules
 
     def start_flow(self, name: str) -> FunctionCalls:
         """Open the resources for all flows, in a request's context. Raises `ResourceError`."""

@@ -11,7 +11,7 @@ from typing import Any, Literal, Self
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, coerce_input
 from holon_actors.flows.inputs import NO_INPUT, Args, CallArguments
-from holon_actors.flows.plain_input import plain_input
+from holon_actors.flows.signatures.plain_input import plain_input
 from holon_actors.util.wire_names import wire_named
 from holon_actors.viz.debugger.control import Control
 from holon_actors.viz.debugger.errors import DebuggerError, NoSuchNode, NotPaused, StillRunning

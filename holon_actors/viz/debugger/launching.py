@@ -11,9 +11,9 @@ from functools import partial
 from typing import Any
 
 from holon_actors.flows import Flow, current_clock, using_clock
+from holon_actors.flows.calling.stepping import stepped
 from holon_actors.flows.clock import time_limits
 from holon_actors.flows.stages import summary_of
-from holon_actors.flows.stepping import stepped
 from holon_actors.util.interrupts import is_from_user
 from holon_actors.util.user_errors import attempt
 from holon_actors.viz.debugger.loop_calls import current_loop_calls

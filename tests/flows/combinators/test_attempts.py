@@ -11,8 +11,8 @@ import pytest
 
 from holon_actors import ConfigError, Engine, current_call, flow, flows, needs, resource
 from holon_actors.flows import FlowInputError, FlowTimeout, failure_path, using_clock
-from holon_actors.flows.as_data import build, composition_of
-from holon_actors.flows.fingerprint import fingerprint_of
+from holon_actors.flows.composition_codec import build, composition_of
+from holon_actors.flows.fingerprints.fingerprint import fingerprint_of
 from tests.support.flow_clock import FakeClock
 from tests.support.virtual_time import run_virtual
 

@@ -12,9 +12,9 @@ import pytest
 
 from holon_actors import ConfigError, Engine, FlowTimeout, flow, flows
 from holon_actors.flows import coerce_input
-from holon_actors.flows.fingerprint import fingerprint_of
-from holon_actors.flows.result_type import result_hint
+from holon_actors.flows.fingerprints.fingerprint import fingerprint_of
 from holon_actors.flows.running import StepInfo, current_step
+from holon_actors.flows.signatures.result_type import result_hint
 from holon_actors.flows.stages import is_durable
 from holon_actors.integrations.http.binding import Binding
 from holon_actors.testing import Simulation

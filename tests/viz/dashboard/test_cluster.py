@@ -17,7 +17,7 @@ from holon_actors.distributed import Coordinator, CoordinatorClient, Worker
 from holon_actors.distributed.coordinator import job_reports, stored_jobs
 from holon_actors.distributed.messages import OpenJob
 from holon_actors.errors import HolonError
-from holon_actors.flows.keep_going import keep_going
+from holon_actors.flows.combinators.keep_going import keep_going
 from holon_actors.viz.dashboard import cluster_api
 from holon_actors.viz.dashboard.cluster_api import Cluster, code_differences
 from holon_actors.viz.dashboard.routes import OwnSystem, Request

@@ -34,13 +34,13 @@ from holon_actors.durable.entities.state.attributes import AttributeValues
 from holon_actors.durable.entities.state.codec import STATE_BYTES_MAX, EntityType, Fields, Loaded
 from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.rows import Name
-from holon_actors.flows.clock import store_clock
-from holon_actors.flows.function_calls import (
+from holon_actors.flows.calling.engine_hooks import (
     PLAIN_CALLS,
     FunctionCalls,
     RunningFunction,
     running_function,
 )
+from holon_actors.flows.clock import store_clock
 from holon_actors.runtime.workload import CommonResources
 from holon_actors.util.loops.eager_tasks import steps_in
 

@@ -71,8 +71,8 @@ from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.rows import Name, pack, unpack
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
-from holon_actors.flows._callables import generator_kind
 from holon_actors.flows.resources import Resource, needs_of
+from holon_actors.flows.signatures.callables import generator_kind
 from holon_actors.typed_values.hint_checks import check_of
 from holon_actors.typed_values.hints import hints_of
 from holon_actors.util.annotations import signature_of

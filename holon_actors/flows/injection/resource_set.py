@@ -15,9 +15,9 @@ from contextlib import suppress
 from contextvars import ContextVar, copy_context
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.flows._opening import Instance
+from holon_actors.flows.calling.engine_hooks import hidden_loop
 from holon_actors.flows.errors import ResourceError, add_note
-from holon_actors.flows.function_calls import hidden_loop
+from holon_actors.flows.injection.opening import Instance
 from holon_actors.flows.resources import OVERRIDES, Override, Resource
 from holon_actors.flows.running import current_execution
 

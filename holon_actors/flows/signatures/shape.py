@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from inspect import Parameter, Signature, formatannotation
 from typing import TYPE_CHECKING, Annotated, Any, get_origin
 
-from holon_actors.flows._function import FunctionBody
+from holon_actors.flows.calling.function_body import FunctionBody
 
 if TYPE_CHECKING:
     from holon_actors.flows.flow import Flow

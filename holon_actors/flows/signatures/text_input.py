@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.inputs import parameters_of
-from holon_actors.flows.json_input import FittedInput, InputTypes
-from holon_actors.flows.schema import coerce_input
+from holon_actors.flows.signatures.json_input import FittedInput, InputTypes
+from holon_actors.flows.signatures.schema import coerce_input
 from holon_actors.typed_values.json_values import ContentError, exact_value, without_marks
 
 if TYPE_CHECKING:

@@ -11,9 +11,9 @@ from typing import Any, Protocol
 from weakref import WeakKeyDictionary
 
 from holon_actors.errors import ConfigError
-from holon_actors.flows._function import FunctionBody
+from holon_actors.flows.calling.function_body import FunctionBody
+from holon_actors.flows.injection.resource_set import current_resources
 from holon_actors.flows.inputs import Parameters
-from holon_actors.flows.resource_set import current_resources
 from holon_actors.flows.resources import Resource, check_sync_needs
 from holon_actors.flows.running import current_step
 from holon_actors.storage.app_connections import AppConnection, adapt, run_now

@@ -13,7 +13,7 @@ from contextlib import suppress
 from contextvars import ContextVar
 from typing import Any
 
-from holon_actors.flows.stopping import cancellations, chain, stops
+from holon_actors.flows.calling.stopping import cancellations, chain, stops
 from holon_actors.util.loops.asyncio_private import take_over
 
 GRACE_S = 5.0  # from the cancellation

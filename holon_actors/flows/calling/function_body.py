@@ -10,20 +10,20 @@ from types import CoroutineType
 from typing import Any, ClassVar
 
 from holon_actors.errors import ConfigError
-from holon_actors.flows._body import AsyncCall, Body, SyncCall, Wiring
-from holon_actors.flows._naming import find_importable, undecorated
-from holon_actors.flows.contract import Contract
-from holon_actors.flows.errors import FlowOutputError
-from holon_actors.flows.function_calls import (
+from holon_actors.flows.calling.body import AsyncCall, Body, SyncCall, Wiring
+from holon_actors.flows.calling.engine_hooks import (
     PLAIN_CALLS,
     RunningFunction,
     is_internal,
     running_function,
     through_engine,
 )
+from holon_actors.flows.calling.stopping import raise_if_stopped
+from holon_actors.flows.errors import FlowOutputError
 from holon_actors.flows.inputs import CALLS, CallArguments, Parameters, bind_input
+from holon_actors.flows.pickled_names import find_importable, undecorated
 from holon_actors.flows.resources import Resource
-from holon_actors.flows.stopping import raise_if_stopped
+from holon_actors.flows.signatures.contract import Contract
 from holon_actors.interprocess.module_places import portable
 from holon_actors.typed_values.hints import mentions, with_field_defaults
 
@@ -173,7 +173,7 @@ class FunctionBody(Body):
         """
         call = self.function
         if self.needs:
-            from holon_actors.flows._injection import injecting  # noqa: PLC0415  # few need it
+            from holon_actors.flows.injection.calls import injecting  # noqa: PLC0415  # few need it
 
             call = injecting(self, label, is_stage=is_stage)
         if not isinstance(self.function, type) and (fields := self.contract.field_defaults):

@@ -11,10 +11,10 @@ from dataclasses import dataclass
 from difflib import get_close_matches
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.flows._function import FunctionBody
+from holon_actors.flows.calling.function_body import FunctionBody
 from holon_actors.flows.combinators.branching import ParallelBody
 from holon_actors.flows.combinators.items import FilterBody, MapBody
-from holon_actors.flows.shape import entry_of
+from holon_actors.flows.signatures.shape import entry_of
 from holon_actors.typed_values.hint_checks import adapter_of
 from holon_actors.typed_values.json_fitting import MISFIT, Fitting, Path
 from holon_actors.typed_values.json_records import ANY, RECORDS, record_of

@@ -12,12 +12,12 @@ from dataclasses import dataclass
 from inspect import isasyncgen, isgenerator
 from typing import Any, ClassVar
 
-from holon_actors.flows._body import AsyncCall, SyncCall, Wiring, WrappingBody
-from holon_actors.flows._function import FunctionBody
+from holon_actors.flows.calling.body import AsyncCall, SyncCall, Wiring, WrappingBody
+from holon_actors.flows.calling.function_body import FunctionBody
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.flow import AnyFlow, build
-from holon_actors.flows.schema import coerce_input, masked_input
-from holon_actors.flows.shape import outcome_of
+from holon_actors.flows.signatures.schema import coerce_input, masked_input
+from holon_actors.flows.signatures.shape import outcome_of
 from holon_actors.util.values.secret_errors import without_secrets
 
 _INPUT_CHARS = 200

@@ -48,7 +48,7 @@ class Wiring(Generic[C_co]):
     wait: Callable[[Future[None]], None] | None = None
     # On an engine, the parts of an async body that have a stage in a thread or a process.
     blocking: frozenset[int] = frozenset()
-    # That of the flow, if an engine may act around its function: see `function_calls`.
+    # That of the flow, if an engine may act around its function: see `engine_hooks`.
     meta: FlowMeta | None = None
 
 

@@ -10,12 +10,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.flows._body import AsyncCall, Part, SyncCall, Wiring, lift
+from holon_actors.flows.calling.body import AsyncCall, Part, SyncCall, Wiring, lift
+from holon_actors.flows.calling.engine_hooks import FunctionCalls, running_function
+from holon_actors.flows.calling.stopping import DirectCall, as_cleanup, raise_if_stopped, stops
 from holon_actors.flows.errors import add_note, failure_path, set_failure_path
-from holon_actors.flows.function_calls import FunctionCalls, running_function
 from holon_actors.flows.probe import active_probe
 from holon_actors.flows.stages import summary_of
-from holon_actors.flows.stopping import DirectCall, as_cleanup, raise_if_stopped, stops
 
 if TYPE_CHECKING:
     from holon_actors.flows.flow import Flow
@@ -73,7 +73,7 @@ def lifted(call: SyncCall, flow: Flow[Any, Any]) -> AsyncCall:
     needed = summary_of(flow).resources
     if not needed:
         return lift(call)
-    from holon_actors.flows.resource_set import current_resources  # noqa: PLC0415
+    from holon_actors.flows.injection.resource_set import current_resources  # noqa: PLC0415
 
     async def run(value: Any) -> Any:
         resources = current_resources()
@@ -199,7 +199,7 @@ def rooted(call: Any, flow: Flow[Any, Any]) -> Any:
     share their resources.
     """
     if flow.body.parts and summary_of(flow).resources:
-        from holon_actors.flows._injection import with_own_resources  # noqa: PLC0415
+        from holon_actors.flows.injection.calls import with_own_resources  # noqa: PLC0415
 
         call = with_own_resources(call, is_async=flow.is_async)
     return _rooted_async(call, flow) if flow.is_async else _rooted_sync(call, flow)

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Sequence
 from typing import Any, Union, get_args, get_origin
 
 from holon_actors.errors import ConfigError
-from holon_actors.flows._function import NO_DURABLE_RESPONSE, FunctionBody
+from holon_actors.flows.calling.function_body import NO_DURABLE_RESPONSE, FunctionBody
 from holon_actors.flows.combinators.basic import TapBody, ValidateBody, identity
 from holon_actors.flows.combinators.branching import ParallelBody, RaceBody, SplitBody
 from holon_actors.flows.combinators.choice import WhenBody
@@ -17,7 +17,7 @@ from holon_actors.flows.combinators.waiting import SleepBody
 from holon_actors.flows.flow import Flow, build
 from holon_actors.flows.meta import FlowMeta
 from holon_actors.flows.results import Ok
-from holon_actors.flows.shape import outcome_of
+from holon_actors.flows.signatures.shape import outcome_of
 from holon_actors.typed_values.responses import is_response_hint, mentions_response, sent_hint
 from holon_actors.typed_values.result_encoder import ResultEncoder
 

@@ -17,12 +17,13 @@ from typing import Any, Generic, TypeVar
 from weakref import WeakKeyDictionary
 
 from holon_actors.errors import builtin_base
+from holon_actors.flows.calling.engine_hooks import PLAIN_CALLS, running_function
+from holon_actors.flows.calling.stopping import Check, DirectCall, stops
 from holon_actors.flows.combinators.group import HoldingExits, original_of
 from holon_actors.flows.context import Context, context_variable
 from holon_actors.flows.errors import failure_path, set_failure_path
-from holon_actors.flows.function_calls import PLAIN_CALLS, running_function
+from holon_actors.flows.injection.resource_set import current_resources
 from holon_actors.flows.job_output import current_sink
-from holon_actors.flows.resource_set import current_resources
 from holon_actors.flows.running import (
     current_caller,
     current_execution,
@@ -31,7 +32,6 @@ from holon_actors.flows.running import (
     earlier_attempts,
     shared_step,
 )
-from holon_actors.flows.stopping import Check, DirectCall, stops
 from holon_actors.trace_context import current_trace
 from holon_actors.util.loops.asyncio_private import retrieve_exception
 

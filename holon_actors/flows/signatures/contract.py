@@ -13,10 +13,15 @@ from types import MappingProxyType
 from typing import Any, ForwardRef, get_args
 
 from holon_actors.errors import ConfigError
-from holon_actors.flows._body import Body
-from holon_actors.flows._callables import GeneratorKind, generator_kind, is_async, without_partials
+from holon_actors.flows.calling.body import Body
 from holon_actors.flows.inputs import AS_IT_IS, Parameters, parameters_of
 from holon_actors.flows.resources import Resource, check_sync_needs, needed_by_hint, needs_of
+from holon_actors.flows.signatures.callables import (
+    GeneratorKind,
+    generator_kind,
+    is_async,
+    without_partials,
+)
 from holon_actors.typed_values.hints import (
     annotated_in,
     bare,

@@ -8,20 +8,20 @@ from inspect import isasyncgen, isgenerator
 from types import AsyncGeneratorType, GeneratorType
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.flows._opening import Instance
-from holon_actors.flows.function_calls import RunningFunction, running_function
-from holon_actors.flows.resource_set import (
+from holon_actors.flows.calling.engine_hooks import RunningFunction, running_function
+from holon_actors.flows.calling.stopping import is_stopped, raise_if_stopped
+from holon_actors.flows.injection.opening import Instance
+from holon_actors.flows.injection.resource_set import (
     ResourceSet,
     current_resources,
     outside_engines,
     override_of,
 )
 from holon_actors.flows.resources import OVERRIDES, Resource
-from holon_actors.flows.stopping import is_stopped, raise_if_stopped
 from holon_actors.util.flow_warnings import warn_once
 
 if TYPE_CHECKING:
-    from holon_actors.flows._function import FunctionBody
+    from holon_actors.flows.calling.function_body import FunctionBody
 
 
 Keywords = dict[str, Any]
@@ -70,7 +70,7 @@ class CallResources:
 
 
 async def _enter_async(instance: Instance, stack: AsyncExitStack) -> Any:
-    from holon_actors.flows._closing import Cleanup  # noqa: PLC0415  # loads asyncio
+    from holon_actors.flows.injection.closing import Cleanup  # noqa: PLC0415  # loads asyncio
 
     value = await instance.__aenter__()
     stack.push_async_exit(lambda *error: Cleanup(instance.__aexit__(*error)))

@@ -5,7 +5,7 @@ the user's own modules: functions, classes and the statements that set globals. 
 name only. A global counts by its statement and not by its value, so that a counter, a loaded model
 or a path of this machine makes no difference.
 
-The source is the text that was loaded (see `_loaded_sources`). A function that has none, as in a
+The source is the text that was loaded (see `loaded_sources`). A function that has none, as in a
 notebook, counts by its bytecode, which differs between versions of Python.
 
 The name of the flow and the settings of where it runs as a whole do not count: a worker may change
@@ -29,7 +29,7 @@ from functools import lru_cache, partial
 from types import BuiltinFunctionType, CodeType, FunctionType, MethodType
 from typing import Any
 
-from holon_actors.flows._loaded_sources import (
+from holon_actors.flows.fingerprints.loaded_sources import (
     Source,
     has_source,
     is_standard_or_holon,
@@ -37,7 +37,7 @@ from holon_actors.flows._loaded_sources import (
     short_module_name,
     source_at,
 )
-from holon_actors.flows._source_index import (
+from holon_actors.flows.fingerprints.source_index import (
     Definition,
     Dotted,
     Import,

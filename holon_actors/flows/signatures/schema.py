@@ -14,7 +14,7 @@ from inspect import Parameter
 from operator import is_
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.flows._function import FunctionBody
+from holon_actors.flows.calling.function_body import FunctionBody
 from holon_actors.flows.combinators.branching import ParallelBody
 from holon_actors.flows.combinators.failure import InvalidInput, ResultBody
 from holon_actors.flows.combinators.items import FilterBody, MapBody
@@ -31,10 +31,10 @@ from holon_actors.flows.inputs import (
     by_parameter,
     parameters_of,
 )
-from holon_actors.flows.json_input import InputTypes
-from holon_actors.flows.plain_input import plain_input
 from holon_actors.flows.read_once.readers import has_iterator, readers_of
-from holon_actors.flows.shape import entry_of, outcome_of
+from holon_actors.flows.signatures.json_input import InputTypes
+from holon_actors.flows.signatures.plain_input import plain_input
+from holon_actors.flows.signatures.shape import entry_of, outcome_of
 from holon_actors.flows.stages import summary_of
 from holon_actors.typed_values.files import UploadFile
 from holon_actors.typed_values.hint_checks import Check, adapter_of, check_of

@@ -20,12 +20,12 @@ from typing import Any, NamedTuple
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows import combinators as c
-from holon_actors.flows._function import FunctionBody
-from holon_actors.flows._loaded_sources import namespace_of, short_module_name
+from holon_actors.flows.calling.function_body import FunctionBody
 from holon_actors.flows.combinators import identity
 from holon_actors.flows.combinators.failure import ResultBody, RetryBody, handled
+from holon_actors.flows.combinators.keep_going import keep_going
+from holon_actors.flows.fingerprints.loaded_sources import namespace_of, short_module_name
 from holon_actors.flows.flow import AnyFlow, Flow, goes_by_kind
-from holon_actors.flows.keep_going import keep_going
 from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.stages import attempt_of
 from holon_actors.typed_values.setting_checks import require

@@ -7,12 +7,12 @@ from functools import cache
 from inspect import Parameter, Signature
 from typing import Any, get_args, get_origin
 
-from holon_actors.flows._function import FunctionBody
+from holon_actors.flows.calling.function_body import FunctionBody
 from holon_actors.flows.combinators.items import MapBody
 from holon_actors.flows.flow import Flow, build
 from holon_actors.flows.meta import FlowMeta
-from holon_actors.flows.schema import invalid_input
-from holon_actors.flows.shape import entry_of, outcome_of
+from holon_actors.flows.signatures.schema import invalid_input
+from holon_actors.flows.signatures.shape import entry_of, outcome_of
 from holon_actors.typed_values.hint_checks import check_of
 from holon_actors.typed_values.hints import bare
 

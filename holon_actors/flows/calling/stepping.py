@@ -12,9 +12,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol
 
-from holon_actors.flows._body import AsyncCall, Part, SyncCall, Wiring
+from holon_actors.flows.calling.body import AsyncCall, Part, SyncCall, Wiring
+from holon_actors.flows.calling.wiring import child_path, lifted, located, rooted
 from holon_actors.flows.stages import summary_of
-from holon_actors.flows.wiring import child_path, lifted, located, rooted
 
 if TYPE_CHECKING:
     from holon_actors.flows.flow import Flow

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from operator import is_
 from typing import TYPE_CHECKING, Any
 
-from holon_actors.flows._function import FunctionBody
+from holon_actors.flows.calling.function_body import FunctionBody
 from holon_actors.flows.errors import FlowInputError
 from holon_actors.flows.inputs import (
     CALLS,

@@ -1,0 +1,1 @@
+"""How resources and transactions are opened, passed to a flow's function, and closed."""
