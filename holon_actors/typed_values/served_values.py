@@ -1,7 +1,7 @@
 """Values without a declared type, as JSON with the names by which their models are read.
 
-Unlike in `to_json`, bytes stay bytes until the JSON is written. Results have `results.py`, and the
-inputs that clients send `requests.py`.
+Unlike in `to_json`, bytes stay bytes until the JSON is written. `result_encoder.py` encodes
+results, and `client_input.py` the inputs that clients send.
 """
 
 from __future__ import annotations

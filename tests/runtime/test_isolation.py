@@ -53,13 +53,11 @@ def test_objects_of_the_wrong_type_are_rejected() -> None:
 async def test_a_timeout_that_cannot_stop_its_flow_is_logged_once(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    caplog.set_level(logging.INFO, "holon_actors.runtime.isolation.resolver")
+    caplog.set_level(logging.INFO, "holon_actors.runtime.isolation")
     async with Engine() as engine:
         for _ in range(3):
             await engine.execute(echo, 1, timeout=30)
         await engine.execute(add, (1, 2))
         await engine.execute(add_async, (1, 2), timeout=30)
-    (record,) = [
-        one for one in caplog.records if one.name == "holon_actors.runtime.isolation.resolver"
-    ]
+    (record,) = [one for one in caplog.records if one.name == "holon_actors.runtime.isolation"]
     assert "'echo'" in record.getMessage()

@@ -38,7 +38,7 @@ AnyFlow = Flow[Any, Any]
 _OF_STEP: Any = object()  # in place of an isolation that was asked for
 _REMEMBERED = 1024  # a program may make any number of flows
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("holon_actors.runtime.isolation")
 
 
 @dataclass(slots=True, eq=False)

@@ -40,7 +40,7 @@ _BOOT = (
     "import sys; sys.path.insert(0, sys.argv.pop());"
     "from holon_actors.runtime.processes.worker_main import main; main()"
 )
-_ROOT = str(Path(__file__).resolve().parents[2])
+_ROOT = str(Path(__file__).resolve().parents[3])
 _READ_BYTES = 1 << 18
 _REAP_S = 0.001  # wait before the second check for the end of the process; doubled each time
 _START_S = 60.0

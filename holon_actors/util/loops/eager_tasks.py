@@ -26,7 +26,7 @@ def steps_in(context: Context, work: Coroutine[Any, Any, T]) -> Generator[Any, A
     """Await `work`, each step of which runs in `context`.
 
     asyncio binds a context to a task when it makes the task. A task that exists already, as those
-    of `_tasks.SpareTasks`, can run work of any context by this.
+    of `SpareTasks`, can run work of any context by this.
     """
     error: BaseException | None = None
     while True:

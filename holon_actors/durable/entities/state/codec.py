@@ -15,7 +15,7 @@ A field is validated only if its hint or an upgrade has changed it, so the code 
 state can read it. A stored field is never dropped: an unknown one at the top is written back as it
 is, and one further down makes the state unreadable.
 
-How the result of an upgrade is matched with the stored values is frozen: see `origins.py`.
+How the result of an upgrade is matched with the stored values is frozen: see `upgraded_dicts.py`.
 """
 
 from __future__ import annotations

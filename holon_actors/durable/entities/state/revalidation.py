@@ -2,7 +2,7 @@
 
 An upgrade that changes a field has all of it validated. Its *leaves*, such as strings and numbers,
 are the stored objects themselves unless the upgrade has replaced them, wherever it has moved them.
-Telling them by their identity is a guess, and frozen for the reasons in `origins.py`.
+Telling them by their identity is a guess, and frozen for the reasons in `upgraded_dicts.py`.
 """
 
 from __future__ import annotations
