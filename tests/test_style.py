@@ -367,7 +367,7 @@ def test_commands_write_json_with_one_function(modules) -> None:
         if path.startswith("cli/") and {"json.dumps", "dump_json"} & set(_calls(tree))
     }
     assert writers == {
-        "cli/output/writing.py",
+        "cli/output/terminal_text.py",
         "cli/commands/dump.py",  # a file
         "cli/servers/local_cluster.py",  # a file
         "cli/commands/raft_member.py",  # a request

@@ -14,7 +14,8 @@ from holon_actors.cli.exits import ExitCode
 from holon_actors.cli.output import entity_views
 from holon_actors.cli.output.logs import only_errors
 from holon_actors.cli.output.reporting import note
-from holon_actors.cli.output.writing import data_only_stdout, json_line, terminal_width, value_text
+from holon_actors.cli.output.terminal_text import json_line
+from holon_actors.cli.output.writing import data_only_stdout, terminal_width, value_text
 from holon_actors.cli.store_client import client_at, responding
 from holon_actors.durable import DurableEngine, Entity
 from holon_actors.durable.admin import (

@@ -14,8 +14,9 @@ from holon_actors.cli.exits import ExitCode
 from holon_actors.cli.output.durable_views import check_text, details_text, jobs_text
 from holon_actors.cli.output.pipes import until_stdout_closes, write_stdout
 from holon_actors.cli.output.progress import job_progress
-from holon_actors.cli.output.reporting import counted, note, visible
-from holon_actors.cli.output.writing import data_only_stdout, json_line, terminal_width, value_text
+from holon_actors.cli.output.reporting import counted, note
+from holon_actors.cli.output.terminal_text import json_line, visible
+from holon_actors.cli.output.writing import data_only_stdout, terminal_width, value_text
 from holon_actors.cli.store_client import responding
 from holon_actors.cli.stored_schedules import list_schedules
 from holon_actors.distributed import JobError

@@ -7,9 +7,10 @@ from typing import Any
 import click
 
 from holon_actors.cli.output.job_views import time_text
-from holon_actors.cli.output.reporting import note, visible
+from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.table import table_text
-from holon_actors.cli.output.writing import json_line, terminal_width
+from holon_actors.cli.output.terminal_text import json_line, visible
+from holon_actors.cli.output.writing import terminal_width
 from holon_actors.cli.store_client import responding
 from holon_actors.durable import DurableEngine, Schedule, ScheduleInfo
 

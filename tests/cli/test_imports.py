@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from holon_actors.cli.main import COMMANDS
+from holon_actors.cli.command_list import COMMANDS
 from holon_actors.durable import DurableEngine
 
 pytestmark = pytest.mark.system

@@ -9,7 +9,8 @@ import click
 import pytest
 
 from holon_actors import __version__
-from holon_actors.cli.main import COMMANDS, TOPICS, cli
+from holon_actors.cli.command_list import COMMANDS, TOPICS
+from holon_actors.cli.main import cli
 
 LIGHT = ("holon_actors.cli", "holon_actors.errors", "holon_actors.util")
 HEAVY = {"asyncio", "pydantic", "rich", "zmq", "psutil", "msgpack", "pykka", "inspect_flow"}

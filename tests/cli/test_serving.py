@@ -5,7 +5,8 @@ from __future__ import annotations
 import json
 
 from holon_actors import flow
-from holon_actors.cli.servers.serving import Announcement, ServingOptions, announce, exported_traces
+from holon_actors.cli.servers.interface import Announcement
+from holon_actors.cli.servers.serving import ServingOptions, announce, exported_traces
 from holon_actors.integrations.http import HttpClient, HttpServer
 from tests.support.collector import collecting
 

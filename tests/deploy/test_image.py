@@ -7,7 +7,7 @@ import re
 import shlex
 import tomllib
 
-from holon_actors.cli.main import COMMANDS
+from holon_actors.cli.command_list import COMMANDS
 from tests.deploy.deployed import DIRECTORIES, REPOSITORY, container_of, kustomization, workloads
 
 DOCKERFILE = (REPOSITORY / "Dockerfile").read_text().replace("\\\n", "")

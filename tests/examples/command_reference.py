@@ -11,7 +11,8 @@ from collections.abc import Callable, Iterator
 
 import click
 
-from holon_actors.cli.main import TOPICS, cli
+from holon_actors.cli.command_list import TOPICS
+from holon_actors.cli.main import cli
 
 __all__ = ["COMMON", "commands", "page"]
 

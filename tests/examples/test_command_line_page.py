@@ -6,8 +6,8 @@ import click
 import pytest
 
 from holon_actors.cli.attach.prompt_commands import PROMPT_VERBS
+from holon_actors.cli.command_list import COMMANDS
 from holon_actors.cli.exits import ExitCode
-from holon_actors.cli.main import COMMANDS
 from tests.examples.command_reference import COMMON, commands
 from tests.examples.pages import DOCS
 

@@ -18,6 +18,7 @@ from importlib import import_module
 import click
 
 from holon_actors.cli.attach.prompt_commands import PROMPT_VERBS
+from holon_actors.cli.command_list import COMMANDS
 from holon_actors.cli.exits import ExitCode
 from holon_actors.cli.input.prompt_lines import typed_lines
 from holon_actors.cli.output.reporting import report
@@ -117,9 +118,6 @@ class Prompt:
 
 
 def _help() -> str:
-    # That module imports this one by name.
-    from holon_actors.cli.main import COMMANDS  # noqa: PLC0415
-
     lines = [f"  {verb:<12}{COMMANDS[verb]}" for verb in VERBS]
     lines += [f"  {verb:<12}{PROMPT_VERBS[verb].get_short_help_str(80)}" for verb in PROMPT_VERBS]
     return "\n".join([*lines, "  help, quit", "Run 'COMMAND --help' for more information."])

@@ -18,7 +18,7 @@ from holon_actors.cli.options.params import DURATION
 from holon_actors.cli.output.reporting import note, printable
 from holon_actors.cli.output.rows import rows_of
 from holon_actors.cli.output.table import table_text
-from holon_actors.cli.output.writing import json_line
+from holon_actors.cli.output.terminal_text import json_line
 
 _TRANSIT_S = 2.0
 

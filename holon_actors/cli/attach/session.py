@@ -15,7 +15,7 @@ from holon_actors.cli.attach.connection import Attached, attached
 from holon_actors.cli.attach.targets import Access, Words, find_target
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.output.reporting import note, printable
-from holon_actors.cli.output.writing import json_line
+from holon_actors.cli.output.terminal_text import json_line
 from holon_actors.cli.settings import Settings
 
 T = TypeVar("T")

@@ -14,7 +14,8 @@ from textual.widgets import DataTable, Footer, Static
 
 from holon_actors.actors.admin import ActorDetail, ActorPage, ActorRow, Inspect, ListActors
 from holon_actors.cli.attach.views import detail_text, row_cells
-from holon_actors.cli.output.reporting import counted, visible
+from holon_actors.cli.output.reporting import counted
+from holon_actors.cli.output.terminal_text import visible
 from holon_actors.errors import HolonError
 
 Ask = Callable[[Any], Awaitable[Any]]

@@ -7,7 +7,8 @@ from dataclasses import asdict
 from typing import Any
 
 from holon_actors.actors import admin
-from holon_actors.cli.output.reporting import printable, visible
+from holon_actors.cli.output.reporting import printable
+from holon_actors.cli.output.terminal_text import visible
 
 _MINUTE_S = 60
 _HOUR_S = 3_600

@@ -14,7 +14,7 @@ from holon_actors.cli.cases.difference import EXACT, MISSING, Difference, Tolera
 from holon_actors.cli.errors import CaseFileError
 from holon_actors.cli.formats import Document
 from holon_actors.cli.input.arguments import inline_document
-from holon_actors.cli.output.writing import json_line
+from holon_actors.cli.output.terminal_text import json_line
 from holon_actors.errors import ConfigError
 from holon_actors.typed_values.json_values import without_marks
 from holon_actors.typed_values.units import parse_duration

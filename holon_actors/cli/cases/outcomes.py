@@ -13,7 +13,7 @@ from xml.etree.ElementTree import Element, SubElement, indent, tostring
 
 from holon_actors.cli.cases.difference import MISSING, Difference
 from holon_actors.cli.output.reporting import printable
-from holon_actors.cli.output.writing import json_line
+from holon_actors.cli.output.terminal_text import json_line
 from holon_actors.flows.signatures.json_input import UnknownKey
 
 Status = Literal["passed", "failed", "skipped"]

@@ -15,7 +15,7 @@ from holon_actors.cli.attach.targets import Access, AttachTarget, Words, find_ta
 from holon_actors.cli.attach.views import age_text
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.reporting import counted, note, printable
-from holon_actors.cli.output.writing import json_line
+from holon_actors.cli.output.terminal_text import json_line
 from holon_actors.cli.settings import Settings
 from holon_actors.errors import HolonError
 

@@ -15,7 +15,7 @@ from holon_actors.cli.output.logs import readable_logs
 from holon_actors.cli.output.progress import progress_bar
 from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.table import table_text
-from holon_actors.cli.output.writing import json_line
+from holon_actors.cli.output.terminal_text import json_line
 
 _EPILOG = """
 JSON of `bench`: a list of measurements with `name`, `per_second`, `limit_name`, `limit_per_second`,

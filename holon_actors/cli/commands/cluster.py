@@ -16,7 +16,7 @@ from holon_actors.cli.options.params import debug_option, duration_option, json_
 from holon_actors.cli.options.workers import wait_for_workers_option, worker_options
 from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.table import table_text
-from holon_actors.cli.output.writing import json_line
+from holon_actors.cli.output.terminal_text import json_line
 from holon_actors.cli.servers.local_cluster import ClusterProcess, LocalCluster
 
 F = TypeVar("F", bound=Callable[..., Any])

@@ -14,8 +14,9 @@ from holon_actors.cli.options.configuration import option
 from holon_actors.cli.options.dashboard import dashboard_of, dashboard_options
 from holon_actors.cli.options.durable import engine_options, settings_of
 from holon_actors.cli.options.params import duration_option
+from holon_actors.cli.servers.interface import Announcement
 from holon_actors.cli.servers.served_flows import flow_to_call
-from holon_actors.cli.servers.serving import Announcement, ServingOptions, serve, serving_options
+from holon_actors.cli.servers.serving import ServingOptions, serve, serving_options
 
 if TYPE_CHECKING:
     from holon_actors.integrations.consuming.settings import FormatName

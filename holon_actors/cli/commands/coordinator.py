@@ -12,7 +12,8 @@ from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.configuration import option
 from holon_actors.cli.options.dashboard import dashboard_of, dashboard_options
 from holon_actors.cli.options.workers import uvloop_option, wait_for_workers_option
-from holon_actors.cli.servers.serving import Announcement, ServingOptions, serve, serving_options
+from holon_actors.cli.servers.interface import Announcement
+from holon_actors.cli.servers.serving import ServingOptions, serve, serving_options
 from holon_actors.distributed import Consensus, Coordinator
 from holon_actors.mesh.balancing import StrategyName
 

@@ -15,7 +15,8 @@ from holon_actors.cli.options.configuration import option
 from holon_actors.cli.options.durable import KEY_OPTIONS, reject, store_option
 from holon_actors.cli.options.tokens import tokens_of
 from holon_actors.cli.output.reporting import printable
-from holon_actors.cli.servers.serving import Announcement, ServingOptions, serve, serving_options
+from holon_actors.cli.servers.interface import Announcement
+from holon_actors.cli.servers.serving import ServingOptions, serve, serving_options
 
 if TYPE_CHECKING:
     from holon_actors.viz.dashboard import Dashboard

@@ -18,9 +18,10 @@ from holon_actors.cli.options.configuration import strongest
 from holon_actors.cli.options.durable import store_option
 from holon_actors.cli.options.params import debug_option, duration_option, json_option
 from holon_actors.cli.options.verbs import Verb, parse_verb
-from holon_actors.cli.output.reporting import counted, shortened, visible
+from holon_actors.cli.output.reporting import counted, shortened
 from holon_actors.cli.output.table import table_text
-from holon_actors.cli.output.writing import json_line, terminal_width
+from holon_actors.cli.output.terminal_text import json_line, visible
+from holon_actors.cli.output.writing import terminal_width
 
 if TYPE_CHECKING:
     from holon_actors.integrations.consuming.letters import DeadLetter, DeadLetters

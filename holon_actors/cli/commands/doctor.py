@@ -11,7 +11,8 @@ from holon_actors.cli.exits import ExitCode
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import debug_option, json_option
 from holon_actors.cli.output.reporting import printable
-from holon_actors.cli.output.writing import data_only_stdout, json_line
+from holon_actors.cli.output.terminal_text import json_line
+from holon_actors.cli.output.writing import data_only_stdout
 
 MARKS = {"ok": "ok", "absent": "-", "broken": "BROKEN"}
 

@@ -17,7 +17,8 @@ from holon_actors.cli.attach.targets import Access, split_words
 from holon_actors.cli.errors import OutputRejected
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.reporting import note
-from holon_actors.cli.output.writing import check_writable, json_line, write_file
+from holon_actors.cli.output.terminal_text import json_line
+from holon_actors.cli.output.writing import check_writable, write_file
 
 
 @click.command(

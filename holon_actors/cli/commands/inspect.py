@@ -12,7 +12,7 @@ from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import debug_option, flow_argument, json_option
 from holon_actors.cli.output.inspection import Inspection, inspect_flow
 from holon_actors.cli.output.reporting import printable
-from holon_actors.cli.output.writing import json_line
+from holon_actors.cli.output.terminal_text import json_line
 from holon_actors.cli.servers.served_flows import loaded_entities, loaded_schedules
 from holon_actors.flows.loading_errors import NoFlows
 

@@ -42,7 +42,8 @@ from holon_actors.cli.output.logs import readable_logs
 from holon_actors.cli.output.progress import ProgressBar, progress_bar
 from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.table import table_text
-from holon_actors.cli.output.writing import json_line, terminal_width, value_text
+from holon_actors.cli.output.terminal_text import json_line
+from holon_actors.cli.output.writing import terminal_width, value_text
 from holon_actors.distributed import JobDetails, JobError, JobNotFound, LogLine
 from holon_actors.flows.combinators.keep_going import name_within
 

@@ -11,7 +11,7 @@ from holon_transports.keys import KeyPairFiles, write_key_pair
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import debug_option, json_option
 from holon_actors.cli.output.reporting import note
-from holon_actors.cli.output.writing import json_line
+from holon_actors.cli.output.terminal_text import json_line
 
 
 @click.command(

@@ -17,9 +17,8 @@ from holon_actors.cli.attach.targets import Access, AttachTarget, no_more, split
 from holon_actors.cli.attach.views import as_data
 from holon_actors.cli.interrupts import run_interruptible
 from holon_actors.cli.options.command_group import DetailedCommand
-from holon_actors.cli.output.reporting import visible
 from holon_actors.cli.output.table import table_text
-from holon_actors.cli.output.writing import json_line
+from holon_actors.cli.output.terminal_text import json_line, visible
 from holon_actors.errors import HolonError
 
 TOP = "/user"

@@ -18,7 +18,8 @@ from holon_actors.cli.mesh_client import describe
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import interval_option
 from holon_actors.cli.output.table import table_text
-from holon_actors.cli.output.writing import json_line, terminal_width
+from holon_actors.cli.output.terminal_text import json_line
+from holon_actors.cli.output.writing import terminal_width
 from holon_actors.errors import HolonError
 
 _EPILOG = """

@@ -12,9 +12,9 @@ from holon_actors.cli.attach.connection import Attached, check_complete
 from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import Access, no_more, split_words
 from holon_actors.cli.options.command_group import DetailedCommand
-from holon_actors.cli.output.reporting import visible
 from holon_actors.cli.output.table import table_text
-from holon_actors.cli.output.writing import json_line, terminal_width
+from holon_actors.cli.output.terminal_text import json_line, visible
+from holon_actors.cli.output.writing import terminal_width
 
 SORTS = ("path", "depth", "age", "busy", "processed", "restarts")
 

@@ -18,7 +18,8 @@ from holon_actors.cli.options.command_group import CommandGroup
 from holon_actors.cli.options.params import debug_option, json_option
 from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.table import table_text
-from holon_actors.cli.output.writing import json_line, terminal_width
+from holon_actors.cli.output.terminal_text import json_line
+from holon_actors.cli.output.writing import terminal_width
 from holon_actors.distributed.consensus.disaster_recovery import force_new_group
 from holon_actors.distributed.consensus.wire import requests
 from holon_actors.distributed.consensus.wire.requests import change_of

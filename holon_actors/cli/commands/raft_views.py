@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from holon_actors.cli.output.reporting import shortened, visible
+from holon_actors.cli.output.reporting import shortened
+from holon_actors.cli.output.terminal_text import visible
 
 _TEXT_MAX = 100
 

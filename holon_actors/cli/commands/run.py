@@ -23,12 +23,12 @@ from holon_actors.cli.output.pipes import kept_stdout, until_stdout_closes, writ
 from holon_actors.cli.output.progress import progress_bar
 from holon_actors.cli.output.reporting import note
 from holon_actors.cli.output.run_files import RunFiles, run_files_options
+from holon_actors.cli.output.terminal_text import json_line
 from holon_actors.cli.output.writing import Format as OutputFormat
 from holon_actors.cli.output.writing import (
     check_writable,
     data_only_stdout,
     emit,
-    json_line,
     render,
     terminal_width,
 )

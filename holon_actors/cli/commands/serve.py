@@ -19,9 +19,10 @@ from holon_actors.cli.options.processes import (
     watchdog_s_of,
 )
 from holon_actors.cli.options.protocols import ProtocolOptions, protocol_options
+from holon_actors.cli.servers.interface import Announcement
 from holon_actors.cli.servers.served_file import announcement_of, serve_file
 from holon_actors.cli.servers.served_flows import flows_and_authenticator
-from holon_actors.cli.servers.serving import Announcement, ServingOptions, serve, serving_options
+from holon_actors.cli.servers.serving import ServingOptions, serve, serving_options
 
 if TYPE_CHECKING:
     from holon_actors.cli.servers.process_group import ProcessGroup

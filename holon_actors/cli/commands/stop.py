@@ -9,7 +9,7 @@ from holon_actors.cli.attach.options import access_options, words_argument
 from holon_actors.cli.attach.session import ask_attached, confirmed, yes_option
 from holon_actors.cli.attach.targets import Access, actor_in
 from holon_actors.cli.options.command_group import DetailedCommand
-from holon_actors.cli.output.writing import json_line
+from holon_actors.cli.output.terminal_text import json_line
 
 TRANSIT_S = 2.0
 

@@ -12,8 +12,7 @@ from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import debug_option, duration_option, json_option
 from holon_actors.cli.options.verbs import Verb, parse_verb
 from holon_actors.cli.output.progress import progress_bar
-from holon_actors.cli.output.reporting import visible
-from holon_actors.cli.output.writing import json_line
+from holon_actors.cli.output.terminal_text import json_line, visible
 from holon_actors.errors import ConfigError, HolonError
 
 if TYPE_CHECKING:

@@ -29,8 +29,8 @@ from holon_actors.cli.options.durable import (
 )
 from holon_actors.cli.options.job_filters import DELAY
 from holon_actors.cli.output.logs import readable_logs
-from holon_actors.cli.output.reporting import note, visible
-from holon_actors.cli.output.writing import json_line
+from holon_actors.cli.output.reporting import note
+from holon_actors.cli.output.terminal_text import json_line, visible
 from holon_actors.cli.servers.served_flows import flow_to_call
 from holon_actors.errors import HolonError
 from holon_actors.flows import Flow, as_caller

@@ -12,7 +12,7 @@ from holon_actors.cli.attach.session import confirmed, yes_option
 from holon_actors.cli.attach.targets import Access
 from holon_actors.cli.formats import Format
 from holon_actors.cli.options.command_group import DetailedCommand
-from holon_actors.cli.output.writing import json_line
+from holon_actors.cli.output.terminal_text import json_line
 
 
 @click.command(name="tell", cls=DetailedCommand, epilog="JSON of `tell`: `told`, with the path.")

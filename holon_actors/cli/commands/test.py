@@ -22,7 +22,8 @@ from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.logs import readable_logs
 from holon_actors.cli.output.progress import progress_bar
 from holon_actors.cli.output.reporting import note
-from holon_actors.cli.output.writing import check_writable, data_only_stdout, json_line, write_file
+from holon_actors.cli.output.terminal_text import json_line
+from holon_actors.cli.output.writing import check_writable, data_only_stdout, write_file
 
 _EPILOG = """
 In TOML, name the list `cases`. In CSV, each field is a column, empty cells are omitted, and `input`

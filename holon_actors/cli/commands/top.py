@@ -16,7 +16,7 @@ from holon_actors.cli.attach.views import as_data, table_cells
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import interval_option
 from holon_actors.cli.output.table import table_text
-from holon_actors.cli.output.writing import json_line
+from holon_actors.cli.output.terminal_text import json_line
 from holon_actors.errors import MissingExtra
 
 SORTS = ("depth", "age", "busy", "processed", "restarts", "path")

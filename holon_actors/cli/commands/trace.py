@@ -19,7 +19,7 @@ from holon_actors.cli.deadline import time_limit
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import DURATION
 from holon_actors.cli.output.reporting import counted, note
-from holon_actors.cli.output.writing import json_line
+from holon_actors.cli.output.terminal_text import json_line
 from holon_actors.errors import HolonError
 
 READ_EVERY_S = 0.1

@@ -11,7 +11,7 @@ from holon_actors.cli.attach.session import run_attached
 from holon_actors.cli.attach.targets import Access, no_more, split_words
 from holon_actors.cli.attach.views import as_data, tree_text
 from holon_actors.cli.options.command_group import DetailedCommand
-from holon_actors.cli.output.writing import json_line
+from holon_actors.cli.output.terminal_text import json_line
 
 
 @click.command(name="tree", cls=DetailedCommand, epilog="JSON of `tree`: as for `holon ls`.")

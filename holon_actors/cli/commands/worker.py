@@ -31,9 +31,10 @@ from holon_actors.cli.options.processes import (
     watchdog_s_of,
 )
 from holon_actors.cli.options.workers import uvloop_option, worker_options
+from holon_actors.cli.servers.interface import Announcement
 from holon_actors.cli.servers.served_file import rejections_of_node
 from holon_actors.cli.servers.served_flows import flows_of_worker, warn_without_store
-from holon_actors.cli.servers.serving import Announcement, ServingOptions, serve, serving_options
+from holon_actors.cli.servers.serving import ServingOptions, serve, serving_options
 from holon_actors.cli.servers.socket_file import socket_endpoint
 from holon_actors.cli.servers.worker_restart import CommandWorker, Handover, Launch
 from holon_actors.flows import Flow

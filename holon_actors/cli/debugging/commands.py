@@ -13,7 +13,8 @@ import click
 from holon_actors.cli.debugging.live import LiveRun
 from holon_actors.cli.debugging.stops import RecordedFlow, Stop, run_line
 from holon_actors.cli.errors import CaseFileError
-from holon_actors.cli.output.writing import check_writable, json_line, write_file
+from holon_actors.cli.output.terminal_text import json_line
+from holon_actors.cli.output.writing import check_writable, write_file
 from holon_actors.typed_values.json_values import exact_json, exact_value, with_marks
 from holon_actors.viz import Recording
 

@@ -21,7 +21,8 @@ from holon_actors.cli.execution import RunOptions, error_from
 from holon_actors.cli.exits import ExitCode
 from holon_actors.cli.input.prompt_lines import typed_lines
 from holon_actors.cli.output.reporting import printable, report
-from holon_actors.cli.output.writing import data_only_stdout, json_line
+from holon_actors.cli.output.terminal_text import json_line
+from holon_actors.cli.output.writing import data_only_stdout
 from holon_actors.cli.settings import Settings
 from holon_actors.runtime.outcomes import error_of_run
 

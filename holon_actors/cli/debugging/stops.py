@@ -6,8 +6,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from holon_actors.cli.output.reporting import shortened, visible
-from holon_actors.cli.output.writing import json_line
+from holon_actors.cli.output.reporting import shortened
+from holon_actors.cli.output.terminal_text import json_line, visible
 from holon_actors.viz import DebugState, Playback, RecordedRun, Recording
 from holon_actors.viz.debugger.errors import NoSuchNode
 

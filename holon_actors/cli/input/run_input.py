@@ -16,7 +16,7 @@ from holon_actors.cli.input.arguments import FlowInput, data_of, inline_document
 from holon_actors.cli.input.documents import is_file, read_bytes, read_document, read_file
 from holon_actors.cli.input.loading import input_when_none_given
 from holon_actors.cli.output.reporting import note, shortened
-from holon_actors.cli.output.writing import json_line
+from holon_actors.cli.output.terminal_text import json_line
 from holon_actors.flows import Flow, FlowInputError
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.flows.signatures.json_input import FittedInput, UnknownKey

@@ -20,7 +20,7 @@ from holon_actors.cli.options.params import add_options, duration_option
 from holon_actors.cli.servers.logs import notice
 
 if TYPE_CHECKING:
-    from holon_actors.cli.servers.serving import Server
+    from holon_actors.cli.servers.interface import Server
     from holon_actors.integrations.consuming.letters import DeadLetters
 
 

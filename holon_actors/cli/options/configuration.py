@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 
 import click
 
+from holon_actors.cli.command_list import COMMANDS
 from holon_actors.cli.errors import InputRejected
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -123,7 +124,6 @@ def _read_config(ctx: click.Context, _parameter: click.Parameter, path: str | No
     if path is None:
         return
     from holon_actors.cli.input.documents import read_file  # noqa: PLC0415  # rarely needed
-    from holon_actors.cli.main import COMMANDS  # noqa: PLC0415  # imports the commands
 
     document = read_file(path, "the configuration", _SIZE_MAX, form="toml")
     where = f"the configuration {path!r}"

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.cli.output.job_views import field_lines, time_text, took_s
-from holon_actors.cli.output.reporting import counted, printable, shortened, visible
+from holon_actors.cli.output.reporting import counted, printable, shortened
 from holon_actors.cli.output.table import table_text
-from holon_actors.cli.output.writing import json_line
+from holon_actors.cli.output.terminal_text import json_line, visible
 from holon_actors.durable import DurableJobDetails, JobInfo, StepInfo
 from holon_actors.durable.admin.progress_values import shown_progress
 

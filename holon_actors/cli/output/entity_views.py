@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from typing import Any
 
 from holon_actors.cli.output.job_views import time_text
-from holon_actors.cli.output.reporting import counted, shortened, visible
+from holon_actors.cli.output.reporting import counted, shortened
 from holon_actors.cli.output.table import table_text
-from holon_actors.cli.output.writing import json_line
+from holon_actors.cli.output.terminal_text import json_line, visible
 from holon_actors.durable import admin
 from holon_actors.typed_values.json_walker import fields_of
 

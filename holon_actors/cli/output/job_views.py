@@ -6,8 +6,9 @@ from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
 from typing import Any
 
-from holon_actors.cli.output.reporting import printable, visible
+from holon_actors.cli.output.reporting import printable
 from holon_actors.cli.output.table import table_text
+from holon_actors.cli.output.terminal_text import visible
 from holon_actors.distributed import JobDetails, JobInfo, JobTrace, LogLine
 
 _LOG_SHOWN = 10  # lines, with the details of a job

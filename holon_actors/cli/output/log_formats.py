@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import time
 
-from holon_actors.cli.output.writing import json_line
+from holon_actors.cli.output.terminal_text import json_line
 
 
 class TextLines(logging.Formatter):

@@ -16,7 +16,7 @@ import click
 from holon_actors.cli.errors import CommandMissing, FlowFailed, ItemsFailed
 from holon_actors.cli.exits import ExitCode, exit_code_of
 from holon_actors.cli.output.log_formats import log_line
-from holon_actors.cli.output.writing import json_line
+from holon_actors.cli.output.terminal_text import json_line, visible
 from holon_actors.cli.settings import Settings
 from holon_actors.distributed.failed_task import failed_task_of
 from holon_actors.errors import HolonError, see_manual
@@ -74,19 +74,6 @@ def shortened(text: str, length: int = 60) -> str:
 def counted(count: int, noun: str) -> str:
     """Return a number with its noun, such as "1 job" or "2 jobs"."""
     return f"{count} {noun}{'' if count == 1 else 's'}"
-
-
-def visible(text: str) -> str:
-    """Return `text` with control characters made visible. Spaces stay; line breaks and the like
-    become spaces.
-    """
-    return "".join(_visible(character) for character in text)
-
-
-def _visible(character: str) -> str:
-    if character.isprintable():
-        return character
-    return " " if character.isspace() else f"\\x{ord(character):02x}"
 
 
 def _wording(error: BaseException) -> tuple[str, str]:

@@ -6,9 +6,8 @@ from collections.abc import Sequence
 from io import StringIO
 from typing import Any
 
-from holon_actors.cli.output.reporting import visible
 from holon_actors.cli.output.rows import Row
-from holon_actors.cli.output.writing import json_line
+from holon_actors.cli.output.terminal_text import json_line, visible
 
 # The width of tables in files and pipes, where nothing is cut off.
 UNBOUNDED_WIDTH = 10_000

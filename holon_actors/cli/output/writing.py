@@ -7,9 +7,7 @@ process or a child prints to stderr.
 from __future__ import annotations
 
 import contextlib
-import json
 import os
-import re
 import shutil
 import sys
 import tempfile
@@ -21,16 +19,14 @@ import click
 
 from holon_actors.cli.errors import OutputRejected
 from holon_actors.cli.output.rows import is_table, rows_of
-from holon_actors.typed_values.json_values import escape_bytes, with_marks
+from holon_actors.cli.output.terminal_text import json_line, json_text
+from holon_actors.typed_values.json_values import with_marks
 from holon_actors.typed_values.to_json import plain
 
 Format = Literal["auto", "json", "table"]
 
 STDOUT_FD = 1
 STDERR_FD = 2
-
-# Controls of a terminal, or of the direction of text, that JSON does not have to escape.
-_CONTROLS = re.compile(r"[\x7f-\x9f\u2028-\u202e\u2066-\u2069]")
 
 
 def render(
@@ -52,26 +48,12 @@ def render(
         from holon_actors.cli.output.table import table_text  # noqa: PLC0415 - rich takes a while
 
         return table_text(rows_of(content), width=terminal_width)
-    return _json(with_marks(content) if keep_bytes else content, None if compact else 2)
+    return json_text(with_marks(content) if keep_bytes else content, None if compact else 2)
 
 
 def value_text(value: Any, as_json: bool, width: int | None) -> str:
     """Return a result or a reply for a command that has no `--format`. Raises ResultNotJson."""
     return json_line(value) if as_json else render(value, "auto", terminal_width=width)
-
-
-def json_line(value: Any) -> str:
-    """Return `value` as one line of JSON that is safe on a terminal. Raises ResultNotJson."""
-    return _json(plain(value), None)
-
-
-def _json(content: Any, indent: int | None) -> str:
-    text = escape_bytes(json.dumps(content, ensure_ascii=False, indent=indent))
-    try:
-        text.encode(getattr(sys.stdout, "encoding", None) or "utf-8")
-    except UnicodeEncodeError:  # half a surrogate pair, or a stdout that is not UTF-8
-        return escape_bytes(json.dumps(content, indent=indent))
-    return _CONTROLS.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
 
 
 def terminal_width() -> int | None:

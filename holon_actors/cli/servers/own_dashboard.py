@@ -20,9 +20,9 @@ from holon_actors.actors import ActorRef, ActorSystem
 from holon_actors.actors.admin import Refused
 from holon_actors.cli.attach.errors import NodeNotReached
 from holon_actors.cli.options.dashboard import DashboardOptions
+from holon_actors.cli.servers.interface import Server
 from holon_actors.cli.servers.process_group import ProcessGroup
 from holon_actors.cli.servers.process_link import ProcessLink
-from holon_actors.cli.servers.serving import Server
 from holon_actors.distributed import Coordinator
 from holon_actors.errors import HolonError
 from holon_actors.storage.addresses import store_at

@@ -29,11 +29,11 @@ from holon_transports import EndpointInUse
 
 from holon_actors.cli.exits import ExitCode
 from holon_actors.cli.options.durable import hide_store
+from holon_actors.cli.servers.interface import Announcement
 from holon_actors.cli.servers.logs import notice
 from holon_actors.cli.servers.process_link import VARIABLE, ProcessLink
 from holon_actors.cli.servers.process_metrics import ProcessMetrics
 from holon_actors.cli.servers.process_watch import ProcessWatch, send_signal
-from holon_actors.cli.servers.serving import Announcement
 from holon_actors.serving import MemoryStore
 from holon_actors.serving.lifecycle import DRAINING, STARTING, Startable
 from holon_actors.serving.shield import whole

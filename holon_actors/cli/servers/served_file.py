@@ -19,12 +19,13 @@ from holon_actors.cli.options.durable import StoreSettings
 from holon_actors.cli.options.idempotency_store import store_of
 from holon_actors.cli.options.mesh import NodeOptions, curve_of, discovery_of
 from holon_actors.cli.servers.actor_host import ActorHost, in_cluster
+from holon_actors.cli.servers.interface import Announcement
 from holon_actors.cli.servers.served_flows import (
     flows_and_actors,
     flows_and_authenticator,
     warn_without_store,
 )
-from holon_actors.cli.servers.serving import Announcement, ServingOptions, serve
+from holon_actors.cli.servers.serving import ServingOptions, serve
 from holon_actors.cli.servers.socket_file import socket_endpoint
 from holon_actors.flows import Flow
 from holon_actors.runtime import Engine

@@ -23,7 +23,7 @@ from contextlib import (
 )
 from dataclasses import dataclass, fields
 from functools import cached_property, wraps
-from typing import TYPE_CHECKING, Any, NoReturn, Protocol, TypeVar, cast
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import click
 
@@ -32,9 +32,10 @@ from holon_actors.cli.interrupts import kill_and_exit, run_interruptible
 from holon_actors.cli.options import params
 from holon_actors.cli.options.configuration import config_option, option
 from holon_actors.cli.output.log_formats import log_line
-from holon_actors.cli.output.writing import json_line
+from holon_actors.cli.output.terminal_text import json_line
 from holon_actors.cli.servers.hangup import surviving_hangups
 from holon_actors.cli.servers.heartbeat import connect_to_watchdog, heartbeats
+from holon_actors.cli.servers.interface import Announcement, Server
 from holon_actors.cli.servers.logs import LOG_OPTIONS, notice, server_logging
 from holon_actors.cli.settings import Settings
 from holon_actors.interprocess.pinned_sources import keeping_sources
@@ -230,30 +231,6 @@ class ServingOptions:
 
 _NO_OPTIONS = ("service", "captures_info", "dashboard")
 SERVING = tuple(field.name for field in fields(ServingOptions) if field.name not in _NO_OPTIONS)
-
-
-@dataclass(frozen=True)
-class Announcement:
-    """What a server prints once it has started: `text`, or `fields` with `--json`."""
-
-    text: str
-    fields: dict[str, Any]
-
-
-class Server(Protocol):
-    """The methods of a server that `serve` uses."""
-
-    @property
-    def why_not_ready(self) -> str | None: ...
-
-    @property
-    def systems(self) -> tuple[ActorSystem, ...]: ...
-
-    def metrics(self) -> str | Awaitable[str]: ...
-
-    async def serve_forever(self) -> NoReturn: ...
-
-    async def drain(self, timeout: float) -> int: ...
 
 
 def serving_options(function: F) -> F:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 from holon_actors.actors import ActorSystem
 from holon_actors.actors.remote.endpoints import endpoint_url
 from holon_actors.cli.servers.durable_file import DurableFile
-from holon_actors.cli.servers.serving import Announcement
+from holon_actors.cli.servers.interface import Announcement
 from holon_actors.serving.lifecycle import DRAIN_S, STARTING, Lifecycle
 from holon_actors.serving.metrics import readings_of
 
