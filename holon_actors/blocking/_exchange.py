@@ -1,7 +1,11 @@
-"""Carries the input and the results of a map between a thread that blocks and the event loop.
+"""Carries the input and the results of a map between a blocking caller and the event loop.
 
-The input is read in the caller's thread, where it may block, and where a database cursor may be
-bound to. Whatever crosses goes in groups: each crossing takes longer than a short task.
+The input is read in the caller's thread, because reading may block, and a database cursor may be
+bound to that thread. The map runs on the loop, and sends the caller *events*: it needs input, it
+has results, or it has ended.
+
+Items and results cross between the threads in batches, because one crossing takes longer than a
+short task.
 """
 
 from __future__ import annotations
@@ -15,29 +19,32 @@ from typing import Any
 from holon_actors.blocking._loop import Loop
 from holon_actors.util.values.item_copies import snapshot
 
-_INPUT_MOST = 1_000
-_INPUT_S = 0.01  # a slow source gives single items
-_RESULTS_MOST = 1_000  # that wait for the caller
-_RESULTS_S = 0.01  # if the first has waited longer, the caller is slow, and results may be large
+_INPUT_BATCH_MAX = 1_000
+# A batch ends after this time, so that the items of a slow source are passed on one by one.
+_INPUT_BATCH_S = 0.01
+# The map pauses when this many results wait for the caller, or when the first has waited this long.
+# A slow caller must not let results pile up, because they may be large.
+_UNREAD_RESULTS_MAX = 1_000
+_UNREAD_RESULTS_S = 0.01
 
 Mapped = Callable[[AsyncIterator[Any]], AsyncGenerator[Any, None]]
 
 
 def exchanged(loop: Loop, begin: Mapped, items: Iterable[Any]) -> Iterator[Any]:
-    """Yield the results of `begin(source)`, which runs on the loop. The source has the items."""
+    """Yield the results of `begin(source)`, which runs on the loop. `source` yields `items`."""
     exchange = _Exchange(begin)
     source, failure = iter(items), None
     loop.call(exchange.start)
     try:
         while (event := exchange.next_event(loop)) is not exchange.ended:
             if event is exchange.input_wanted:
-                taken: list[Any] = []
+                batch: list[Any] = []
                 try:
                     if failure is None:
-                        _read_into(taken, source)
-                except Exception as error:  # noqa: BLE001  # raised after the results before it
+                        _read_into(batch, source)
+                except Exception as error:  # noqa: BLE001  # raised after the earlier results
                     failure = error
-                loop.call(exchange.supply, taken)
+                loop.call(exchange.supply, batch)
             else:
                 yield from loop.call(exchange.take)
         yield from loop.run(exchange.finish())
@@ -48,16 +55,16 @@ def exchanged(loop: Loop, begin: Mapped, items: Iterable[Any]) -> Iterator[Any]:
 
 
 def _read_into(items: list[Any], source: Iterator[Any]) -> None:
-    """Add some items, or none at the end."""
-    until = time.monotonic() + _INPUT_S
+    """Append the next batch of `source` to `items`. The batch is empty at the end."""
+    deadline = time.monotonic() + _INPUT_BATCH_S
     for item in source:
         items.append(snapshot(item))
-        if len(items) == _INPUT_MOST or time.monotonic() > until:
+        if len(items) == _INPUT_BATCH_MAX or time.monotonic() > deadline:
             break
 
 
 class _Exchange:
-    """The part on the loop. `events` tells the caller what to do next."""
+    """The loop's side of a map. `events` tells the caller's thread what to do next."""
 
     input_wanted, results_ready, ended = object(), object(), object()
 
@@ -65,9 +72,9 @@ class _Exchange:
         self.events: queue.SimpleQueue[object] = queue.SimpleQueue()
         self._begin = begin
         self._results: list[Any] = []
-        self._room = asyncio.Event()
+        self._results_taken = asyncio.Event()
         self._input: asyncio.Future[list[Any]] | None = None
-        self._pumping: asyncio.Task[None] | None = None
+        self._map_task: asyncio.Task[None] | None = None
 
     def next_event(self, loop: Loop) -> object:
         """Wait for an event, in the caller's thread."""
@@ -75,23 +82,24 @@ class _Exchange:
             return self.events.get()
 
     def start(self) -> None:
-        self._pumping = asyncio.get_running_loop().create_task(self._pump())
-        self._pumping.add_done_callback(lambda _task: self.events.put(self.ended))
+        self._map_task = asyncio.get_running_loop().create_task(self._run_map())
+        self._map_task.add_done_callback(lambda _task: self.events.put(self.ended))
 
-    async def _pump(self) -> None:
+    async def _run_map(self) -> None:
         results = self._begin(self._source())
-        first_at = 0.0
+        first_unread_at = 0.0
         try:
             async for result in results:
                 self._results.append(result)
                 if len(self._results) == 1:
-                    first_at = time.monotonic()
+                    first_unread_at = time.monotonic()
                     self.events.put(self.results_ready)
                 elif (
-                    len(self._results) >= _RESULTS_MOST or time.monotonic() - first_at > _RESULTS_S
+                    len(self._results) >= _UNREAD_RESULTS_MAX
+                    or time.monotonic() - first_unread_at > _UNREAD_RESULTS_S
                 ):
-                    self._room.clear()
-                    await self._room.wait()
+                    self._results_taken.clear()
+                    await self._results_taken.wait()
         finally:
             await results.aclose()
 
@@ -106,24 +114,24 @@ class _Exchange:
                 yield item
 
     def supply(self, items: list[Any]) -> None:
-        """Give input to the source. No items are its end."""
+        """Pass a batch of input to the map. An empty batch ends the input."""
         if self._input is not None and not self._input.done():
             self._input.set_result(items)
 
     def take(self) -> list[Any]:
-        """Remove and return the results that are there."""
+        """Remove and return the unread results, and let a paused map continue."""
         results, self._results = self._results, []
-        self._room.set()
+        self._results_taken.set()
         return results
 
     async def finish(self) -> list[Any]:
         """Return the last results, or raise the error of the map."""
-        assert self._pumping is not None
-        await self._pumping
+        assert self._map_task is not None
+        await self._map_task
         return self.take()
 
     async def stop(self) -> None:
-        """End the map, if the caller wants no more."""
-        assert self._pumping is not None
-        self._pumping.cancel()
-        await asyncio.wait([self._pumping])
+        """Cancel the map if it still runs, and wait until it has ended."""
+        assert self._map_task is not None
+        self._map_task.cancel()
+        await asyncio.wait([self._map_task])

@@ -1,4 +1,9 @@
-"""An event loop in its own thread, for calls from other threads that wait for their results."""
+"""Runs an event loop in a background thread, so that code without `await` can call async code.
+
+`Loop.run` passes a coroutine to the loop and blocks until it has finished. A caller must never
+hang, so a call raises an error instead if it comes from the loop's own thread, from a forked
+process (which has no copy of the thread), or if the loop ends before the call does.
+"""
 
 from __future__ import annotations
 
@@ -41,7 +46,8 @@ class BlockedLoop(HolonError, RuntimeError):
 class Loop:
     """An event loop in its own thread."""
 
-    # While a `TestEngine` is open: starts a call, and may do other work until it has its result.
+    # An open `TestEngine` sets this hook. It takes a function that starts a call, and may do other
+    # work until the call has its result.
     while_waiting: ClassVar[Callable[[Callable[[], Future[Any]]], Future[Any]] | None] = None
 
     def __init__(self, name: str) -> None:
@@ -51,21 +57,23 @@ class Loop:
             target=self._serve, name=f"holon-blocking {name}", daemon=True
         )
         self._is_closed = False
-        self._last_task: asyncio.Task[None] | None = None
-        self._at_end: set[Callable[[], object]] = set()  # without a lock, for signal handlers
-        self._made_in = os.getpid()
+        self._closing_task: asyncio.Task[None] | None = None
+        # These wake the waiting callers when the loop ends. The set has no lock, so that signal
+        # handlers can make calls too.
+        self._end_callbacks: set[Callable[[], object]] = set()
+        self._owner_pid = os.getpid()
         self._thread.start()
         self._thread_id = self._thread.ident
 
     def _serve(self) -> None:
-        while self._last_task is None or not self._last_task.done():
+        while self._closing_task is None or not self._closing_task.done():
             # An actor that raises SystemExit has already failed: its supervisor and the caller
             # know. In this thread SystemExit would only end the loop, and all callers would hang.
             with suppress(SystemExit, KeyboardInterrupt):
                 self._loop.run_forever()
-        self._thread_id = None  # a later thread may get it
+        self._thread_id = None  # a later thread may get the same id
         self._loop.close()
-        for callback in self._at_end.copy():
+        for callback in self._end_callbacks.copy():
             callback()
 
     def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
@@ -75,7 +83,7 @@ class Loop:
         try:
             self.check_may_block()
             if self._is_closed:
-                raise self._shut_down()
+                raise self._shutdown_error()
         except HolonError:
             coroutine.close()
             raise
@@ -99,33 +107,36 @@ class Loop:
     def failing_at_end(
         self, future: Future[T], coroutine: Coroutine[Any, Any, T] | None = None
     ) -> Future[T]:
-        """Return a future, which raises `SystemNotRunning` if the loop ends before it is done."""
+        """Return `future`, and make it fail with `SystemNotRunning` if the loop ends first.
+
+        `coroutine` is then closed if it never started.
+        """
 
         def fail() -> None:
             if coroutine and inspect.getcoroutinestate(coroutine) == inspect.CORO_CREATED:
                 coroutine.close()
             with suppress(InvalidStateError):
-                future.set_exception(self._shut_down())
+                future.set_exception(self._shutdown_error())
 
         self._call_at_end(fail)
-        future.add_done_callback(lambda _: self._at_end.discard(fail))
+        future.add_done_callback(lambda _: self._end_callbacks.discard(fail))
         return future
 
     @contextmanager
     def waking(self, wake: Callable[[], object]) -> Iterator[None]:
-        """Call `wake` if the loop ends during the block, in which a thread waits for it."""
+        """Call `wake` if the loop ends during the block, to release a thread that waits there."""
         self._call_at_end(wake)
         try:
             yield
         finally:
-            self._at_end.discard(wake)
+            self._end_callbacks.discard(wake)
 
     def _call_at_end(self, callback: Callable[[], object]) -> None:
-        self._at_end.add(callback)
+        self._end_callbacks.add(callback)
         if self._loop.is_closed():
             callback()
 
-    def _shut_down(self) -> SystemNotRunning:
+    def _shutdown_error(self) -> SystemNotRunning:
         return SystemNotRunning(f"{self._name} has been shut down")
 
     @property
@@ -136,13 +147,13 @@ class Loop:
     @property
     def forked(self) -> bool:
         """True in a process that was forked from the one with the loop's thread."""
-        return os.getpid() != self._made_in
+        return os.getpid() != self._owner_pid
 
     def check_may_block(self) -> None:
         """Raise `BlockedLoop` on the loop's own thread, and `SystemNotRunning` in a forked
         process.
         """
-        if os.getpid() != self._made_in:
+        if os.getpid() != self._owner_pid:
             self.check_process()
         if threading.get_ident() == self._thread_id:
             raise BlockedLoop(self._name)
@@ -150,7 +161,7 @@ class Loop:
     def check_process(self) -> None:
         """Raise `SystemNotRunning` in a process that was forked from the one with the thread."""
         if self.forked:
-            raise SystemNotRunning.after_fork(self._name, self._made_in)
+            raise SystemNotRunning.after_fork(self._name, self._owner_pid)
 
     def call(self, function: Callable[..., T], *args: Any, **kwargs: Any) -> T:
         """Call a function on the loop and return its result."""
@@ -173,7 +184,7 @@ class Loop:
             self.run_unless_closed(items.aclose())
 
     def run_unless_closed(self, coroutine: Coroutine[Any, Any, object]) -> None:
-        """Run a coroutine that is needless once the loop is closed, also by another thread."""
+        """Run a coroutine, but raise no error if the loop is closed before or during the call."""
         try:
             self.run(coroutine)
         except (CancelledError, SystemNotRunning):
@@ -181,7 +192,7 @@ class Loop:
                 raise
 
     def close(self) -> None:
-        """End the loop, its thread and all calls that wait for it. Any thread may do so again."""
+        """End the loop, its thread and all waiting calls. It is safe to call this repeatedly."""
         if not self._loop.is_closed():
             self.check_may_block()
             release_loop()
@@ -191,12 +202,13 @@ class Loop:
             self._thread.join()
 
     def _start_closing(self) -> None:
-        if self._last_task is None:
-            self._last_task = self._loop.create_task(_end_tasks())
-            self._last_task.add_done_callback(lambda _: self._loop.stop())
+        if self._closing_task is None:
+            self._closing_task = self._loop.create_task(_end_tasks())
+            self._closing_task.add_done_callback(lambda _: self._loop.stop())
 
 
-# By process id, as a fork inherits neither the thread of a loop nor the owner of a lock.
+# Both tables are keyed by process id, because a forked process inherits neither the thread of a
+# loop nor the thread that holds a lock.
 _client_loops: dict[int, Loop] = {}
 _locks: dict[int, threading.Lock] = {}
 
@@ -212,16 +224,16 @@ def client_loop() -> Loop:
 
 async def _end_tasks() -> None:
     """Cancel the remaining tasks of user code, as `asyncio.run` does."""
-    others = asyncio.all_tasks() - {asyncio.current_task()}
-    for task in others:
+    remaining = asyncio.all_tasks() - {asyncio.current_task()}
+    for task in remaining:
         task.cancel()
-    if others:
-        await asyncio.wait(others, timeout=_LAST_GRACE_S)
+    if remaining:
+        await asyncio.wait(remaining, timeout=_LAST_GRACE_S)
     await asyncio.get_running_loop().shutdown_asyncgens()
 
 
 class EndedByBlock:
-    """Makes `with` end what has a loop, unless an error goes on in a fork of its process."""
+    """Makes a class that has a `Loop` a context manager, which calls `_end` at the block's end."""
 
     _loop: Loop
 
@@ -237,5 +249,6 @@ class EndedByBlock:
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        if kind is None or not self._loop.forked:  # else the first error goes on
+        # In a forked process `_end` raises an error, which must not hide the block's own error.
+        if kind is None or not self._loop.forked:
             self._end(failed=kind is not None)

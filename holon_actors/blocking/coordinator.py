@@ -1,4 +1,8 @@
-"""A coordinator with blocking methods."""
+"""A coordinator for code without `await`.
+
+Each class wraps the class of the same name in `holon_actors.distributed`, and passes its calls to
+an event loop in a background thread.
+"""
 
 from __future__ import annotations
 
@@ -41,7 +45,7 @@ class Job:
         `timeout` limits this wait, in seconds, and not the job: after the `TimeoutError` the job
         keeps running.
         """
-        return self._loop.run(_awaited(self._job, timeout))
+        return self._loop.run(_wait_for_result(self._job, timeout))
 
     def cancel(self) -> JobInfo:
         """Cancel the job for all clients, and return its summary. If the job is not found or no
@@ -111,6 +115,6 @@ class Coordinator(EndedByBlock):
         self.stop()
 
 
-async def _awaited(job: distributed.Job, timeout: float | None) -> Any:
+async def _wait_for_result(job: distributed.Job, timeout: float | None) -> Any:
     async with asyncio.timeout(timeout):
         return await job

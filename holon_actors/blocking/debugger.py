@@ -1,4 +1,8 @@
-"""A debugger with blocking methods."""
+"""A debugger for code without `await`.
+
+The flow runs on an event loop in a background thread. Methods that move it, such as `step`, block
+until it pauses again.
+"""
 
 from __future__ import annotations
 
@@ -98,7 +102,7 @@ class Debugger(EndedByBlock):
         """Replace the value that is about to enter the node."""
         self._debugger.edit(value)
 
-    # --- looking ---
+    # --- inspection ---
 
     @property
     def state(self) -> viz.DebugState:
@@ -126,7 +130,7 @@ class Debugger(EndedByBlock):
 
         return self._loop.run(within_limit())
 
-    # --- end ---
+    # --- stopping ---
 
     def cancel(self) -> None:
         """Cancel the flow. It can be run again. Raises `TimeoutError` like a step, as a function

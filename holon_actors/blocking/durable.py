@@ -1,4 +1,10 @@
-"""A durable engine with blocking methods."""
+"""A durable engine for code without `await`.
+
+Each class wraps the class of the same name in `holon_actors.durable`, and passes its calls to an
+event loop in a background thread. An engine that runs jobs has its own loop, or uses that of the
+`system` it was given. A *client*, which only submits and reads jobs, uses the loop that all clients
+of the process share.
+"""
 
 from __future__ import annotations
 
@@ -118,8 +124,10 @@ class DurableEngine:
     ) -> None:
         is_system = system is None or isinstance(system, blocking.ActorSystem)
         require("DurableEngine(system)", system, is_system, "blocking.ActorSystem(...) or None")
-        inner = None if system is None else system._system
-        self._engine = durable.DurableEngine(store, flows, schedules, inner, *settings, **options)
+        async_system = None if system is None else system._system
+        self._engine = durable.DurableEngine(
+            store, flows, schedules, async_system, *settings, **options
+        )
         self._given_loop = None if system is None else system._loop
         self._own_loop: Loop | None = None
         if self._engine._has_work:
@@ -127,20 +135,21 @@ class DurableEngine:
             try:
                 loop.run(self._engine.start())
             except BaseException:
-                self._close(loop)
+                self._close_if_owned(loop)
                 raise
 
-    def _close(self, loop: Loop) -> None:
+    def _close_if_owned(self, loop: Loop) -> None:
         if loop is not self._given_loop:
             loop.close()
 
     @property
     def _loop(self) -> Loop:
+        """The loop for the next call: the engine's while it is usable, or else the clients'."""
         own = self._own_loop or self._given_loop
         return client_loop() if own is None or own.forked or own.closed else own
 
     def _read(self, call: Callable[[], Coroutine[Any, Any, T]]) -> T:
-        """Make a call that changes nothing. It continues if the engine shuts down meanwhile."""
+        """Make a read-only call. If the engine's loop ends meanwhile, repeat it as a client."""
         loop = self._loop
         try:
             return loop.run(call())
@@ -152,7 +161,7 @@ class DurableEngine:
     def _call_with(self, connection: Any, call: Callable[..., Coroutine[Any, Any, T]]) -> T:
         return call_with(
             connection,
-            lambda given: call(connection=given),
+            lambda blocking_connection: call(connection=blocking_connection),
             lambda work: self._loop.run(work),  # noqa: PLW0108  # most calls need no loop
             self._engine._driver,
         )
@@ -348,7 +357,7 @@ class DurableEngine:
             loop.run_unless_closed(self._engine.shutdown(timeout))
         finally:
             self._own_loop = None
-            self._close(loop)
+            self._close_if_owned(loop)
 
     def __enter__(self) -> Self:
         return self

@@ -1,4 +1,8 @@
-"""An engine with blocking methods."""
+"""An engine for code without `await`.
+
+Each class wraps the class of the same name in `holon_actors.runtime`, and passes its calls to an
+event loop in a background thread.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +30,7 @@ def _time_limit(timeout: Duration | None) -> asyncio.Timeout:
 class _Callback(NamedTuple):
     """A function for `add_done_callback`, and the one that the event loop calls for it."""
 
-    given: Callable[..., object]
+    function: Callable[..., object]
     added: Callable[..., object]
 
 
@@ -64,7 +68,8 @@ class Execution(Generic[T]):
         running.
         """
 
-        if self.done() and not self.cancelled():  # also in a callback, and after the shutdown
+        # A finished execution needs no loop, so this works in a callback and after the shutdown.
+        if self.done() and not self.cancelled():
             return self._execution.result()
 
         async def wait() -> T:
@@ -110,7 +115,7 @@ class Execution(Generic[T]):
         if self.done():
             return 0
         remove = self._execution.remove_done_callback
-        found = [each.added for each in self._callbacks if each.given == fn]
+        found = [each.added for each in self._callbacks if each.function == fn]
         return sum(self._loop.call(remove, added) for added in found)
 
 
@@ -198,7 +203,7 @@ class Engine(EndedByBlock):
         async def shut_down() -> None:
             try:
                 self._stats = await self._engine.shutdown(timeout)
-            except ResourceError:  # raised after all has stopped
+            except ResourceError:  # the engine has stopped all the same
                 self._stats = self._engine.stats()
                 raise
 

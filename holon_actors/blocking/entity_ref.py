@@ -1,4 +1,8 @@
-"""A reference to an entity with blocking methods."""
+"""A reference to an entity, for code without `await`.
+
+Each call runs on the loop of the blocking engine that made the reference, or else on the loop that
+all clients of the process share. The attribute `_find_loop` of a reference returns that loop.
+"""
 
 from __future__ import annotations
 
@@ -28,9 +32,11 @@ if TYPE_CHECKING:
 
 R = TypeVar("R")
 
-_PAGE = 200  # events
+_EVENTS_PER_PAGE = 200
 
-_systems: dict[Loop, ActorSystem] = {}  # of the clients' loop, which each process has one of
+# The actor system on the clients' loop. It is keyed by loop, because a forked process gets a new
+# one.
+_systems: dict[Loop, ActorSystem] = {}
 
 
 class EntityRef(durable.EntityRef):
@@ -50,9 +56,9 @@ class EntityRef(durable.EntityRef):
         `id=flows.idempotency_key()`.
         """
         require("of(ref)", ref, isinstance(ref, durable.EntityRef), "a reference to an entity")
-        made = cls(ref.type, ref.key)
-        vars(made).update(_bound=ref._engine, _class_version=ref._version)
-        return made
+        blocking_ref = cls(ref.type, ref.key)
+        vars(blocking_ref).update(_bound=ref._engine, _class_version=ref._version)
+        return blocking_ref
 
     def _run(self, call: Callable[[], Coroutine[Any, Any, R]]) -> R:
         if isinstance(active_probe.get(), Recorder):
@@ -72,7 +78,9 @@ class EntityRef(durable.EntityRef):
         return find_loop().run(with_system())
 
     def _blocking(self, value: R) -> R:
-        for ref in refs_in(value):  # nobody else has these objects yet
+        """Turn the entity references within a reply or an event into blocking ones, in place."""
+        # Changing their class is safe, because no other code has these objects yet.
+        for ref in refs_in(value):
             object.__setattr__(ref, "__class__", EntityRef)
             vars(ref)["_find_loop"] = vars(self).get("_find_loop", client_loop)
         return value
@@ -110,7 +118,9 @@ class EntityRef(durable.EntityRef):
             stage = partial(self._stage, message, id)
             call_with(connection, stage, lambda work: self._run(lambda: work), None)
             return
-        sent = start_send_of_task(self._name)  # in this thread, whose later asks come after it
+        # The send is registered in the calling thread, so that the thread's later asks come after
+        # it.
+        sent = start_send_of_task(self._name)
         self._run(lambda: self._send(message, id, sent))
 
     def history(self, after: int = 0) -> Iterator[tuple[int, Any]]:  # type: ignore[override]
@@ -124,7 +134,7 @@ class EntityRef(durable.EntityRef):
             page = []
             async for event in events:
                 page.append(event)
-                if len(page) == _PAGE:
+                if len(page) == _EVENTS_PER_PAGE:
                     break
             return page
 

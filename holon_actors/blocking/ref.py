@@ -1,4 +1,8 @@
-"""References with blocking methods."""
+"""References to actors and pools, for code without `await`.
+
+Each wraps an ordinary reference. Methods that never wait, such as `tell`, call it directly. The
+others block until the system's event loop has done the work.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""A router with blocking methods."""
+"""A router for code without `await`, which calls the flows of a mesh.
+
+It wraps `holon_actors.mesh.Router`, and passes its calls to an event loop in a background thread.
+"""
 
 from __future__ import annotations
 

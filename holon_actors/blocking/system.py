@@ -1,4 +1,8 @@
-"""An actor system with blocking methods, with its cluster and its events."""
+"""An actor system, with its cluster and its events, for code without `await`.
+
+The actors run on an event loop in a background thread. Thread-safe methods of the async system,
+such as `spawn`, are called directly. The others are passed to the loop.
+"""
 
 from __future__ import annotations
 
@@ -117,8 +121,8 @@ class ActorSystem(EndedByBlock):
 
     def lookup(self, path: str) -> ActorRef[Any] | None:
         """Return the live actor at a path, or None."""
-        found = self._system.lookup(path)
-        return None if found is None else ActorRef(self._loop, found)
+        ref = self._system.lookup(path)
+        return None if ref is None else ActorRef(self._loop, ref)
 
     def snapshot(self) -> list[ActorSnapshot]:
         """Return a snapshot of each live actor."""
@@ -255,6 +259,8 @@ class Events:
             except (CancelledError, SystemNotRunning):
                 if not self._loop.closed:
                     raise
+            # The loop has ended, so the events that were still unread come straight from the
+            # buffer.
             yield from stream._unread.copy()
 
         return events()

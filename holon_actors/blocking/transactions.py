@@ -1,4 +1,8 @@
-"""Makes the calls that take `connection=`. A sync connection belongs to the caller's thread."""
+"""Runs async methods that take `connection=` for a blocking caller.
+
+A sync database connection belongs to the caller's thread. So a method that gets one runs in that
+thread, and `BlockingCall` passes only the parts that need an event loop to the loop.
+"""
 
 from __future__ import annotations
 
@@ -19,8 +23,10 @@ def call_with(
     run: Callable[[Coroutine[Any, Any, Any]], Any],
     driver: Driver | None,
 ) -> T:
-    """Return the result of an async method. `call` passes it a `connection=`, and `run` runs a
-    coroutine on an event loop. With the `driver` of a test, the connection is ignored.
+    """Call an async method, and return its result.
+
+    `call` takes the value for `connection=` and returns the method's coroutine. `run` runs a
+    coroutine on an event loop. In a test, where there is a `driver`, the connection is ignored.
     """
     if connection is not None and driver is None:
         return run_now(call(BlockingCall(connection, run)))

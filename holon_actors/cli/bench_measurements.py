@@ -1,8 +1,8 @@
 """The measurements of `holon bench`: Holon against the plainest code that does the same work.
 
-The two are timed in turns, and the median counts. Ratios from one run can be compared, but not
-figures from different machines. Comparisons with other libraries are in the repository's
-benchmarks.
+That code is called the *limit*, as Holon cannot be faster. The two are timed in turns, and the
+median counts. Ratios from one run can be compared, but not figures from different machines.
+Comparisons with other libraries are in the repository's benchmarks.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from holon_actors.actors import Actor, ActorSystem, Unbounded
 from holon_actors.flows import Isolation, flow
 from holon_actors.runtime import Engine
 
+# Does some work the given number of times, and returns the seconds that this took.
 Timed = Callable[[int], Awaitable[float]]
 
 REPEATS = 3
@@ -177,10 +178,12 @@ async def task_each(count: int) -> float:
 
 def engine(isolation: Isolation) -> Timed:
     async def run(count: int) -> float:
-        async with Engine() as runs:
+        async with Engine() as running_engine:
             noop = flow(nothing)
             started = time.perf_counter()
-            submitted = [runs.submit(noop, None, isolation=isolation) for _ in range(count)]
+            submitted = [
+                running_engine.submit(noop, None, isolation=isolation) for _ in range(count)
+            ]
             await asyncio.gather(*submitted)
             return time.perf_counter() - started
 

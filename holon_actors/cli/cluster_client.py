@@ -1,6 +1,7 @@
-"""Asks coordinators, and runs flows on their workers, for the commands.
+"""Connects commands to a cluster, and runs flows on its workers.
 
-Commands that use a store import this too, so what only a cluster needs is imported on use.
+A cluster is a set of coordinators, or for `holon run --on` also Dask or Ray. Commands that use a
+store import this module too, so the modules that only a cluster needs are imported on use.
 """
 
 from __future__ import annotations
@@ -39,8 +40,9 @@ BACKENDS = ("dask://", "ray://")
 async def cluster_at(
     where: str, access: Access, *, keeps_jobs: bool = True
 ) -> AsyncIterator[JobApi]:
-    """Connect to the coordinators at some addresses. Unless they have to keep jobs, this may be a
-    Dask or Ray cluster.
+    """Connect to the coordinators at the addresses in `where`, during the block.
+
+    With `keeps_jobs=False`, `where` may also name a Dask or Ray cluster, which stores no jobs.
 
     Raises UsageError, `CoordinatorUnreachable`, and `NoWorkers` for a Dask or Ray cluster.
     """
@@ -116,7 +118,7 @@ async def run_on(
 
 
 def failure_of(flow: str, error: Exception) -> HolonError:
-    """Return the error to report for one that a job has ended with."""
+    """Return the error to report for a job that has ended with `error`."""
     if isinstance(error, StreamNeeded) and not is_in_flow(error):
         return ConfigError(
             f"flow {flow!r} is a generator, whose items a cluster does not stream: run it without"

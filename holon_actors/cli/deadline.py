@@ -17,7 +17,7 @@ from holon_actors.cli.errors import FlowTimedOut
 
 
 @asynccontextmanager
-async def time_limit(what: str, timeout_s: float | None) -> AsyncIterator[None]:
+async def time_limit(activity: str, timeout_s: float | None) -> AsyncIterator[None]:
     """Cancel the block after `timeout_s` seconds. Raises FlowTimedOut for this limit only; other
     TimeoutErrors pass through.
     """
@@ -27,7 +27,7 @@ async def time_limit(what: str, timeout_s: float | None) -> AsyncIterator[None]:
     except TimeoutError as error:
         if timeout_s is None or not limit.expired():
             raise
-        raise FlowTimedOut(what, timeout_s) from error
+        raise FlowTimedOut(activity, timeout_s) from error
 
 
 class _AlarmRaised(BaseException):
@@ -37,7 +37,7 @@ class _AlarmRaised(BaseException):
 
 
 @contextmanager
-def load_limit(what: str, timeout_s: float | None) -> Iterator[None]:
+def load_limit(activity: str, timeout_s: float | None) -> Iterator[None]:
     """Interrupt the block after `timeout_s` seconds. Raises FlowTimedOut.
 
     Has no effect where there are no alarms: outside the main thread, and on Windows.
@@ -47,18 +47,18 @@ def load_limit(what: str, timeout_s: float | None) -> Iterator[None]:
         yield
         return
 
-    handler = signal.signal(signal.SIGALRM, _on_alarm)
-    others = signal.setitimer(signal.ITIMER_REAL, timeout_s)
+    previous_handler = signal.signal(signal.SIGALRM, _on_alarm)
+    previous_timer = signal.setitimer(signal.ITIMER_REAL, timeout_s)
     try:
         try:
             yield
         finally:
             signal.setitimer(signal.ITIMER_REAL, 0)
     except _AlarmRaised:
-        raise FlowTimedOut(what, timeout_s) from None
+        raise FlowTimedOut(activity, timeout_s) from None
     finally:
-        signal.signal(signal.SIGALRM, handler)
-        signal.setitimer(signal.ITIMER_REAL, *others)
+        signal.signal(signal.SIGALRM, previous_handler)
+        signal.setitimer(signal.ITIMER_REAL, *previous_timer)
 
 
 def _on_alarm(_number: int, _frame: object) -> NoReturn:

@@ -159,8 +159,8 @@ def _extra(extra: str, modules: dict[str, str]) -> Finding:
         detail = f"{', '.join(missing)} not installed: pip install 'holon-actors[{extra}]'"
         return Finding(name=name, status="absent", detail=f"{use}; {detail}")
 
-    found = [_import_problem(module) or _age_problem(dist) for dist, module in modules.items()]
-    problems = [problem for problem in found if problem]
+    results = [_import_problem(module) or _age_problem(dist) for dist, module in modules.items()]
+    problems = [problem for problem in results if problem]
     if problems:
         return Finding(name=name, status="broken", detail="; ".join(problems))
     versions = ", ".join(f"{dist} {_version(dist)}" for dist in modules)
@@ -190,8 +190,8 @@ def _age_problem(distribution: str) -> str:
         if name.partition("[")[0].strip().lower() == distribution and _installed(distribution):
             version = metadata.version(distribution)
             if _numbers(version) < _numbers(bound):
-                wanted = f"{distribution}>={bound.strip()}"
-                return f"{distribution} {version} is too old: pip install '{wanted}'"
+                specifier = f"{distribution}>={bound.strip()}"
+                return f"{distribution} {version} is too old: pip install '{specifier}'"
     return ""
 
 
@@ -227,9 +227,9 @@ def _dot_version(path: str) -> str:
     return (ran.stderr or ran.stdout).strip()
 
 
-def _guarded(name: str, look: Callable[[], str], *, required: bool) -> Finding:
+def _guarded(name: str, check: Callable[[], str], *, required: bool) -> Finding:
     try:
-        return Finding(name=name, status="ok", detail=look(), required=required)
+        return Finding(name=name, status="ok", detail=check(), required=required)
     except Exception as error:  # noqa: BLE001 - whatever goes wrong is the finding
         detail = f"{type(error).__name__}: {error}"
         return Finding(name=name, status="broken", detail=detail, required=required)
@@ -256,7 +256,7 @@ def _process_isolation() -> str:
 
 def _process_actors() -> str:
     """Start an actor in a process of its own."""
-    from holon_actors.actors import ActorSystem  # noqa: PLC0415 - as above
+    from holon_actors.actors import ActorSystem  # noqa: PLC0415
     from holon_actors.cli.process_probe import ProcessProbe  # noqa: PLC0415
 
     async def ask_for_pid() -> object:
@@ -270,21 +270,21 @@ def _process_actors() -> str:
 
 
 def _memory_limits() -> str:
-    import psutil  # noqa: PLC0415 - a broken one is a finding
+    import psutil  # noqa: PLC0415  # a broken import is a finding
 
     return f"the memory of a process can be measured ({psutil.Process().memory_info().rss:,} bytes)"
 
 
 def _cores() -> str:
-    from holon_actors.util.cgroups import available_cores  # noqa: PLC0415 - a broken one is a finding
+    from holon_actors.util.cgroups import available_cores  # noqa: PLC0415
 
     return f"{available_cores():g} usable of {os.cpu_count()}"
 
 
 def _memory() -> str:
-    import psutil  # noqa: PLC0415 - a broken one is a finding
+    import psutil  # noqa: PLC0415  # a broken import is a finding
 
-    from holon_actors.util.cgroups import memory_quota  # noqa: PLC0415 - as above
+    from holon_actors.util.cgroups import memory_quota  # noqa: PLC0415
 
     memory = psutil.virtual_memory()
     quota = memory_quota() or memory.total

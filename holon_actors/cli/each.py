@@ -1,4 +1,9 @@
-"""`--each` and `--keep-going`: runs a flow on each item of its input, and reports failed items."""
+"""`--each` and `--keep-going`: runs a flow on each item of its input, and reports failed items.
+
+Items run concurrently, and their results are collected in order. Without `--keep-going`, a failed
+item cancels the items after it, while those before it finish. So the error that is reported is
+always that of the first failing item.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +22,8 @@ from holon_actors.flows import Flow, FlowInputError, coerce_input
 from holon_actors.flows.combinators.keep_going import excerpt, failure
 from holon_actors.runtime import Engine, WrongIsolation
 
-IN_FLIGHT = 1_000  # items that the engine has, running or queued
+# The engine has at most this many items at a time, running or queued.
+IN_FLIGHT = 1_000
 
 
 def check_items(flow: Flow[Any, Any], items: Sequence[Any]) -> None:
@@ -45,14 +51,15 @@ async def run_each(
     that fails.
     """
     loop = asyncio.get_running_loop()
-    started, of_item = loop.time(), replace(plan, timeout_s=None)
+    started, item_plan = loop.time(), replace(plan, timeout_s=None)
 
     async def run(index: int, item: Any) -> Any:
         try:
-            result = (await run_flow(engine, flow, item, of_item)).result
+            result = (await run_flow(engine, flow, item, item_plan)).result
         except FlowFailed as failed:
             error = failed.error
-            if keep_going and not isinstance(error, WrongIsolation):  # which no item can pass
+            # `WrongIsolation` would fail every item, so it ends the run even with `keep_going`.
+            if keep_going and not isinstance(error, WrongIsolation):
                 return failure(flow, item, error)
             cancel_from(index + 1)
             where = ", ".join(filter(None, (_place(flow, index, item), failed.where)))
@@ -62,19 +69,19 @@ async def run_each(
         return {"value": result} if keep_going else result
 
     def cancel_from(index: int) -> None:
-        waiting.close()
+        unstarted.close()
         for task in reversed([*islice(in_flight, index - len(results), None)]):
             task.cancel()  # the queued ones first, or they would start
 
     results: list[Any] = []
-    waiting = (loop.create_task(run(*each)) for each in enumerate(items))
-    in_flight = deque(islice(waiting, IN_FLIGHT))
+    unstarted = (loop.create_task(run(*each)) for each in enumerate(items))
+    in_flight = deque(islice(unstarted, IN_FLIGHT))
     try:
         async with time_limit(f"flow {flow.meta.name!r}", plan.timeout_s):
             while in_flight:
                 results.append(await in_flight[0])
                 in_flight.popleft()
-                in_flight.extend(islice(waiting, 1))
+                in_flight.extend(islice(unstarted, 1))
     finally:
         cancel_from(len(results))
         await asyncio.gather(*in_flight, return_exceptions=True)

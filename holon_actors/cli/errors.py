@@ -92,8 +92,8 @@ class EntityTypeNotFound(HolonError, LookupError):
     """A store has no entities of a type, and no running engine hosts it."""
 
     def __init__(self, entity_type: str, known: list[str]) -> None:
-        others = ", ".join(map(repr, known)) or "none"
-        super().__init__(f"the store has no entity type {entity_type!r}; it has {others}")
+        listing = ", ".join(map(repr, known)) or "none"
+        super().__init__(f"the store has no entity type {entity_type!r}; it has {listing}")
 
 
 @wire_named("holon.ItemsFailed")
@@ -140,13 +140,13 @@ class Interrupted(HolonError):
 
 
 def _failure(flow: str, error: BaseException, where: str) -> str:
-    from holon_actors.runtime.errors import FlowExited  # noqa: PLC0415  # not for --help
+    from holon_actors.runtime.errors import FlowExited  # noqa: PLC0415  # keeps startup fast
 
-    at = f" at {where}" if where else ""
+    location = f" at {where}" if where else ""
     if isinstance(error, FlowExited) and error.__cause__ is not None:
         error = error.__cause__
     if isinstance(error, HolonError):  # its text already names the flow
-        return f"{error}{at}"
+        return f"{error}{location}"
     text = str(error)
     detail = f"{type(error).__name__}: {text}" if text else type(error).__name__
-    return f"flow {flow!r} failed{at}: {detail}"
+    return f"flow {flow!r} failed{location}: {detail}"

@@ -26,7 +26,7 @@ from holon_actors.runtime.outcomes import CallOutcome, is_stop_request, outcome_
 from holon_actors.util.values.secret_errors import without_secrets
 
 LIBRARY = str(Path(holon_actors.__path__[0]))
-_LINES = re.compile(r'^ *File "(.+)", line (\d+)', re.MULTILINE)  # of a traceback
+_TRACEBACK_LINE = re.compile(r'^ *File "(.+)", line (\d+)', re.MULTILINE)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -40,7 +40,8 @@ class RunOptions:
     retries: int = 0
     timeout_s: float | None = None
     trace: bool = False
-    reads_items: bool = True  # of a generator; a trace then has one span for the whole flow
+    # If true, a generator's items are read, and a trace has one span for the whole flow.
+    reads_items: bool = True
     resources: tuple[Resource[Any], ...] = ()
 
 
@@ -62,7 +63,7 @@ def make_engine(plan: RunOptions, **settings: Any) -> Engine:
     if plan.max_concurrency is not None:
         settings["max_concurrency"] = plan.max_concurrency
     if any(limit is not None for limit in limits.values()):
-        settings["resource_limits"] = ResourceLimits(**_given(limits))
+        settings["resource_limits"] = ResourceLimits(**_without_none(limits))
     return Engine(resources=plan.resources, **settings)
 
 
@@ -75,7 +76,9 @@ async def run_flow(
     """
     loop = asyncio.get_running_loop()
     started = loop.time()
-    options = _given({"timeout": plan.timeout_s, "isolation": plan.isolation, "trace": plan.trace})
+    options = _without_none(
+        {"timeout": plan.timeout_s, "isolation": plan.isolation, "trace": plan.trace}
+    )
     execution: Execution[Any] | None = None
     streamed = StreamedRun(show) if plan.reads_items and is_generator(flow) else None
     try:
@@ -125,18 +128,19 @@ def _line_of(error: BaseException) -> str:
     """
     frames = traceback.extract_tb(error.__traceback__)
     lines = [(frame.filename, frame.lineno) for frame in frames]
-    for each in getattr(error, "__notes__", ()):  # one has the traceback in a worker process
-        lines += _LINES.findall(str(each))
-    own = [f"{file}:{line}" for file, line in lines if _is_users(file)]
-    return own[-1] if own else ""
+    # For an error from a worker process, one of the notes holds the traceback there.
+    for error_note in getattr(error, "__notes__", ()):
+        lines += _TRACEBACK_LINE.findall(str(error_note))
+    user_lines = [f"{file}:{line}" for file, line in lines if _is_user_code(file)]
+    return user_lines[-1] if user_lines else ""
 
 
-def _is_users(filename: str) -> bool:
+def _is_user_code(filename: str) -> bool:
     return not (
         filename.startswith(("<", LIBRARY, str(Path(asyncio.__file__).parents[1])))
         or "site-packages" in filename
     )
 
 
-def _given(options: dict[str, Any]) -> dict[str, Any]:
+def _without_none(options: dict[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in options.items() if value is not None}

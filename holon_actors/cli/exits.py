@@ -56,7 +56,8 @@ def exit_code_of(error: BaseException) -> int:
 
 
 def _code_of_entity(error: BaseException) -> ExitCode:
-    from holon_actors import actors  # noqa: PLC0415 - not for --help
+    """Return the exit code for the error of an ask to an entity."""
+    from holon_actors import actors  # noqa: PLC0415  # keeps startup fast
 
     codes = {
         actors.AskTimeout: ExitCode.TIMEOUT,
@@ -68,12 +69,12 @@ def _code_of_entity(error: BaseException) -> ExitCode:
 
 def _code_of_call(error: BaseException) -> ExitCode:
     """Return the exit code for the error of a call of a flow."""
-    from holon_actors.runtime import outcomes  # noqa: PLC0415 - not for --help
+    from holon_actors.runtime import outcomes  # noqa: PLC0415  # keeps startup fast
 
-    is_of_input = outcomes.is_failed_check(error)
+    is_input_check = outcomes.is_failed_check(error)
     return {
         outcomes.CallOutcome.INVALID_INPUT: ExitCode.USAGE,
-        outcomes.CallOutcome.REJECTED: ExitCode.USAGE if is_of_input else ExitCode.FAILED,
+        outcomes.CallOutcome.REJECTED: ExitCode.USAGE if is_input_check else ExitCode.FAILED,
         outcomes.CallOutcome.FAILED: ExitCode.FAILED,
         outcomes.CallOutcome.TIMED_OUT: ExitCode.FAILED,  # `--timeout` has errors of its own
         outcomes.CallOutcome.CANCELLED: ExitCode.FAILED,
@@ -89,7 +90,11 @@ def _code_by_class(error: BaseException) -> ExitCode:
 
 
 def _table() -> Iterator[tuple[tuple[type[BaseException], ...], ExitCode]]:
-    """Yield error classes with their exit codes; rows that need further imports come last."""
+    """Yield error classes with their exit codes.
+
+    Each import is slow and happens only if no earlier row has matched, so the rows that need no
+    import come first.
+    """
     yield (KeyboardInterrupt, click.Abort), ExitCode.INTERRUPTED
     yield (errors.FlowTimedOut, attach_errors.NodeNotAnswering), ExitCode.TIMEOUT
     yield (attach_errors.NodeNotReached, attach_errors.NoSystem), ExitCode.UNREACHABLE
@@ -97,39 +102,39 @@ def _table() -> Iterator[tuple[tuple[type[BaseException], ...], ExitCode]]:
     yield (errors.InputMissing, errors.OutputRejected, click.FileError), ExitCode.NOT_FOUND
     yield (click.UsageError, ConfigError, errors.InputRejected), ExitCode.USAGE
 
-    from holon_actors.flows import FlowLoadError  # noqa: PLC0415 - as above
+    from holon_actors.flows import FlowLoadError  # noqa: PLC0415
 
     yield (FlowLoadError,), ExitCode.NOT_FOUND
 
-    from holon_actors import mesh  # noqa: PLC0415 - as above
+    from holon_actors import mesh  # noqa: PLC0415
 
     yield (mesh.ServiceNotFound,), ExitCode.NOT_FOUND
     yield (mesh.NoHealthyEndpoint, mesh.ServiceOverloaded), ExitCode.UNREACHABLE
     yield (mesh.CallTimeout,), ExitCode.TIMEOUT
 
-    from holon_actors import distributed  # noqa: PLC0415 - as above
+    from holon_actors import distributed  # noqa: PLC0415
 
     yield (distributed.JobNotFound,), ExitCode.NOT_FOUND
     yield (distributed.CoordinatorUnreachable, distributed.NoWorkers), ExitCode.UNREACHABLE
     yield (distributed.JobTimeout,), ExitCode.TIMEOUT
     yield (distributed.NotPartitionable, distributed.InputTooLarge), ExitCode.USAGE
 
-    from holon_actors import durable  # noqa: PLC0415 - as above
-    from holon_actors.actors.admin.errors import MessageRejected  # noqa: PLC0415 - as above
+    from holon_actors import durable  # noqa: PLC0415
+    from holon_actors.actors.admin.errors import MessageRejected  # noqa: PLC0415
 
     yield (durable.StoreUnavailable,), ExitCode.UNREACHABLE
     yield (durable.KeyReused, durable.ValueTooLarge, MessageRejected), ExitCode.USAGE
 
-    from holon_actors.durable.admin import MessageNotFound  # noqa: PLC0415 - as above
+    from holon_actors.durable.admin import MessageNotFound  # noqa: PLC0415
 
     yield (errors.EntityTypeNotFound, MessageNotFound), ExitCode.NOT_FOUND
 
-    from holon_actors import viz  # noqa: PLC0415 - as above
+    from holon_actors import viz  # noqa: PLC0415
 
     yield (viz.NoSuchNode, viz.RecordingError), ExitCode.NOT_FOUND
     yield (viz.NotPaused, viz.StillRunning), ExitCode.USAGE
 
-    from holon_actors.integrations.consuming.letters import (  # noqa: PLC0415 - as above
+    from holon_actors.integrations.consuming.letters import (  # noqa: PLC0415
         LetterNotFound,
     )
 

@@ -33,12 +33,13 @@ def run_interruptible(
     is_supervised: bool = False,
     write: Callable[[str], None] | None = None,
 ) -> T:
-    """Run `body` on a new event loop and return its result. `notice` describes what the first
-    signal has started; an empty one is not printed. `write` prints it, from a signal handler. A
-    process that `is_supervised` ignores further signals: a service manager and its supervisor may
-    each send one.
+    """Run `body` on a new event loop and return its result.
 
-    Raises Interrupted if a signal ended it. Errors of `body` pass through.
+    `notice` tells the user what the first signal has started, and is not printed if it is empty.
+    `write` prints it, and must be safe in a signal handler. A process that `is_supervised` ignores
+    further signals, because a service manager and its supervisor may each send one.
+
+    Raises Interrupted if a signal ended the run. Errors of `body` pass through.
     """
     interrupts = _Interrupts(notice, write or _write_stderr, is_supervised)
     try:
@@ -102,7 +103,7 @@ def kill_and_exit(code: int) -> NoReturn:
         try:
             child.kill()
         except psutil.Error:
-            pass  # it has already ended
+            pass  # the child has already ended
     os._exit(code)
 
 

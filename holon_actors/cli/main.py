@@ -51,7 +51,7 @@ class HolonGroup(click.Group):
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         # The base class would import every command to get its help line.
-        width = max(map(len, COMMANDS))  # the same in all sections
+        width = max(map(len, COMMANDS))  # so that all sections align
         # Scripts read the commands from one "Commands:" section, so the titles have no colon.
         formatter.write("\nCommands:\n")
         for title, commands in TOPICS.items():
@@ -128,8 +128,8 @@ def _final_flush() -> None:
             os.close(nowhere)
 
 
-def _show_version(ctx: click.Context, _parameter: click.Parameter, wanted: bool) -> None:
-    if wanted and not ctx.resilient_parsing:
+def _show_version(ctx: click.Context, _parameter: click.Parameter, is_set: bool) -> None:
+    if is_set and not ctx.resilient_parsing:
         click.echo(f"holon {__version__}")
         ctx.exit()
 
@@ -176,7 +176,8 @@ def main() -> NoReturn:
     if os.getpid() == 1:
         _end_on_term()
     for name in ("stdout", "stderr"):
-        if getattr(sys, name) is None:  # closed by the caller: output is dropped
+        # If the caller has closed the stream, its output is dropped.
+        if getattr(sys, name) is None:
             setattr(sys, name, Path(os.devnull).open("w"))  # noqa: SIM115 - open until the process ends
     settings = Settings()
     try:

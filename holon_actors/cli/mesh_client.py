@@ -1,4 +1,8 @@
-"""Asks a node of a mesh, for `holon call` and `holon mesh`."""
+"""Talks to one node of a mesh, for `holon call` and `holon mesh`.
+
+An ordinary call goes to that node, which routes it to a node that has the flow. A stream needs a
+`Router` in this process, which connects to the flow's nodes directly.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +26,8 @@ from holon_actors.mesh.node_actor import ACTOR_NAME
 from holon_actors.serving import Code, OutcomeUnknown
 
 _ACTOR = f"/user/{ACTOR_NAME}"
-_TRANSIT_S = 1.0  # for the way to the node and back, in addition to the time of the call
+# Seconds for the way to the node and back, in addition to the timeout of the call.
+_TRANSIT_S = 1.0
 
 
 async def call_flow(endpoint: str, call: CallFlow, access: Access) -> Any:
@@ -38,11 +43,11 @@ async def call_flow(endpoint: str, call: CallFlow, access: Access) -> Any:
         return answered.value
     if answered.code == Code.TIMED_OUT.value:
         raise CallTimeout(call.flow, "no response before the timeout", [endpoint])
-    if answered.code == Code.CANCELLED.value:  # by the node, as it ended
+    if answered.code == Code.CANCELLED.value:  # the node cancelled the call as it shut down
         raise OutcomeUnknown(call.flow)
     error = rebuild(answered.error)
     if answered.code in (Code.FAILED.value, Code.REJECTED.value):
-        mark_in_flow(error)  # nodes before 0.4.0 do not
+        mark_in_flow(error)  # nodes before 0.4.0 do not mark their errors
         raise FlowFailed(call.flow, error, endpoint) from error
     raise error
 
@@ -52,11 +57,13 @@ async def stream_flow(endpoint: str, call: CallFlow, access: Access) -> AsyncGen
 
     The node at `endpoint` reports which nodes have the flow. These are asked directly.
     """
-    found = await describe(endpoint, access)
-    address = found["address"]
+    description = await describe(endpoint, access)
+    address = description["address"]
     if access.key is not None:
-        address = with_peer(address, named_peer(endpoint) or found["node"])
-    others = [each["address"] for service in found["services"] for each in service["endpoints"]]
+        address = with_peer(address, named_peer(endpoint) or description["node"])
+    others = [
+        each["address"] for service in description["services"] for each in service["endpoints"]
+    ]
     router = Router(
         discovery=StaticDiscovery([address, *others]),
         name=client_name(access),
@@ -82,10 +89,10 @@ async def stream_flow(endpoint: str, call: CallFlow, access: Access) -> AsyncGen
 
 
 async def describe(endpoint: str, access: Access, *, schemas: bool = False) -> dict[str, Any]:
-    """Return what a node knows of its mesh, perhaps with the schemas of its own flows."""
+    """Return what a node knows of its mesh. `schemas` adds the schemas of its own flows."""
     async with linked(endpoint, _ACTOR, access) as node:
         try:
-            found: dict[str, Any] = await node.ask(Describe(schemas), access.timeout_s)
+            description: dict[str, Any] = await node.ask(Describe(schemas), access.timeout_s)
         except TimeoutError:
             raise NodeNotAnswering(endpoint, "Describe", access.timeout_s, "") from None
-    return found
+    return description

@@ -1,4 +1,7 @@
-"""Opens a store of durable jobs for the commands."""
+"""Opens a store for the commands, through a `DurableEngine` that runs no jobs.
+
+An engine keeps retrying while its store is unavailable, so `responding` sets a time limit.
+"""
 
 from __future__ import annotations
 

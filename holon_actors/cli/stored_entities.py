@@ -1,4 +1,7 @@
-"""What `holon entities` does with a store, and what it prints."""
+"""The verbs of `holon entities`, and the part of `holon dlq` that works on a store.
+
+Each verb reads or changes the store directly, and prints its output. Only `ask` needs a host.
+"""
 
 from __future__ import annotations
 
@@ -41,21 +44,21 @@ async def stored_dead_letters(
     """
     async with client_at(address, _CONNECT_S) as engine:
         connection = engine._jobs.connection
-        found = [] if ids else await dead_letters.list_dead_letters(connection, limit)
+        letters = [] if ids else await dead_letters.list_dead_letters(connection, limit)
         for letter_id in dict.fromkeys(ids):
             if (letter := await dead_letters.find_dead_letter(connection, letter_id)) is None:
                 raise LetterNotFound(f"dead letter {letter_id!r} was not found in this store")
-            found.append(letter)
-        found = found[:limit]
+            letters.append(letter)
+        letters = letters[:limit]
         if action is not None:
             act = (
                 dead_letters.delete_dead_letters
                 if action == "drop"
                 else dead_letters.replay_dead_letters
             )
-            done = set(await act(connection, [each.id for each in found]))
-            found = [each for each in found if each.id in done]
-    return [_described(each) for each in found]
+            changed_ids = set(await act(connection, [info.id for info in letters]))
+            letters = [info for info in letters if info.id in changed_ids]
+    return [_described(info) for info in letters]
 
 
 def _described(letter: DeadLetterInfo) -> dict[str, Any]:
@@ -95,30 +98,33 @@ class StoredEntities:
 
     async def types(self) -> None:
         """List the types."""
-        # Counting may take longer than --timeout.
-        found = await entity_queries.entity_types(self._connection)
-        self._print(found, lambda: entity_views.types_text(found, terminal_width()))
+        # There is no time limit here, because counting may take longer than `--timeout`.
+        types = await entity_queries.entity_types(self._connection)
+        self._print(types, lambda: entity_views.types_text(types, terminal_width()))
 
     async def list_keys(self, entity_type: str, prefix: str, after: str | None, most: int) -> None:
         """List the entities of a type."""
-        found = await entity_queries.list_entities(
+        # One extra entity shows whether there are more.
+        entities = await entity_queries.list_entities(
             self._connection, entity_type, prefix, after, most + 1
         )
-        if not found:
+        if not entities:
             await self._check_type(entity_type)
-        self._print(found[:most], lambda: entity_views.list_text(found[:most], terminal_width()))
-        if len(found) > most and not self._as_json:
-            note(f"there are more: continue with --after {found[most - 1].key!r}")
+        self._print(
+            entities[:most], lambda: entity_views.list_text(entities[:most], terminal_width())
+        )
+        if len(entities) > most and not self._as_json:
+            note(f"there are more: continue with --after {entities[most - 1].key!r}")
 
     async def show(self, entity_type: str, key: str) -> None:
         """Show an entity. Every key of a type exists, even without a stored state."""
         check_id("KEY", key)
         async with responding(self._engine, self._access.timeout_s):
-            found = await entity_queries.describe_entity(self._connection, entity_type, key)
-            if not found.exists:
+            entity = await entity_queries.describe_entity(self._connection, entity_type, key)
+            if not entity.exists:
                 await self._check_type(entity_type)
-        data = entity_views.details_data(found)
-        self._print(data, lambda: entity_views.details_text(found, terminal_width()))
+        data = entity_views.details_data(entity)
+        self._print(data, lambda: entity_views.details_text(entity, terminal_width()))
 
     async def history(self, entity_type: str, key: str, after: int, most: int | None) -> None:
         """Print the events that exist now, a page at a time."""

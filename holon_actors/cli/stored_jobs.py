@@ -1,4 +1,9 @@
-"""What `holon jobs` does with a store. It needs none of the user's classes, except for `check`."""
+"""The verbs of `holon jobs` for a store.
+
+`StoredJobs` has the verbs that list jobs or take one job or flow. `Selection` has those that apply
+to all jobs that match some filters. Values are read as plain data, so only `check` needs the user's
+classes.
+"""
 
 from __future__ import annotations
 
@@ -53,17 +58,21 @@ async def print_output(jobs: JobStore, job_id: str, after: int, *, as_json: bool
     """Print a line of JSON for each value, until the job has finished or paused. With `as_json` the
     line has the whole `Output`. Raises `JobNotFound`, and `BrokenPipeError`.
     """
-    repeated = set[tuple[str | None, int]]()
+    announced_attempts = set[tuple[str | None, int]]()
     async with until_stdout_closes():
         async for update in jobs.streams.follow(job_id, after, plain_value):
             lines = list[str]()
-            for each in update.outputs:
-                if not as_json and each.attempt > 1 and (each.step, each.attempt) not in repeated:
-                    repeated.add((each.step, each.attempt))
+            for output in update.outputs:
+                if (
+                    not as_json
+                    and output.attempt > 1
+                    and (output.step, output.attempt) not in announced_attempts
+                ):
+                    announced_attempts.add((output.step, output.attempt))
                     await write_stdout("".join(lines))
                     lines.clear()
-                    note(f"step {each.step} starts again, with attempt {each.attempt}")
-                lines.append(json_line(asdict(each) if as_json else each.value) + "\n")
+                    note(f"step {output.step} starts again, with attempt {output.attempt}")
+                lines.append(json_line(asdict(output) if as_json else output.value) + "\n")
             await write_stdout("".join(lines))
             if update.status not in (None, "done") and not as_json:
                 note(f"job {job_id} {'has' if update.status == 'failed' else 'is'} {update.status}")
@@ -71,7 +80,7 @@ async def print_output(jobs: JobStore, job_id: str, after: int, *, as_json: bool
 
 @dataclass
 class StoredJobs:
-    """Each method prints its output. `exit_code` is for an outcome that is no error."""
+    """The verbs for a store. Each prints its output, and may set `exit_code` without raising."""
 
     engine: DurableEngine
     timeout_s: float
@@ -108,23 +117,23 @@ class StoredJobs:
             note(f"suspended flows: {', '.join(suspended)}")
 
     async def _newest(self, limit: int, selected: JobFilter) -> list[JobInfo]:
-        found: list[JobInfo] = []
-        while size := min(_PAGE, limit - len(found)):
-            before = position_of(found[-1].accepted_at, found[-1].id) if found else None
+        jobs: list[JobInfo] = []
+        while size := min(_PAGE, limit - len(jobs)):
+            before = position_of(jobs[-1].accepted_at, jobs[-1].id) if jobs else None
             async with responding(self.engine, self.timeout_s):
                 page = await self.store.listed.newest(size, selected, before)
-            found += map(info_of, page)
+            jobs += map(info_of, page)
             if len(page) < size:
                 break
-        return found
+        return jobs
 
     async def show(self, job_id: str) -> None:
         """Show a job with its input and its steps, and its result if it has one."""
         async with responding(self.engine, self.timeout_s):
             details = await self.store.describe(job_id)
             flow = details.info.flow
-            given = await plain_input(self.store, job_id, flow)
-            details = replace(details, input=given, progress=await self._progress(job_id))
+            job_input = await plain_input(self.store, job_id, flow)
+            details = replace(details, input=job_input, progress=await self._progress(job_id))
             is_suspended = flow in await self.engine.suspended()
             is_done = details.info.status == "done"
             result = await shown_result(self.engine, job_id) if is_done else None
@@ -287,7 +296,10 @@ def _require_not_finished(job: JobInfo) -> None:
 
 @dataclass(frozen=True)
 class Selection:
-    """Each method prints its output. Operations may be slow, so only `wait_timeout_s` applies."""
+    """The verbs for all jobs that match a filter. Each prints its output.
+
+    They may be slow, so they have no time limit except `wait_timeout_s`.
+    """
 
     selected: JobFilter
     dry_run: bool
@@ -308,14 +320,14 @@ class Selection:
     async def resume(self, jobs: StoredJobs, *, force: bool) -> None:
         """Resume the failed and paused jobs. One that is rejected does not stop the others."""
         async with time_limit("resuming the jobs", self.wait_timeout_s):
-            found = await resume_selected(
+            report = await resume_selected(
                 jobs.store, self.selected, force=force, dry_run=self.dry_run
             )
-        for each in () if jobs.as_json else found.refused:
+        for each in () if jobs.as_json else report.refused:
             note(f"not resumed: {each['message']}")
         verb = "would resume" if self.dry_run else "resumed"
-        self._print(jobs, verb, len(found.resumed), asdict(found))
-        jobs.exit_code = ExitCode.FAILED if found.refused else ExitCode.OK
+        self._print(jobs, verb, len(report.resumed), asdict(report))
+        jobs.exit_code = ExitCode.FAILED if report.refused else ExitCode.OK
 
     async def delete(self, jobs: StoredJobs) -> None:
         """Delete the finished jobs, and report how many others match."""

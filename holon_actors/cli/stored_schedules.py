@@ -27,21 +27,23 @@ async def list_schedules(
     after: str | None = None,
 ) -> None:
     """List the schedules. The time limit is for each page."""
-    found: list[ScheduleInfo] = []
-    while size := _PAGE if limit is None else min(_PAGE, limit - len(found)):
+    schedules: list[ScheduleInfo] = []
+    while size := _PAGE if limit is None else min(_PAGE, limit - len(schedules)):
         async with responding(engine, timeout_s):
-            page = await engine.schedules(size, prefix=prefix, after=found[-1] if found else after)
-        found += page
+            page = await engine.schedules(
+                size, prefix=prefix, after=schedules[-1] if schedules else after
+            )
+        schedules += page
         if len(page) < size:
             break
     if as_json:
-        click.echo(json_line(found))
+        click.echo(json_line(schedules))
     else:
-        click.echo(table_text([*map(_row_of, found)], of="schedules", width=terminal_width()))
+        click.echo(table_text([*map(_row_of, schedules)], of="schedules", width=terminal_width()))
 
 
 def _row_of(schedule: ScheduleInfo) -> dict[str, Any]:
-    """One that no running engine fires has no next time."""
+    """Return a schedule as a row. It has no next time if no running engine fires it."""
     return {
         "name": schedule.name,
         "flow": schedule.flow,
@@ -61,8 +63,8 @@ async def put_schedule(
     """Store a schedule, and warn if no engine fires it."""
     async with responding(engine, timeout_s):
         await engine.put_schedule(schedule)
-        found = await engine.schedules(1, prefix=schedule.name)
-    info = next((each for each in found if each.name == schedule.name), None)
+        matches = await engine.schedules(1, prefix=schedule.name)
+    info = next((match for match in matches if match.name == schedule.name), None)
     next_at = None if info is None else info.next_at
     if as_json:
         click.echo(json_line({"name": schedule.name, "next_at": next_at}))

@@ -1,7 +1,8 @@
 """Reads the items of a generator flow, for the commands.
 
-An engine does not stream from a worker process. There a wrapper reads the generator, and returns
-its items as a list or sends each through a Unix socket.
+An engine cannot stream from a worker process. So in such a process a wrapper flow, the *reader*,
+consumes the generator. It returns the items as a list, or sends each through a Unix socket and
+waits for one byte that says the item was shown.
 """
 
 from __future__ import annotations
@@ -37,10 +38,11 @@ class StreamedRun:
     """One run of a generator flow. Its items go to `show` as they come, or else into a list."""
 
     def __init__(self, show: Show | None) -> None:
-        self.output_error: Exception | None = None  # of an item; it has cancelled the execution
+        # The error of showing or copying an item. The execution is cancelled when it is set.
+        self.output_error: Exception | None = None
         self._show = show
         self._items: list[Any] = []
-        self._attempt = 1  # that has made `_items`
+        self._attempt = 1  # the attempt that has produced `_items`
         self._may_retry = False
         self._execution: Execution[Any]
 
@@ -56,9 +58,11 @@ class StreamedRun:
         address = None if self._show is None else await self._listen(stack)
         reader = _reader_of(streamed)
         placement = engine._isolations.placement_of(streamed, "process", True).of_wrapper(reader)
-        given = address, coerce_input(streamed, value)
+        reader_input = address, coerce_input(streamed, value)
         timeout, trace = options.get("timeout"), options["trace"]
-        execution = make_execution(engine, reader, given, timeout, trace=trace, placement=placement)
+        execution = make_execution(
+            engine, reader, reader_input, timeout, trace=trace, placement=placement
+        )
         self._execution = execution
         execution.called = streamed
         engine._workload.accept(execution, execution.submitted)
@@ -73,16 +77,17 @@ class StreamedRun:
         attempt = self._execution.attempts
         if attempt != self._attempt:
             self._attempt, self._items = attempt, []
-        self._execution.may_retry = self._may_retry and self._show is None  # a list starts again
+        # A list can start again, but an item that was shown cannot be taken back.
+        self._execution.may_retry = self._may_retry and self._show is None
         try:
             if self._show is None:
                 self._items.append(_copy_of(item))
             else:
                 await self._show(item)
-        except Exception as error:  # noqa: BLE001  # not the flow's, so it must not be retried
+        except Exception as error:  # noqa: BLE001  # not the flow's error, so no retry
             self.output_error = error
             self._execution.cancel()
-        await asyncio.sleep(0)  # a flow that never waits can still be cancelled
+        await asyncio.sleep(0)  # lets a flow that never waits be cancelled
 
     async def _listen(self, stack: AsyncExitStack) -> str:
         address = f"{stack.enter_context(TemporaryDirectory(prefix='holon-'))}/items"
@@ -106,9 +111,9 @@ def _copy_of(item: Any) -> Any:
 
     def with_bytes(value: Any) -> Any:
         if type(value) is dict:
-            return {with_bytes(key): with_bytes(each) for key, each in value.items()}
+            return {with_bytes(key): with_bytes(part) for key, part in value.items()}
         if type(value) is list:
-            return [with_bytes(each) for each in value]
+            return [with_bytes(part) for part in value]
         return base64.b64decode(value) if type(value) is BytesText else value
 
     return with_bytes(plain(item))
@@ -135,25 +140,25 @@ def _outlet(address: str | None, items: list[Any]) -> Iterator[Callable[[Any], N
 def _reader_of(streamed: AnyFlow) -> AnyFlow:
     """Return a flow that takes an address and a valid input, and reads the items of `streamed`."""
 
-    def read(given: Any) -> list[Any]:
-        address, value = given
+    def read(reader_input: Any) -> list[Any]:
+        address, value = reader_input
         items: list[Any] = []
-        with _outlet(address, items) as put, items_of(name, streamed.apply(value)) as made:
-            for item in made:
+        with _outlet(address, items) as put, items_of(name, streamed.apply(value)) as generator:
+            for item in generator:
                 put(item)
         return items
 
-    async def read_async(given: Any) -> list[Any]:
-        address, value = given
+    async def read_async(reader_input: Any) -> list[Any]:
+        address, value = reader_input
         items: list[Any] = []
-        made = streamed.apply(value)
-        made = await made if inspect.isawaitable(made) else made
+        generator = streamed.apply(value)
+        generator = await generator if inspect.isawaitable(generator) else generator
         with _outlet(address, items) as put:
 
             async def put_async(item: Any) -> None:
                 put(item)
 
-            await pass_on_from_loop(name, made, put_async)
+            await pass_on_from_loop(name, generator, put_async)
         return items
 
     name = streamed.meta.name
@@ -164,13 +169,13 @@ def _reader_of(streamed: AnyFlow) -> AnyFlow:
 def with_item_list(streamed: AnyFlow) -> AnyFlow:
     """Return a generator flow with a last stage that reads its items into a list."""
 
-    def items(made: Any) -> list[Any]:
-        return list(made)
+    def items(generator: Any) -> list[Any]:
+        return list(generator)
 
-    async def async_items(made: Any) -> list[Any]:
-        return [item async for item in made]
+    async def async_items(generator: Any) -> list[Any]:
+        return [item async for item in generator]
 
     read: Callable[[Any], Any] = async_items if is_async_generator(streamed) else items
     last: AnyFlow = flow(read, name="items")
-    whole: AnyFlow = flow(streamed | last, name=streamed.meta.name)
-    return whole
+    combined: AnyFlow = flow(streamed | last, name=streamed.meta.name)
+    return combined

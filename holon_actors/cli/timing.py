@@ -1,4 +1,4 @@
-"""The time that each node of a flow took, as text and as JSON."""
+"""Shows how long each node of a flow took, for `holon run --trace`: as a table or as JSON."""
 
 from __future__ import annotations
 
@@ -13,9 +13,7 @@ from holon_actors.viz.tracing.trace_text import waterfall
 
 
 def timing_table(spans: Sequence[Span]) -> str:
-    """Return the records as a text table: times in milliseconds, and a line that shows when each
-    node ran.
-    """
+    """Return a table of the nodes' times in milliseconds, with a bar that shows when each ran."""
     lines = waterfall(spans)
     rows = [
         {
@@ -32,5 +30,5 @@ def timing_table(spans: Sequence[Span]) -> str:
 
 
 def timing_data(spans: Sequence[Span]) -> list[dict[str, Any]]:
-    """Return the records in JSON form."""
+    """Return the times of the nodes in JSON form."""
     return [asdict(node) for node in node_times(spans)]

@@ -1,4 +1,4 @@
-"""Runs a flow once to see where its time goes."""
+"""Runs a flow once with tracing, so that `holon visualize --input` can show each node's time."""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""Connects to the `/system/admin` actor of a system, by its local socket or as a node."""
+"""Connects a command to a running system, through the system's `/system/admin` actor.
+
+There are two kinds of *link*. A local link uses the Unix socket that a system offers on its own
+machine. A thread serves that socket, so it responds even while the event loop is blocked. A remote
+link joins the system as a node, and falls back to the local socket if the node does not respond.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +32,7 @@ from holon_actors.errors import ConfigError, HolonError
 
 _ADMIN = "/system/admin"
 _CLIENT = "holon-cli"
-# Seconds that it takes at least to detect a blocked loop from outside.
+# The shortest timeout for a local link: the system needs this long to detect a blocked loop.
 _LOCAL_MIN_S = 2.0
 
 
@@ -40,21 +45,20 @@ class AdminConnection(Protocol):
 
 
 class Attached:
-    """A connection to a system."""
+    """A connection to a system, which turns refusals into errors and warns of partial responses."""
 
     def __init__(self, link: AdminConnection, target: AttachTarget, timeout_s: float) -> None:
         self._link = link
         self._target = target
         self._timeout_s = timeout_s
-        self._warned = False
-        self._unlisted: set[str] = set()  # about which it has warned
+        self._has_warned_of_block = False
+        self._warned_paths: set[str] = set()  # actors whose children were reported missing
         self.label = target.label
-        # Set if its event loop was blocked during the last response.
+        # This is set if the system's event loop was blocked during the last response.
         self.blocked: LoopBlocked | None = None
 
     async def ask(self, request: Any, timeout_s: float | None = None) -> Any:
-        """Send a request and return the response. `timeout_s` is for requests that take long by
-        themselves.
+        """Send a request and return the response. Pass `timeout_s` for a request that is slow.
 
         Raises `Declined`, `NodeNotAnswering`, `NodeNotReached`.
         """
@@ -74,8 +78,8 @@ class Attached:
         if isinstance(answer, Refused):
             raise Declined(answer.kind, answer.error, answer.text)
         if isinstance(answer, ActorPage):
-            for path in set(answer.unlisted) - self._unlisted:
-                self._unlisted.add(path)
+            for path in set(answer.unlisted) - self._warned_paths:
+                self._warned_paths.add(path)
                 note(f"warning: the children of {path} are missing: its process does not respond")
         return answer
 
@@ -95,13 +99,16 @@ class Attached:
         raise NodeNotAnswering(self.label, type(request).__name__, limit, hint)
 
     def _warn(self, blocked: LoopBlocked) -> None:
-        if not self._warned:
-            self._warned = True
+        if not self._has_warned_of_block:
+            self._has_warned_of_block = True
             note(f"warning: {self.label}: {_blocker_text(blocked)}; inspected from another thread")
 
 
 def check_complete(page: ActorPage, advice: str, *, is_limit_chosen: bool = False) -> None:
-    """Raise `Declined` if a list of actors, which has been printed, lacks some."""
+    """Raise `Declined` if a printed list of actors was incomplete.
+
+    If the user has chosen the limit that cut the list, only print a note with `advice`.
+    """
     if page.unlisted:
         raise Declined("timeout", "TimeoutError", "the list of actors is incomplete")
     if page.total > len(page.rows):
@@ -146,8 +153,8 @@ async def attached(target: AttachTarget, access: Access) -> AsyncIterator[Attach
 def _local_system_at(endpoint: str) -> LocalSystem | None:
     """Return the local system that listens at an endpoint, or None."""
     text = endpoint_text(endpoint)
-    found = (*local_systems(), *systems_elsewhere())
-    return next((each for each in found if each.endpoint == text), None)
+    systems = (*local_systems(), *systems_elsewhere())
+    return next((system for system in systems if system.endpoint == text), None)
 
 
 # --- the socket of a local system ---
@@ -160,15 +167,15 @@ class _LocalLink:
 
     def __init__(self, system: LocalSystem) -> None:
         self._system = system
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
         self._stream: tuple[asyncio.StreamReader, asyncio.StreamWriter] | None = None
 
     async def ask(self, request: Any, timeout_s: float) -> Any:
-        async with self._turn:
+        async with self._lock:
             answered = False
             try:
                 async with asyncio.timeout(timeout_s):
-                    reader, writer = await self._opened()
+                    reader, writer = await self._open_stream()
                     write_value(writer, request)
                     await writer.drain()
                     answer = await read_value(reader)
@@ -183,7 +190,7 @@ class _LocalLink:
                 if not answered:
                     await self.close()
 
-    async def _opened(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    async def _open_stream(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         if self._stream is None:
             self._stream = await asyncio.open_unix_connection(self._system.socket)
         return self._stream
@@ -220,7 +227,7 @@ class _RemoteLink:
     def __init__(self, admin: ActorRef[Any], label: str, sender: ActorRef[Any]) -> None:
         self._admin = admin
         self._label = label
-        # The node learns by it that the client no longer waits for a response.
+        # The node learns from this sender when the client no longer waits for a response.
         self._sender = sender
 
     async def ask(self, request: Any, timeout_s: float) -> Any:

@@ -1,4 +1,8 @@
-"""Sends the message of `holon tell` and `holon ask`."""
+"""Reads and sends the message of `holon tell` and `holon ask`.
+
+The message travels as JSON text, and the receiving system builds the object. So the command needs
+none of the user's classes.
+"""
 
 from __future__ import annotations
 
@@ -45,14 +49,14 @@ def read_message(words: tuple[str, ...], form: Format | None, limit: int) -> Mes
 
     Raises UsageError, `InputMissing`, `InputRejected`.
     """
-    given = split_words(words)
-    if given.path is None:
+    parsed = split_words(words)
+    if parsed.path is None:
         raise click.UsageError("missing PATH of an actor, such as /user/ada")
-    if not given.rest:
+    if not parsed.rest:
         raise click.UsageError("missing MESSAGE after the path")
-    if len(given.rest) > 1:
-        raise click.UsageError(f"unexpected argument {given.rest[1]!r}: quote the MESSAGE")
-    return Message(given, given.path, message_text(given.rest[0], form, limit))
+    if len(parsed.rest) > 1:
+        raise click.UsageError(f"unexpected argument {parsed.rest[1]!r}: quote the MESSAGE")
+    return Message(parsed, parsed.path, message_text(parsed.rest[0], form, limit))
 
 
 def deliver(message: Message, access: Access, *, ask: bool) -> Any:
@@ -75,8 +79,8 @@ def message_text(word: str, form: Format | None, limit: int) -> str:
     if form == "json":
         return _checked(text, where)
     document = parse_text(text, where, form, exact=True)
-    for each in document.notes:
-        note(f"note: {each}")
+    for remark in document.notes:
+        note(f"note: {remark}")
     return exact_json(document.value)
 
 

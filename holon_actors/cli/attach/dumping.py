@@ -23,6 +23,7 @@ _FORMAT = 1
 _ACTORS_MAX = 10_000
 _DETAILS_MAX = 100
 
+# The sections of a node's dump, and the request that fetches each.
 _QUESTIONS: dict[str, Any] = {
     "facts": admin.GetFacts(),
     "actors": admin.ListActors("/", "depth", 0, _ACTORS_MAX),
@@ -50,10 +51,10 @@ class Dump:
             "missing": self.missing,
         }
 
-    def miss(self, node: str, what: str, after_s: float, reason: str) -> None:
+    def miss(self, node: str, section: str, after_s: float, reason: str) -> None:
         """Record a missing response."""
-        lacking = {"node": node, "what": what, "after_s": round(after_s, 3), "reason": reason}
-        self.missing.append(lacking)
+        entry = {"node": node, "what": section, "after_s": round(after_s, 3), "reason": reason}
+        self.missing.append(entry)
 
 
 async def gather(system: Attached, access: Access, *, cluster: bool) -> Dump:
@@ -62,40 +63,40 @@ async def gather(system: Attached, access: Access, *, cluster: bool) -> Dump:
     Raises `HolonError` if the system does not respond.
     """
     dump = Dump()
-    facts = await _node(dump, system)
+    facts = await _add_node(dump, system)
     if cluster:
         for member in facts.get("members", []):
-            await _member(dump, member, facts, access)
+            await _add_member(dump, member, facts, access)
     return dump
 
 
-async def _node(dump: Dump, system: Attached) -> dict[str, Any]:
+async def _add_node(dump: Dump, system: Attached) -> dict[str, Any]:
     """Add one node, and return its facts. Raises `HolonError` if the node does not respond."""
     identity = await system.ask(admin.GetIdentity())
     sections: dict[str, Any] = {"node": system.label, "identity": as_data(identity)}
-    for what, question in _QUESTIONS.items():
-        answer = await _response_to(dump, system, what, question)
+    for section, question in _QUESTIONS.items():
+        answer = await _response_to(dump, system, section, question)
         if system.blocked is not None and "blocked" not in sections:
             sections["blocked"] = as_data(system.blocked) | {"answer": None}
         if answer is not None:
-            sections[what] = answer if isinstance(answer, dict) else as_data(answer)
-        for gap in _gaps(what, answer):
-            dump.miss(system.label, what, 0.0, gap)
-        if what == "busy" and isinstance(answer, admin.ActorPage):
-            sections[what] = await _details(dump, system, answer)
+            sections[section] = answer if isinstance(answer, dict) else as_data(answer)
+        for gap in _gaps(section, answer):
+            dump.miss(system.label, section, 0.0, gap)
+        if section == "busy" and isinstance(answer, admin.ActorPage):
+            sections[section] = await _details(dump, system, answer)
     dump.nodes.append(sections)
     facts: dict[str, Any] = sections.get("facts", {})
     return facts
 
 
-def _gaps(what: str, answer: Any) -> list[str]:
-    """Describe what a response lacks. "actors" lacks the same as "tree"."""
+def _gaps(section: str, answer: Any) -> list[str]:
+    """Describe what a response lacks. "actors" is skipped, as it lacks the same as "tree"."""
     if isinstance(answer, admin.Stacks) and answer.tasks_left_out:
         return [f"{answer.tasks_left_out} tasks are left out"]
-    if what == "actors" or not isinstance(answer, admin.ActorPage):
+    if section == "actors" or not isinstance(answer, admin.ActorPage):
         return []
     is_cut = answer.total > len(answer.rows)
-    if what == "busy":
+    if section == "busy":
         is_full = is_cut and answer.rows[-1].current_message is not None
         return [f"it has the {len(answer.rows)} actors that are busy longest"] if is_full else []
     gaps = [f"the children of {path} are left out" for path in answer.unlisted]
@@ -111,29 +112,29 @@ async def _details(dump: Dump, system: Attached, page: admin.ActorPage) -> list[
     return [as_data(answer) for answer in answers if answer is not None]
 
 
-async def _response_to(dump: Dump, system: Attached, what: str, question: Any) -> Any:
+async def _response_to(dump: Dump, system: Attached, section: str, question: Any) -> Any:
     loop = asyncio.get_running_loop()
     started = loop.time()
     try:
         return await system.ask(question)
     except HolonError as error:
-        dump.miss(system.label, what, loop.time() - started, str(error))
+        dump.miss(system.label, section, loop.time() - started, str(error))
         return None
 
 
-async def _member(
+async def _add_member(
     dump: Dump, member: dict[str, Any], facts: dict[str, Any], access: Access
 ) -> None:
     """Add another member of the cluster, unless it is the node that listed it."""
     name, address = member["name"], member["address"]
-    away = address is None or member["state"] in ("left", "down")
-    if away or endpoint_text(address) == facts["endpoint"]:
+    is_gone = address is None or member["state"] in ("left", "down")
+    if is_gone or endpoint_text(address) == facts["endpoint"]:
         return
     target = AttachTarget(label=f"{name}@{address}", endpoint=address, peer=name)
     loop = asyncio.get_running_loop()
     started = loop.time()
     try:
         async with attached(target, access) as system:
-            await _node(dump, system)
+            await _add_node(dump, system)
     except HolonError as error:
         dump.miss(target.label, "everything", loop.time() - started, str(error))

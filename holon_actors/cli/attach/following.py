@@ -1,5 +1,7 @@
-"""Keeps a connection to a system for as long as a command runs, also when the system is started
-again.
+"""Keeps `holon dashboard` connected to a system, even if that system restarts.
+
+A background task connects, waits until a request finds the connection lost, and connects again.
+Requests fail in between. Only an error of the first attempt ends the command.
 """
 
 from __future__ import annotations
@@ -22,16 +24,16 @@ _SMALL_REQUEST = ListActors("/system", "path", 0, 1, 1)
 
 
 class FollowedSystem:
-    """A system that may come and go. Made by `followed`."""
+    """A connection that is opened again whenever it is lost. Made by `followed`."""
 
     def __init__(self, target: AttachTarget, access: Access) -> None:
         self.label = target.label
         self._target = target
         self._access = access
         self._system: Attached | None = None
-        self._first: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._first_connection: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._lost = asyncio.Event()
-        self._reason: Exception = NodeNotReached(target.label, "not connected yet")
+        self._last_error: Exception = NodeNotReached(target.label, "not connected yet")
 
     @property
     def blocked(self) -> LoopBlocked | None:
@@ -41,10 +43,10 @@ class FollowedSystem:
     @property
     def why_unreachable(self) -> str | None:
         """Why there is no connection, or None. A loss is noticed only by a request."""
-        return None if self._system is not None else str(self._reason)
+        return None if self._system is not None else str(self._last_error)
 
     async def check_regularly(self) -> None:
-        """Send small requests until cancelled, so that a loss is noticed without other ones."""
+        """Send small requests until cancelled, so that a loss is noticed even while idle."""
         while True:
             await asyncio.sleep(_PAUSE_S)
             with suppress(HolonError):
@@ -56,12 +58,12 @@ class FollowedSystem:
         """
         system = self._system
         if system is None:
-            raise NodeNotReached(self.label, f"the system is unreachable ({self._reason})")
+            raise NodeNotReached(self.label, f"the system is unreachable ({self._last_error})")
         try:
             return await system.ask(request, timeout_s)
         except NodeNotReached as error:
             if system is self._system:
-                self._system, self._reason = None, error
+                self._system, self._last_error = None, error
                 self._lost.set()
             raise
 
@@ -72,31 +74,29 @@ class FollowedSystem:
             try:
                 async with attached(target, self._access) as self._system:
                     self._lost.clear()
-                    if not self._first.done():
-                        self._first.set_result(None)
+                    if not self._first_connection.done():
+                        self._first_connection.set_result(None)
                     await self._lost.wait()
             except HolonError as error:
-                if not self._first.done():
+                if not self._first_connection.done():
                     raise
-                self._reason = error
+                self._last_error = error
             await asyncio.sleep(_PAUSE_S)
             target = self._find_again(target)
 
     def _find_again(self, target: AttachTarget) -> AttachTarget:
-        """Return the system of the same name, if it is found by that: a new process has another
-        socket.
-        """
+        """Look up a local system by its name again, because a new process has another socket."""
         if target.local is None:
             return target
         try:
             return find_target(target.local.name)
         except (HolonError, click.UsageError) as error:
-            self._reason = error
+            self._last_error = error
             return target
 
     async def wait_connected(self, keeping: asyncio.Task[None]) -> None:
         """Wait for the first connection that `keep` makes in a task. Raises its error."""
-        await asyncio.wait((self._first, keeping), return_when=asyncio.FIRST_COMPLETED)
+        await asyncio.wait((self._first_connection, keeping), return_when=asyncio.FIRST_COMPLETED)
         if keeping.done():
             keeping.result()
 
@@ -109,7 +109,7 @@ async def followed(
     date. Raises the errors of `find_target`, and `NodeNotReached`.
     """
     system = FollowedSystem(find_target(endpoint), access)
-    # The connection is opened and closed by one task, as it has tasks of its own.
+    # One task both opens and closes the connection, because the connection has tasks of its own.
     keeping = asyncio.create_task(system.keep())
     tasks = [keeping, asyncio.create_task(system.check_regularly())] if checks else [keeping]
     try:

@@ -1,4 +1,8 @@
-"""The arguments and options that the commands for running systems share."""
+"""The arguments and options of the commands that talk to a running system.
+
+Three decorators build on each other: `reach_options` has the timeout and the keys, `node_options`
+adds `--json` and `--debug`, and `access_options` passes the timeout and keys as one `Access`.
+"""
 
 from __future__ import annotations
 
@@ -72,10 +76,10 @@ def access_options(function: F, timeout_s: float | None = None) -> F:
         key: str | None,
         authorized: str | None,
         insecure: bool,
-        **others: Any,
+        **other_options: Any,
     ) -> Any:
         limit_s = timeout_s if timeout is None else timeout
-        return function(access=access_of(limit_s, key, authorized, insecure), **others)
+        return function(access=access_of(limit_s, key, authorized, insecure), **other_options)
 
     return node_options(command, timeout_s)  # type: ignore[return-value]
 

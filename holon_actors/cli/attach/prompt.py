@@ -43,8 +43,8 @@ def run_verb(verb: str, words: Sequence[str], fixed: Sequence[str], settings: Se
 
 def _command(verb: str) -> click.Command:
     if verb in VERBS:
-        found: click.Command = import_module(f"holon_actors.cli.commands.{verb}").command
-        return found
+        command: click.Command = import_module(f"holon_actors.cli.commands.{verb}").command
+        return command
     if verb in PROMPT_VERBS:
         return PROMPT_VERBS[verb]
     raise click.UsageError(f"unknown command {verb!r}; try 'help'")
@@ -55,14 +55,15 @@ def split_line(line: str) -> list[str]:
     object is one word. Raises ValueError for quotes that do not close.
     """
     head, brace, rest = line.partition("{")
-    before = shlex.split(head, comments=True) if head.count("'") % 2 == 0 else []
-    if not brace or not before or before[0] not in _WITH_JSON:
+    # After an odd number of quotes, the brace is within a quoted word and needs no special care.
+    leading_words = shlex.split(head, comments=True) if head.count("'") % 2 == 0 else []
+    if not brace or not leading_words or leading_words[0] not in _WITH_JSON:
         return shlex.split(line, comments=True)
     try:
         _, end = json.JSONDecoder().raw_decode(brace + rest)
     except ValueError:
         return shlex.split(line, comments=True)
-    return [*before, (brace + rest)[:end], *shlex.split((brace + rest)[end:], comments=True)]
+    return [*leading_words, (brace + rest)[:end], *shlex.split((brace + rest)[end:], comments=True)]
 
 
 @dataclass
@@ -70,7 +71,7 @@ class Prompt:
     """Reads lines and runs them as commands."""
 
     label: str
-    fixed: Sequence[str]
+    fixed: Sequence[str]  # the arguments of every line: the system and its options
     settings: Settings
     complete: Complete
 
@@ -79,14 +80,14 @@ class Prompt:
         interactive = sys.stdin.isatty()
         typed = typed_lines(lambda: self.label, self._completions)
         for line in typed if interactive else sys.stdin:
-            code = self._line(line)
+            code = self._run_line(line)
             if code is None:
                 break
             if code != ExitCode.OK and not interactive:
                 return code
         return ExitCode.OK
 
-    def _line(self, line: str) -> int | None:
+    def _run_line(self, line: str) -> int | None:
         """Run one line. Returns its exit code, or None for `quit`."""
         try:
             words = split_line(line)

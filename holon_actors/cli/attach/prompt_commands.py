@@ -1,4 +1,8 @@
-"""The commands that exist only at the prompt of `holon attach`."""
+"""The commands that exist only at the prompt of `holon attach`.
+
+Some pause an actor and step through its messages. The others show facts about the node.
+`PROMPT_VERBS` lists them all.
+"""
 
 from __future__ import annotations
 
@@ -20,10 +24,11 @@ from holon_actors.cli.output.rows import rows_of
 from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.terminal_text import json_line
 
+# Seconds for the way to the actor and back, in addition to the time that the actor has.
 _TRANSIT_S = 2.0
 
 
-# The commands of `holon attach` that pause an actor and step through its messages.
+# --- pausing an actor and stepping through its messages ---
 
 
 def _show_mailbox(page: admin.MailboxPage, as_json: bool) -> None:
@@ -31,8 +36,8 @@ def _show_mailbox(page: admin.MailboxPage, as_json: bool) -> None:
         click.echo(json_line(as_data(page)))
         return
     state = "paused" if page.paused else "running"
-    at = "" if page.current is None else f", handling {page.current}"
-    click.echo(printable(f"{page.path} is {state}{at}: {page.total} unread"))
+    handling = "" if page.current is None else f", handling {page.current}"
+    click.echo(printable(f"{page.path} is {state}{handling}: {page.total} unread"))
     for unread in page.messages:
         click.echo(printable(f"{unread.verb} {unread.text} from {unread.sender}"))
 
@@ -49,12 +54,12 @@ def _show_mailbox(page: admin.MailboxPage, as_json: bool) -> None:
 @access_options
 def _pause(words: tuple[str, ...], for_s: float, access: Access, as_json: bool) -> None:
     """Pause an actor and show its mailbox."""
-    given, path = actor_in(words)
+    parsed, path = actor_in(words)
 
     async def pause(system: Attached) -> None:
         _show_mailbox(await system.ask(admin.PauseActor(path, for_s)), as_json)
 
-    run_attached(given, access, pause)
+    run_attached(parsed, access, pause)
 
 
 @click.command(name="mailbox")
@@ -70,7 +75,7 @@ def _pause(words: tuple[str, ...], for_s: float, access: Access, as_json: bool) 
 @access_options
 def _mailbox(words: tuple[str, ...], count: int, access: Access, as_json: bool) -> None:
     """Show an actor's unread messages (in full with --json)."""
-    given, path = actor_in(words)
+    parsed, path = actor_in(words)
     is_count_chosen = is_chosen("count")
 
     async def read(system: Attached) -> None:
@@ -79,7 +84,7 @@ def _mailbox(words: tuple[str, ...], count: int, access: Access, as_json: bool) 
         if page.total > count and not is_count_chosen:
             raise Declined("failed", "", f"{count} of {page.total} messages; --count shows more")
 
-    run_attached(given, access, read)
+    run_attached(parsed, access, read)
 
 
 @click.command(name="step")
@@ -87,7 +92,7 @@ def _mailbox(words: tuple[str, ...], count: int, access: Access, as_json: bool) 
 @access_options
 def _step(words: tuple[str, ...], access: Access, as_json: bool) -> None:
     """Let a paused actor handle one message."""
-    given, path = actor_in(words)
+    parsed, path = actor_in(words)
 
     async def step(system: Attached) -> None:
         limit_s = access.timeout_s
@@ -99,7 +104,7 @@ def _step(words: tuple[str, ...], access: Access, as_json: bool) -> None:
         else:
             click.echo(printable(f"{done.message}: {done.outcome}, {done.left} left"))
 
-    run_attached(given, access, step)
+    run_attached(parsed, access, step)
 
 
 @click.command(name="resume")
@@ -107,8 +112,8 @@ def _step(words: tuple[str, ...], access: Access, as_json: bool) -> None:
 @access_options
 def _resume(words: tuple[str, ...], access: Access, as_json: bool) -> None:
     """Resume a paused actor."""
-    given, path = actor_in(words)
-    ask_attached(given, access, admin.ResumeActor(path))
+    parsed, path = actor_in(words)
+    ask_attached(parsed, access, admin.ResumeActor(path))
     if as_json:
         click.echo(json_line({"resumed": path}))
 
@@ -120,15 +125,15 @@ def _facts_command(name: str, help_text: str) -> click.Command:
     @words_argument("[ENDPOINT]")
     @access_options
     def command(words: tuple[str, ...], access: Access, as_json: bool) -> None:
-        given = split_words(words)
-        no_more(given)
+        parsed = split_words(words)
+        no_more(parsed)
 
-        async def look(system: Attached) -> None:
+        async def show(system: Attached) -> None:
             facts: dict[str, Any] = await system.ask(admin.GetFacts())
             part = facts[name]
             click.echo(json_line(part) if as_json else table_text(rows_of(part), of=name))
 
-        run_attached(given, access, look)
+        run_attached(parsed, access, show)
 
     return command
 
@@ -138,22 +143,22 @@ def _facts_command(name: str, help_text: str) -> click.Command:
 @access_options
 def _events(words: tuple[str, ...], access: Access, as_json: bool) -> None:
     """Show recent events, such as failures, restarts and dead letters."""
-    given = split_words(words)
-    no_more(given)
+    parsed = split_words(words)
+    no_more(parsed)
 
-    async def look(system: Attached) -> None:
+    async def show(system: Attached) -> None:
         page: admin.SystemEventPage = await system.ask(admin.GetSystemEvents())
         if as_json:
             click.echo(json_line([as_data(event) for event in page.events]))
             return
         now = datetime.now(UTC).astimezone()
         for event in page.events:
-            at = now - timedelta(seconds=event.age_s)
-            click.echo(event_text(event, at.strftime("%H:%M:%S")))
+            occurred_at = now - timedelta(seconds=event.age_s)
+            click.echo(event_text(event, occurred_at.strftime("%H:%M:%S")))
         if page.dropped:
             note(f"{page.dropped} more events were dropped because they arrived too fast")
 
-    run_attached(given, access, look)
+    run_attached(parsed, access, show)
 
 
 PROMPT_VERBS = {

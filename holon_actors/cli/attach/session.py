@@ -1,4 +1,9 @@
-"""Runs the requests of one command against one system."""
+"""Runs the requests of one command against one system.
+
+`run_attached` finds the system, connects to it, and runs the command's coroutine until it ends or
+the user presses Ctrl-C. `confirmed` first asks the user, for commands that change a system which
+the command line does not name.
+"""
 
 from __future__ import annotations
 
@@ -26,22 +31,22 @@ yes_option = click.option(
 
 
 def confirmed(words: Words, order: str, *, yes: bool, as_json: bool) -> Words:
-    """Return the words with the endpoint of the system that was found, if they have none.
+    """Return `words` with an endpoint. If they have none, use the only local system.
 
-    The system is named on stderr. On a terminal the user is asked first, unless `yes` is true;
+    That system is named on stderr. On a terminal the user is asked first, unless `yes` is true;
     raises click.Abort if the answer is no. `order` is the command with the actor's path.
     """
     if words.endpoint is not None:
         return words
-    found = find_target(None)
-    assert found.local is not None
+    target = find_target(None)
+    assert target.local is not None
     if as_json:
-        click.echo(json_line({"system": found.local.name, "pid": found.local.pid}), err=True)
+        click.echo(json_line({"system": target.local.name, "pid": target.local.pid}), err=True)
     elif yes or not (sys.stdin.isatty() and sys.stderr.isatty()):
-        note(f"{order} in {found.label}")
+        note(f"{order} in {target.label}")
     if not yes and sys.stdin.isatty() and sys.stderr.isatty():
-        click.confirm(printable(f"{order} in {found.label}?"), abort=True, err=True)
-    return replace(words, endpoint=f"unix://{found.local.socket}")
+        click.confirm(printable(f"{order} in {target.label}?"), abort=True, err=True)
+    return replace(words, endpoint=f"unix://{target.local.socket}")
 
 
 def run_attached(words: Words, access: Access, body: Callable[[Attached], Awaitable[T]]) -> T:

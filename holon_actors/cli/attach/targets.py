@@ -60,14 +60,14 @@ def split_words(words: Sequence[str], *, path: bool = True) -> Words:
     """Split the words into ENDPOINT, PATH and the rest. With `path=False`, the first word is
     ENDPOINT, and no path is looked for.
     """
-    left = list(words)
-    endpoint = left.pop(0) if left and (not path or _is_endpoint(left[0])) else None
-    where: str | None = None
+    remaining = list(words)
+    endpoint = remaining.pop(0) if remaining and (not path or _is_endpoint(remaining[0])) else None
+    actor_path: str | None = None
     if endpoint is not None and endpoint.startswith("holon://"):
-        endpoint, where = _split_address(endpoint)
-    if path and left and left[0].startswith("/"):
-        where = left.pop(0)
-    return Words(endpoint, where, tuple(left))
+        endpoint, actor_path = _split_address(endpoint)
+    if path and remaining and remaining[0].startswith("/"):
+        actor_path = remaining.pop(0)
+    return Words(endpoint, actor_path, tuple(remaining))
 
 
 def no_more(words: Words) -> None:
@@ -78,11 +78,11 @@ def no_more(words: Words) -> None:
 
 def actor_in(words: tuple[str, ...]) -> tuple[Words, str]:
     """Return the words of `[ENDPOINT] PATH`, and the path. Raises UsageError."""
-    given = split_words(words)
-    if given.path is None:
+    parsed = split_words(words)
+    if parsed.path is None:
         raise click.UsageError("missing PATH of an actor, such as /user/ada")
-    no_more(given)
-    return given, given.path
+    no_more(parsed)
+    return parsed, parsed.path
 
 
 def _is_endpoint(word: str) -> bool:
@@ -115,8 +115,8 @@ def find_target(endpoint: str | None) -> AttachTarget:
 
 
 def _check(endpoint: str) -> None:
-    from holon_actors.actors.errors import InvalidAddress  # noqa: PLC0415  # not for --help
-    from holon_actors.actors.remote.endpoints import checked_endpoint  # noqa: PLC0415  # as above
+    from holon_actors.actors.errors import InvalidAddress  # noqa: PLC0415  # keeps startup fast
+    from holon_actors.actors.remote.endpoints import checked_endpoint  # noqa: PLC0415
 
     try:
         checked_endpoint(endpoint)
@@ -125,32 +125,33 @@ def _check(endpoint: str) -> None:
 
 
 def _of_address(text: str) -> AttachTarget:
-    name, at, endpoint = text.removeprefix("holon://").partition("@")
-    if not at:
+    name, at_sign, endpoint = text.removeprefix("holon://").partition("@")
+    if not at_sign:
         return _local(name)
-    from holon_actors.actors.remote.endpoints import endpoint_url  # noqa: PLC0415  # not for --help
+    from holon_actors.actors.remote.endpoints import endpoint_url  # noqa: PLC0415  # keeps startup fast
 
     return AttachTarget(label=f"{name}@{endpoint}", endpoint=endpoint_url(endpoint), peer=name)
 
 
-def _local(wanted: str | None) -> AttachTarget:
-    from holon_actors.actors.admin import local_systems  # noqa: PLC0415  # not for --help
+def _local(word: str | None) -> AttachTarget:
+    """Return the one local system that `word` names. None stands for any system."""
+    from holon_actors.actors.admin import local_systems  # noqa: PLC0415  # keeps startup fast
     from holon_actors.actors.admin.runtime_folder import systems_elsewhere  # noqa: PLC0415
 
-    found = local_systems()
-    fitting = [each for each in found if wanted in _names_of(each)]
-    if not fitting:
-        found += systems_elsewhere()
-        fitting = [each for each in found if wanted in _names_of(each)]
-    if not fitting:
-        if wanted is not None and _HOST_AND_PORT.fullmatch(wanted):
-            raise click.UsageError(f"{wanted!r} is not a valid endpoint: write tcp://{wanted}")
-        if wanted is not None and "/" in wanted:
-            raise click.UsageError(f"{wanted!r} is not a valid endpoint: expected SCHEME://...")
-        raise NoSystem(_no_system_text(wanted, found))
-    if len(fitting) > 1:
-        raise SystemsAmbiguous(tuple(_described(each) for each in fitting))
-    return AttachTarget(label=f"{fitting[0].name} (pid {fitting[0].pid})", local=fitting[0])
+    systems = local_systems()
+    matches = [system for system in systems if word in _names_of(system)]
+    if not matches:
+        systems += systems_elsewhere()
+        matches = [system for system in systems if word in _names_of(system)]
+    if not matches:
+        if word is not None and _HOST_AND_PORT.fullmatch(word):
+            raise click.UsageError(f"{word!r} is not a valid endpoint: write tcp://{word}")
+        if word is not None and "/" in word:
+            raise click.UsageError(f"{word!r} is not a valid endpoint: expected SCHEME://...")
+        raise NoSystem(_no_system_text(word, systems))
+    if len(matches) > 1:
+        raise SystemsAmbiguous(tuple(_described(system) for system in matches))
+    return AttachTarget(label=f"{matches[0].name} (pid {matches[0].pid})", local=matches[0])
 
 
 def _names_of(system: LocalSystem) -> tuple[str | None, ...]:
@@ -158,16 +159,16 @@ def _names_of(system: LocalSystem) -> tuple[str | None, ...]:
     return None, system.name, str(system.pid), f"{_SOCKET}{system.socket}"
 
 
-def _no_system_text(wanted: str | None, found: list[LocalSystem]) -> str:
-    if wanted is None:
+def _no_system_text(word: str | None, systems: list[LocalSystem]) -> str:
+    if word is None:
         return (
             "no system to attach to for this user on this machine: start one that listens on an "
             "endpoint or has HOLON_ATTACH=1, or pass an endpoint such as tcp://127.0.0.1:7400"
         )
-    there = "; ".join(_described(each) for each in found) or "none"
-    return f"no system {wanted!r} is running for this user on this machine (found: {there})"
+    listing = "; ".join(_described(system) for system in systems) or "none"
+    return f"no system {word!r} is running for this user on this machine (found: {listing})"
 
 
 def _described(system: LocalSystem) -> str:
-    at = "" if system.endpoint is None else f" at {system.endpoint}"
-    return f"{system.name} (pid {system.pid}){at}"
+    location = "" if system.endpoint is None else f" at {system.endpoint}"
+    return f"{system.name} (pid {system.pid}){location}"

@@ -1,4 +1,7 @@
-"""The screen of `holon top`: a live table of actors, and a view of a single actor."""
+"""The screen of `holon top`: a live table of actors, and a view of a single actor.
+
+Both screens ask the system again at a fixed interval. They need `textual`, from the `viz` extra.
+"""
 
 from __future__ import annotations
 
@@ -104,13 +107,13 @@ class TopApp(App[None]):
 
     def _show(self, page: ActorPage) -> None:
         table = self._table
-        row = table.cursor_row
+        cursor_row = table.cursor_row
         table.clear()
-        for each in page.rows:
-            cells = (Text(visible(str(cell))) for cell in row_cells(each).values())
-            table.add_row(*cells, key=each.path)
+        for actor in page.rows:
+            cells = (Text(visible(str(cell))) for cell in row_cells(actor).values())
+            table.add_row(*cells, key=actor.path)
         if page.rows:
-            table.move_cursor(row=min(row, len(page.rows) - 1))
+            table.move_cursor(row=min(cursor_row, len(page.rows) - 1))
 
     async def action_sort(self, order: str) -> None:
         """Change the sort order."""

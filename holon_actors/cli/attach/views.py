@@ -1,4 +1,7 @@
-"""Formats responses for people: rows, trees, stacks, records. `as_data` is for machines."""
+"""Formats the responses of a system's admin actor as text: table rows, trees, stacks and traces.
+
+`as_data` returns a response as plain data instead, for `--json`.
+"""
 
 from __future__ import annotations
 
@@ -59,36 +62,39 @@ def table_cells(rows: Sequence[admin.ActorRow]) -> list[dict[str, Any]]:
 
 def tree_text(rows: Iterable[admin.ActorRow]) -> str:
     """Draw rows as a tree. Parents have to come before their children."""
-    below: dict[str, list[admin.ActorRow]] = {}
-    seen: dict[str, None] = {}
+    children: dict[str, list[admin.ActorRow]] = {}
+    paths: dict[str, None] = {}
     roots: list[str] = []
     for row in rows:
         parent = row.path.rpartition("/")[0]
-        if parent not in seen and parent not in below:
+        if parent not in paths and parent not in children:
             roots.append(parent)
-        below.setdefault(parent, []).append(row)
-        seen[row.path] = None
+        children.setdefault(parent, []).append(row)
+        paths[row.path] = None
     lines: list[str] = []
     for root in roots:
         lines.append(printable(root or "/"))
-        _draw_children(lines, below, root)
+        _draw_children(lines, children, root)
     return "\n".join(lines)
 
 
-def _draw_children(lines: list[str], below: dict[str, list[admin.ActorRow]], root: str) -> None:
-    pending = _children_to_draw(below.get(root, []), "")
+def _draw_children(lines: list[str], children: dict[str, list[admin.ActorRow]], root: str) -> None:
+    pending = _children_to_draw(children.get(root, []), "")
     while pending:
         row, prefix, last = pending.pop()
         lines.append(printable_tree(prefix, "└─ " if last else "├─ ", row))
         pending.extend(
-            _children_to_draw(below.get(row.path, []), prefix + ("   " if last else "│  "))
+            _children_to_draw(children.get(row.path, []), prefix + ("   " if last else "│  "))
         )
 
 
 def _children_to_draw(
     rows: list[admin.ActorRow], prefix: str
 ) -> list[tuple[admin.ActorRow, str, bool]]:
-    """Return the children to draw in reverse order, since they are taken from the end."""
+    """Return each row with its prefix and whether it is the last child.
+
+    The order is reversed, because the caller pops them from a stack.
+    """
     return [(row, prefix, row is rows[-1]) for row in reversed(rows)]
 
 
@@ -142,8 +148,8 @@ def detail_text(detail: admin.ActorDetail) -> str:
         "watching": ", ".join(detail.watching),
         "groups": ", ".join(detail.groups),
     }
-    shown = {name: value for name, value in facts.items() if value not in ("", 0)}
-    lines = [visible(f"{name:<14} {value}") for name, value in shown.items()]
+    non_empty = {name: value for name, value in facts.items() if value not in ("", 0)}
+    lines = [visible(f"{name:<14} {value}") for name, value in non_empty.items()]
     if detail.last_failure:
         lines.append("last failure")
         lines.extend(f"  {visible(line)}" for line in detail.last_failure.splitlines())

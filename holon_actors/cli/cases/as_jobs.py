@@ -1,4 +1,8 @@
-"""Compares the outcomes of a test case as a durable job: without a crash, and with each one."""
+"""Runs a test case as a durable job, to check that crashes do not change its outcome.
+
+A *trial* is one run of the job on a store in memory. The first trial has no crash. With
+`--crashes`, each further trial crashes one commit later, until the job ends before the crash.
+"""
 
 from __future__ import annotations
 
@@ -23,9 +27,6 @@ from holon_actors.typed_values.to_json import plain
 _JOB = "test"
 
 
-# Runs a test case as a durable job on a store in memory, with or without a crash.
-
-
 @dataclass(frozen=True)
 class JobEnd:
     """How a job has ended. `stuck` explains why it cannot, such as a pause."""
@@ -36,8 +37,10 @@ class JobEnd:
 
 
 class JobTrial:
-    """One run of a case as a job, with its steps on `steps`. With `commits`, the engine crashes
-    after that many. `crash` stays None if the job has ended before.
+    """One run of a case as a job. The engine `steps` runs the job's steps.
+
+    With `commits`, the durable engine crashes after that many commits. `crash` stays None if the
+    job ends earlier.
     """
 
     def __init__(self, steps: Engine, flow: Flow[Any, Any], commits: int | None) -> None:
@@ -56,19 +59,20 @@ class JobTrial:
                 stuck = await engine.run_job(_JOB, self._commits)
                 self.crash = engine.crash
                 return JobEnd(stuck=stuck) if stuck else JobEnd(await job)
-        except Exception as error:  # noqa: BLE001  # the case may expect it
+        except Exception as error:  # noqa: BLE001  # the case may expect this error
             return JobEnd(error=error)
 
 
 @contextmanager
 def _without_expected_logs() -> Iterator[None]:
-    """Drop what each run would log: takeovers, and the failure of its job, which is judged."""
+    """Hide the log records of takeovers and of the failed job, as the report has the outcome."""
 
     def is_unexpected(record: logging.LogRecord) -> bool:
         return record.levelno >= logging.ERROR and record.funcName != "job_failed"
 
     logger = logging.getLogger("holon_actors.durable")
-    logger.addFilter(is_unexpected)  # one for each case, as they run side by side
+    # Each case adds its own filter, because cases may run at the same time.
+    logger.addFilter(is_unexpected)
     try:
         yield
     finally:
@@ -84,21 +88,21 @@ async def try_as_job(
     result or error may follow, so such a run only has to finish.
     """
     notes: list[str] = []
-    made = 0
+    crash_count = 0
     with _without_expected_logs():
         for commits in count() if crashes else (0,):
             trial = JobTrial(steps, flow, commits or None)
             end = await _end_of(trial, flow, case)
             reason, places = _finding(case, end)
             if (crash := trial.crash) is not None:
-                made += 1
+                crash_count += 1
                 reason = reason and f"with a crash {crash.place}: {reason}"
                 if reason and crash.is_outcome_unknown and not end.stuck:
                     notes.append(f"a crash {crash.place} raises OutcomeUnknown in the flow")
                     reason, places = "", []
             if reason or (commits and crash is None):
                 break
-    total = made if crashes else None
+    total = crash_count if crashes else None
     return replace(outcome, reason=reason, places=places, crashes=total, notes=tuple(notes))
 
 
@@ -112,6 +116,7 @@ async def _end_of(trial: JobTrial, flow: Flow[Any, Any], case: Case) -> JobEnd:
 
 
 def _finding(case: Case, end: JobEnd) -> tuple[str, list[Difference]]:
+    """Return why the end of the job fails the case, and the differences. Both may be empty."""
     if end.stuck:
         return end.stuck, []
     if end.error is not None:

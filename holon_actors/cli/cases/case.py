@@ -24,6 +24,7 @@ KEYS = frozenset({"name", "input", "expected", "error", "approx", "flow", "timeo
 # The tolerance of `"approx": true`: six digits, as in most test frameworks.
 USUAL_TOLERANCE = Tolerance(relative=1e-6, absolute=1e-12)
 
+# In a CSV file, the cells of these columns may hold JSON.
 _JSON_CELLS = frozenset({"input", "expected", "approx", "events"})
 
 
@@ -61,7 +62,7 @@ class Case:
     tolerance: Tolerance = EXACT
     flow: str | None = None
     timeout_s: float | None = None
-    events: tuple[tuple[str, Any], ...] = ()  # the name and value of each
+    events: tuple[tuple[str, Any], ...] = ()  # the name and value of each event
 
 
 def parse_cases(content: Any, where: str) -> list[Case]:
@@ -72,13 +73,13 @@ def parse_cases(content: Any, where: str) -> list[Case]:
         raise CaseFileError(where, "has no cases")
 
     cases = [_parse(entry, index, where) for index, entry in enumerate(content)]
-    seen: set[str] = set()
+    names: set[str] = set()
     for index, case in enumerate(cases):
-        if case.name in seen:
+        if case.name in names:
             raise CaseFileError(
                 f"{where}, case {index}, key 'name'", f"{case.name!r} is used twice"
             )
-        seen.add(case.name)
+        names.add(case.name)
     return cases
 
 
@@ -86,8 +87,8 @@ def select(cases: list[Case], pattern: str | None) -> list[Case]:
     """Return the cases whose name contains `pattern`, or matches it if it has wildcards."""
     if pattern is None:
         return cases
-    wanted = pattern if set(pattern) & set("*?[") else f"*{pattern}*"
-    return [case for case in cases if fnmatchcase(case.name, wanted)]
+    glob = pattern if set(pattern) & set("*?[") else f"*{pattern}*"
+    return [case for case in cases if fnmatchcase(case.name, glob)]
 
 
 def judge_result(case: Case, result: Any) -> tuple[str, list[Difference]]:
@@ -95,12 +96,13 @@ def judge_result(case: Case, result: Any) -> tuple[str, list[Difference]]:
     the differences; both are empty if the case passes.
     """
     if case.error is not None:
-        return f"expected {_wanted(case.error)}, got the result {json_line(result)}", []
+        return f"expected {_error_text(case.error)}, got the result {json_line(result)}", []
     found = differences(_expected(case, result), result, case.tolerance)
     return ("the result differs" if found else ""), found
 
 
 def _expected(case: Case, result: Any) -> Any:
+    """Return the expected value. A CSV cell such as 5 counts as text if the result is a string."""
     cell = case.expected
     if not isinstance(cell, Document):
         return cell
@@ -113,10 +115,10 @@ def judge_error(case: Case, error: BaseException) -> str:
     actual = f"{type(error).__name__}: {error}"
     if case.error is None:
         return f"expected a result, got {actual}"
-    return "" if case.error.fits(error) else f"expected {_wanted(case.error)}, got {actual}"
+    return "" if case.error.fits(error) else f"expected {_error_text(case.error)}, got {actual}"
 
 
-def _wanted(pattern: ErrorPattern) -> str:
+def _error_text(pattern: ErrorPattern) -> str:
     return pattern.text or "any error"
 
 
@@ -125,11 +127,12 @@ def _parse(entry: Any, index: int, where: str) -> Case:
     if not isinstance(entry, dict):
         raise CaseFileError(place, f"expected an object, got {_kind(entry)}")
     _check_keys(entry, place)
-    given = entry.get("input", MISSING)  # fitted to the types of the flow later
+    # The input keeps its marks for bytes and exact numbers, as it is fitted to the flow later.
+    case_input = entry.get("input", MISSING)
     entry = without_marks({**entry, "input": None})
     return Case(
         name=_text(entry, "name", place) or f"case {index}",
-        input=given,
+        input=case_input,
         expected=entry.get("expected"),
         error=_error(entry, place),
         tolerance=_tolerance(entry, place),
@@ -142,8 +145,10 @@ def _parse(entry: Any, index: int, where: str) -> Case:
 def _check_keys(entry: Mapping[str, Any], place: str) -> None:
     for key in entry:
         if key not in KEYS:
-            known = ", ".join(sorted(KEYS))
-            raise CaseFileError(f"{place}, key {key!r}", f"unknown key; valid keys are {known}")
+            valid_keys = ", ".join(sorted(KEYS))
+            raise CaseFileError(
+                f"{place}, key {key!r}", f"unknown key; valid keys are {valid_keys}"
+            )
     if ("expected" in entry) == ("error" in entry):
         raise CaseFileError(place, "needs either 'expected' or 'error'")
 
@@ -199,7 +204,7 @@ def _events(entry: Mapping[str, Any], place: str) -> tuple[tuple[str, Any], ...]
     if not isinstance(events, list) or not all(map(_is_event, events)):
         expected = 'expected a list such as [{"name": "approved", "value": true}]'
         raise CaseFileError(f"{place}, key 'events'", expected)
-    return tuple((each["name"], each.get("value")) for each in events)
+    return tuple((event["name"], event.get("value")) for event in events)
 
 
 def _is_event(event: Any) -> bool:
@@ -244,8 +249,8 @@ def case_entries(document: Document, where: str) -> Any:
 def _entry(row: Mapping[str, str], where: str) -> dict[str, Any]:
     entry: dict[str, Any] = {key: cell for key, cell in row.items() if cell}
     for key in entry.keys() & _JSON_CELLS:
-        found = inline_document(row[key], f"{where}, key {key!r}", exact=True)
-        document = found or Document(row[key])
+        parsed = inline_document(row[key], f"{where}, key {key!r}", exact=True)
+        document = parsed or Document(row[key])
         # The flow decides whether a cell such as 5 is a number or a string.
         entry[key] = document.value if key in ("approx", "events") else document
     if entry.get("error") == "true":

@@ -32,14 +32,14 @@ class CaseOutcome:
     reason: str = ""
     places: list[Difference] = field(default_factory=list)
     unknown_keys: tuple[UnknownKey, ...] = ()
-    crashes: int | None = None  # the runs with a crash, with `--crashes`
+    crashes: int | None = None  # with `--crashes`, the number of runs that had a crash
     notes: tuple[str, ...] = ()
 
 
 def counts(outcomes: Sequence[CaseOutcome]) -> dict[str, int]:
     """Return the number of cases by status."""
-    found = Counter(outcome.status for outcome in outcomes)
-    return {status: found[status] for status in ("passed", "failed", "skipped")}
+    by_status = Counter(outcome.status for outcome in outcomes)
+    return {status: by_status[status] for status in ("passed", "failed", "skipped")}
 
 
 def as_lines(outcomes: Sequence[CaseOutcome]) -> Iterator[str]:
@@ -122,7 +122,9 @@ def _place_data(place: Difference) -> dict[str, Any]:
     value.
     """
     sides = {"expected": place.expected, "actual": place.actual}
-    return {"path": place.path} | {k: v for k, v in sides.items() if v is not MISSING}
+    return {"path": place.path} | {
+        side: value for side, value in sides.items() if value is not MISSING
+    }
 
 
 def _add_case(parent: Element, outcome: CaseOutcome) -> None:

@@ -1,4 +1,8 @@
-"""Runs test cases in sequence on one engine, and compares the outcomes."""
+"""Runs the cases of `holon test` one after another on one engine, and judges each.
+
+A case runs as an ordinary execution. If it has events, or with `--crashes`, `as_jobs.py` runs it as
+a durable job instead.
+"""
 
 from __future__ import annotations
 
@@ -40,10 +44,12 @@ async def run_suite(suite: Suite, advance: Callable[[], None]) -> list[CaseOutco
     outcomes: list[CaseOutcome] = []
     inputs = {flow: FlowInput(flow) for flow in {flow for flow, _ in suite.trials}}
     has_jobs = suite.crashes or any(case.events for _, case in suite.trials)
-    of_steps = {"isolation": suite.plan.isolation} if has_jobs and suite.plan.isolation else {}
-    async with make_engine(suite.plan, **of_steps) as engine:
+    engine_settings = (
+        {"isolation": suite.plan.isolation} if has_jobs and suite.plan.isolation else {}
+    )
+    async with make_engine(suite.plan, **engine_settings) as engine:
         for flow, case in suite.trials:
-            outcomes.append(await _try(engine, inputs[flow], case, suite))
+            outcomes.append(await _run_case(engine, inputs[flow], case, suite))
             advance()
             if suite.fail_fast and outcomes[-1].status == "failed":
                 break
@@ -52,7 +58,7 @@ async def run_suite(suite: Suite, advance: Callable[[], None]) -> list[CaseOutco
     return outcomes + [_outcome(flow, case, "skipped") for flow, case in skipped]
 
 
-async def _try(engine: Engine, flow_input: FlowInput, case: Case, suite: Suite) -> CaseOutcome:
+async def _run_case(engine: Engine, flow_input: FlowInput, case: Case, suite: Suite) -> CaseOutcome:
     loop = asyncio.get_running_loop()
     started = loop.time()
     flow = flow_input.flow
@@ -61,7 +67,7 @@ async def _try(engine: Engine, flow_input: FlowInput, case: Case, suite: Suite) 
     if case.timeout_s is None:
         case = replace(case, timeout_s=suite.plan.timeout_s)
     if suite.crashes or case.events:
-        from holon_actors.cli.cases.as_jobs import try_as_job  # noqa: PLC0415  # slow
+        from holon_actors.cli.cases.as_jobs import try_as_job  # noqa: PLC0415  # keeps startup fast
 
         outcome = await try_as_job(engine, flow, case, outcome, crashes=suite.crashes)
     else:
@@ -75,8 +81,8 @@ async def _try(engine: Engine, flow_input: FlowInput, case: Case, suite: Suite) 
     )
 
 
-def _fitted(flow_input: FlowInput, given: Any) -> FittedInput:
-    document = given if isinstance(given, Document) else Document(given)
+def _fitted(flow_input: FlowInput, case_input: Any) -> FittedInput:
+    document = case_input if isinstance(case_input, Document) else Document(case_input)
     if not flow_input.types.exact:
         document = replace(document, value=without_marks(document.value))
     return flow_input.fit(document)[0]

@@ -88,20 +88,23 @@ def command(
     If stdin is not a terminal, commands are read from it. The first command that fails exits the
     prompt with its exit code.
     """
-    endpoint, verb = _split(words)
+    endpoint, command_words = _split(words)
     access = access_of(timeout, key, authorized, insecure)
     settings = ctx.ensure_object(Settings)
-    given = Words(endpoint, None, ())
+    system_words = Words(endpoint, None, ())
     target = find_target(endpoint)
-    fixed = [_endpoint_word(target), *_options(access, timeout, as_json)]
-    if verb:
-        run_verb(verb[0], verb[1:], fixed, settings)
+    fixed_arguments = [_endpoint_word(target), *_options(access, timeout, as_json)]
+    if command_words:
+        run_verb(command_words[0], command_words[1:], fixed_arguments, settings)
         return
 
-    who: Identity = ask_attached(given, access, GetIdentity())
-    _show_identity(who, as_json)
+    identity: Identity = ask_attached(system_words, access, GetIdentity())
+    _show_identity(identity, as_json)
     prompt = Prompt(
-        printable(who.system), fixed, settings, lambda path: _paths_below(given, access, path)
+        printable(identity.system),
+        fixed_arguments,
+        settings,
+        lambda path: _paths_below(system_words, access, path),
     )
     ctx.exit(prompt.run())
 
@@ -135,16 +138,16 @@ def _options(access: Access, timeout: float | None, as_json: bool) -> list[str]:
 
 
 def _show_identity(who: Identity, as_json: bool) -> None:
-    at = "" if who.endpoint is None else f" at {who.endpoint}"
-    text = f"attached to {who.system}{at}: pid {who.pid}, {counted(who.actors, 'actor')}"
+    location = "" if who.endpoint is None else f" at {who.endpoint}"
+    text = f"attached to {who.system}{location}: pid {who.pid}, {counted(who.actors, 'actor')}"
     if as_json:
-        found = {"system": who.system, "endpoint": who.endpoint, "pid": who.pid}
-        click.echo(json_line(found | {"version": who.version}))
+        fields = {"system": who.system, "endpoint": who.endpoint, "pid": who.pid}
+        click.echo(json_line(fields | {"version": who.version}))
     else:
         note(printable(f"{text}, up {age_text(who.uptime_s)}, holon {who.version}"))
 
 
-def _paths_below(given: Words, access: Access, path: str) -> list[str]:
+def _paths_below(system_words: Words, access: Access, path: str) -> list[str]:
     """Return the paths directly below `path` for completion, or none if the system responds
     slowly.
     """
@@ -152,7 +155,9 @@ def _paths_below(given: Words, access: Access, path: str) -> list[str]:
         return ["/user/", "/system/"]
     request = ListActors(path, "path", 0, COMPLETIONS_MAX, 1)
     try:
-        page: ActorPage = ask_attached(given, replace(access, timeout_s=COMPLETION_S), request)
+        page: ActorPage = ask_attached(
+            system_words, replace(access, timeout_s=COMPLETION_S), request
+        )
     except (HolonError, OSError):
         return []
     return [f"{row.path}/" if row.children else row.path for row in page.rows]

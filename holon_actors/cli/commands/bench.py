@@ -39,29 +39,33 @@ def command(quick: bool, timeout: float | None, as_json: bool) -> None:
     To compare Holon with other libraries, run `make bench` in its repository.
     """
     with readable_logs():
-        found = run_interruptible(_run(quick, timeout))
+        measurements = run_interruptible(_run(quick, timeout))
     if as_json:
-        click.echo(json_line([asdict(each) | {"ratio": each.ratio} for each in found]))
+        click.echo(
+            json_line(
+                [asdict(measurement) | {"ratio": measurement.ratio} for measurement in measurements]
+            )
+        )
         return
-    click.echo(table_text([_row(each) for each in found]))
+    click.echo(table_text([_row(measurement) for measurement in measurements]))
     note("results of one run; `make bench` in the repository also measures other libraries")
 
 
 async def _run(quick: bool, timeout_s: float | None) -> list[Measurement]:
     async with time_limit("the benchmark", timeout_s):
         with progress_bar("bench", len(WORKS)) as bar:
-            found = []
+            measurements = []
             for work in WORKS:
-                found.append(await measure(work, quick=quick))
+                measurements.append(await measure(work, quick=quick))
                 bar.advance()
-            return found
+            return measurements
 
 
-def _row(found: Measurement) -> dict[str, str | float]:
+def _row(measurement: Measurement) -> dict[str, str | float]:
     return {
-        "benchmark": found.name,
-        "per second": f"{found.per_second:,.0f}",
-        "baseline": found.limit_name,
-        "baseline per second": f"{found.limit_per_second:,.0f}",
-        "ratio": f"{found.ratio:.2f}",
+        "benchmark": measurement.name,
+        "per second": f"{measurement.per_second:,.0f}",
+        "baseline": measurement.limit_name,
+        "baseline per second": f"{measurement.limit_per_second:,.0f}",
+        "ratio": f"{measurement.ratio:.2f}",
     }

@@ -67,8 +67,8 @@ def command(
     """
     if idempotency_key == "":
         raise InputRejected("--key", "the key is empty")
-    given = untyped_input_of(sources, max_input, input_format, as_json=as_json)
-    data = None if given.value is NO_INPUT else given.value
+    flow_input = untyped_input_of(sources, max_input, input_format, as_json=as_json)
+    data = None if flow_input.value is NO_INPUT else flow_input.value
     call = CallFlow(
         1,
         service,
@@ -78,8 +78,8 @@ def command(
         idempotency_key,
         route=True,
         json=exact_json(data) if is_exact(data) else "",
-        named=given.is_named,
-        no_input=given.value is NO_INPUT,
+        named=flow_input.is_named,
+        no_input=flow_input.value is NO_INPUT,
     )
     width = terminal_width()
 
@@ -93,5 +93,6 @@ def command(
 
     try:
         show(run_interruptible(call_flow(endpoint, call, access)))
-    except StreamNeeded:  # it has not started
+    except StreamNeeded:
+        # The flow is a generator. It has not started, so calling it again as a stream is safe.
         run_interruptible(show_items())

@@ -89,16 +89,17 @@ def up(
     Starts a coordinator, and workers that run the flows of FILE.
     """
     dashboard = dashboard_of(options)
-    load_all(target)  # if it cannot be loaded, it is better to report that here
+    # Load the file here first, so that an error shows on the terminal and not in a worker's log.
+    load_all(target)
     cluster = LocalCluster(name)
     count = workers or len(os.sched_getaffinity(0))
-    of_coordinator = _arguments(options, "bind", "wait_for_workers")
-    of_workers = _arguments(options, "concurrency", "isolation", "max_tasks")
-    of_workers += [f"--label={label}" for label in options["labels"]]
-    cluster.start(of_coordinator, [target, *of_workers], count, timeout, dashboard)
+    coordinator_arguments = _arguments(options, "bind", "wait_for_workers")
+    worker_arguments = _arguments(options, "concurrency", "isolation", "max_tasks")
+    worker_arguments += [f"--label={label}" for label in options["labels"]]
+    cluster.start(coordinator_arguments, [target, *worker_arguments], count, timeout, dashboard)
     if as_json:
-        found = {"name": name, "address": cluster.address, "workers": count}
-        click.echo(json_line(found | _dashboard_field(cluster)))
+        fields = {"name": name, "address": cluster.address, "workers": count}
+        click.echo(json_line(fields | _dashboard_field(cluster)))
     else:
         click.echo(cluster.address)
         note(f"{count} workers started; their logs are in {cluster.folder}")
@@ -111,8 +112,9 @@ def _dashboard_field(cluster: LocalCluster) -> dict[str, str]:
 
 
 def _arguments(options: dict[str, Any], *names: str) -> list[str]:
-    given = (name for name in names if options[name] is not None)
-    return [f"--{name.replace('_', '-')}={options[name]}" for name in given]
+    """Return the named options that are set, as arguments for a child process."""
+    set_names = (name for name in names if options[name] is not None)
+    return [f"--{name.replace('_', '-')}={options[name]}" for name in set_names]
 
 
 @command.command(name="restart")
@@ -125,11 +127,11 @@ def restart(timeout: float, name: str, as_json: bool) -> None:
     new worker fails to start, the old ones keep running, and the command exits with 1.
     """
     cluster = LocalCluster.find(name)
-    started = [each.name for each in cluster.restart(timeout)]
-    draining = [each.name for each in cluster.members if each.is_draining]
+    started = [member.name for member in cluster.restart(timeout)]
+    draining = [member.name for member in cluster.members if member.is_draining]
     if as_json:
-        found = {"name": name, "address": cluster.address, "workers": len(started)}
-        click.echo(json_line(found | {"started": started, "draining": draining}))
+        fields = {"name": name, "address": cluster.address, "workers": len(started)}
+        click.echo(json_line(fields | {"started": started, "draining": draining}))
         return
     note(f"started with the new code: {', '.join(started)}")
     if draining:
@@ -145,12 +147,12 @@ def status(name: str, as_json: bool) -> None:
     """
     cluster = LocalCluster.find(name)
     rows = [
-        {"process": each.name, "pid": each.pid, "state": _state_of(each)}
-        for each in cluster.members
+        {"process": member.name, "pid": member.pid, "state": _state_of(member)}
+        for member in cluster.members
     ]
     if as_json:
-        found = {"name": name, "address": cluster.address, "processes": rows}
-        click.echo(json_line(found | _dashboard_field(cluster)))
+        fields = {"name": name, "address": cluster.address, "processes": rows}
+        click.echo(json_line(fields | _dashboard_field(cluster)))
     else:
         click.echo(f"{name} at {cluster.address}")
         if cluster.dashboard:
@@ -172,7 +174,7 @@ def down(timeout: float, name: str, as_json: bool) -> None:
 
     Exits with 1 if a process had to be killed.
     """
-    killed = [each.name for each in LocalCluster.find(name).stop(timeout)]
+    killed = [member.name for member in LocalCluster.find(name).stop(timeout)]
     if as_json:
         click.echo(json_line({"ended": name, "killed": killed}))
     elif killed:

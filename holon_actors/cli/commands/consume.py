@@ -87,7 +87,7 @@ def command(
     if click.get_current_context().get_parameter_source("drain_timeout") is ParameterSource.DEFAULT:
         options["drain_timeout"] = _drain_s(options["drain_timeout"], flow_timeout)
     flow = flow_to_call(target)
-    shared: dict[str, Any] = {
+    consumer_settings: dict[str, Any] = {
         "flow": flow,
         "dlq": dlq,
         "max_attempts": max_attempts,
@@ -97,28 +97,30 @@ def command(
         "timeout": flow_timeout,
     }
     if resources := autouse_resources(target):
-        from holon_actors.runtime import Engine  # noqa: PLC0415  # slows `--help`
+        from holon_actors.runtime import Engine  # noqa: PLC0415  # keeps startup fast
 
-        shared["engine"] = Engine(
+        consumer_settings["engine"] = Engine(
             max_concurrency=concurrency, queue_size=2 * concurrency, resources=resources
         )
     if settings is not None:
-        from holon_actors.cli.servers.durable_file import DurableFile  # noqa: PLC0415  # only then
+        from holon_actors.cli.servers.durable_file import DurableFile  # noqa: PLC0415  # keeps startup fast
 
-        shared["store"] = DurableFile(DurableFile.of(target, []).flows, [], []).engine(**settings)
-    started = Announcement(
+        consumer_settings["store"] = DurableFile(DurableFile.of(target, []).flows, [], []).engine(
+            **settings
+        )
+    announcement = Announcement(
         f"{flow.meta.name} is consuming {source.name} in group {source.group}",
         {"flow": flow.meta.name, "source": source.name, "group": source.group},
     )
     serve(
-        lambda: source.broker.consumer(source, shared),
+        lambda: source.broker.consumer(source, consumer_settings),
         ServingOptions.of(options),
-        lambda _consumer: started,
+        lambda _consumer: announcement,
     )
 
 
 def _drain_s(default_s: float, flow_timeout: float) -> float:
     """Return a drain timeout that lets a flow finish which has just started."""
-    from holon_actors.integrations.consuming import settings  # noqa: PLC0415  # slows `--help`
+    from holon_actors.integrations.consuming import settings  # noqa: PLC0415  # keeps startup fast
 
     return max(default_s, min(flow_timeout + settings.WRITE_S, settings.GRACE_MAX_S))

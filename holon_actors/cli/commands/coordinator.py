@@ -17,8 +17,8 @@ from holon_actors.cli.servers.serving import ServingOptions, serve, serving_opti
 from holon_actors.distributed import Consensus, Coordinator
 from holon_actors.mesh.balancing import StrategyName
 
-# Objects between two garbage collections. Those of a job outlive the usual 700, and would be
-# examined again and again. No code of the user's runs in this process.
+# The number of allocations between two garbage collections. A job's objects outlive the default of
+# 700, and would be examined again and again. Raising it is safe, as no user code runs here.
 _YOUNG_OBJECTS = 50_000
 
 
@@ -87,8 +87,8 @@ def command(
     options["dashboard"] = dashboard_of(options)
     consensus = None
     if members is not None:
-        found = cluster.addresses_of("--members", members)
-        consensus = Consensus(members=found, data_dir=data_dir, join=replace)
+        addresses = cluster.addresses_of("--members", members)
+        consensus = Consensus(members=addresses, data_dir=data_dir, join=replace)
 
     def make() -> Coordinator:
         return Coordinator(

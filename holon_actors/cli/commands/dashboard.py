@@ -80,37 +80,38 @@ def command(
     system restarts. With --store, it needs no running engine, and shows a system only if you pass
     ENDPOINT.
     """
-    given = split_words(words, path=False)
-    no_more(given)
+    parsed = split_words(words, path=False)
+    no_more(parsed)
     access = access_of(timeout, key, authorized, insecure)
-    allowed = _tokens_of(ctx, tokens) if control else []
+    control_tokens = _tokens_of(ctx, tokens) if control else []
     if not control and ctx.get_parameter_source("tokens") is click.core.ParameterSource.COMMANDLINE:
         raise click.UsageError("--token requires --control")
-    has_system = given.endpoint is not None or store_address is None or _has_implicit_system(ctx)
+    has_system = parsed.endpoint is not None or store_address is None or _has_implicit_system(ctx)
     if not has_system:
         reject(["timeout", *KEY_OPTIONS], "is for a system: pass its ENDPOINT")
-    shown: dict[str, str | None] = {"system": None}
+    # `make` fills in the system's label once it has connected, for `describe`.
+    system_field: dict[str, str | None] = {"system": None}
 
     @asynccontextmanager
     async def make() -> AsyncIterator[Dashboard]:
-        from holon_actors.cli.attach.following import followed  # noqa: PLC0415  # not for --help
-        from holon_actors.viz.dashboard import Dashboard  # noqa: PLC0415  # as above
+        from holon_actors.cli.attach.following import followed  # noqa: PLC0415  # keeps startup fast
+        from holon_actors.viz.dashboard import Dashboard  # noqa: PLC0415
 
         async with AsyncExitStack() as stack:
             system, checks = None, serving["health"] is not None
             if has_system:
-                following = followed(given.endpoint, access, checks=checks)
+                following = followed(parsed.endpoint, access, checks=checks)
                 system = await stack.enter_async_context(following)
-                shown["system"] = system.label
-            dashboard = Dashboard(system, store=store_address, port=port, tokens=allowed)
+                system_field["system"] = system.label
+            dashboard = Dashboard(system, store=store_address, port=port, tokens=control_tokens)
             yield await stack.enter_async_context(dashboard)
 
     def describe(dashboard: Dashboard) -> Announcement:
         store = dashboard.store_name
-        names = " and ".join(filter(None, [shown["system"], store and f"the store {store}"]))
+        names = " and ".join(filter(None, [system_field["system"], store and f"the store {store}"]))
         return Announcement(
             printable(f"dashboard for {names} at {dashboard.address}"),
-            {"address": dashboard.address, **shown, **({"store": store} if store else {})},
+            {"address": dashboard.address, **system_field, **({"store": store} if store else {})},
         )
 
     serve(make, ServingOptions(**serving), describe)
@@ -120,14 +121,14 @@ def _has_implicit_system(ctx: click.Context) -> bool:
     """Return whether the only local system is shown beside the store. HOLON_STORE is usually set
     for other commands, so it does not hide that system.
     """
-    from holon_actors.actors.admin import local_systems  # noqa: PLC0415  # not for --help
+    from holon_actors.actors.admin import local_systems  # noqa: PLC0415  # keeps startup fast
 
     is_asked = ctx.get_parameter_source("store_address") is click.core.ParameterSource.COMMANDLINE
     return not is_asked and len(local_systems()) == 1
 
 
 def _tokens_of(ctx: click.Context, text: str | None) -> list[str]:
-    found = tokens_of(text)
-    if not found:
+    tokens = tokens_of(text)
+    if not tokens:
         raise click.UsageError("--control needs --token, or HOLON_TOKENS in the environment", ctx)
-    return found
+    return tokens

@@ -1,4 +1,8 @@
-"""`holon dlq`: manage the messages in a dead-letter queue."""
+"""`holon dlq`: manage the messages in a dead-letter queue.
+
+The queue is a topic or stream of a broker, or the dead letters of a store's entities. Both kinds
+are turned into the same JSON form, a `Letter`, before they are printed.
+"""
 
 from __future__ import annotations
 
@@ -27,10 +31,10 @@ if TYPE_CHECKING:
     from holon_actors.integrations.consuming.letters import DeadLetter, DeadLetters
 
 
-Letter = dict[str, Any]  # as in the JSON output
+Letter = dict[str, Any]
 
 _VERBS = dict.fromkeys(("list", "show", "replay", "drop"), Verb("[ID...]"))
-_DONE = {"replay": "replayed", "drop": "dropped"}
+_PAST_TENSE = {"replay": "replayed", "drop": "dropped"}
 
 _EPILOG = """
 With --store, `replay` removes a dead letter and puts its message behind those that wait for the
@@ -85,27 +89,28 @@ def command(
     async def of_broker(ids: Sequence[str], acts: bool) -> list[Letter]:
         source = source_of(options)
         async with source.broker.dead_letters(source, options["dlq"]) as letters:
-            found = await _wanted(letters, verb, ids, limit)
-            if acts and found:
-                await (letters.drop if verb == "drop" else letters.replay)(found)
-            return [_described(letter) for letter in found]
+            selected = await _selected_letters(letters, verb, ids, limit)
+            if acts and selected:
+                await (letters.drop if verb == "drop" else letters.replay)(selected)
+            return [_described(letter) for letter in selected]
 
     async def ask(ids: Sequence[str], *, acts: bool) -> list[Letter]:
         async with time_limit("the dead-letter queue request", timeout):
             if store is None:
                 return await of_broker(ids, acts)
-            from holon_actors.cli.stored_entities import stored_dead_letters  # noqa: PLC0415  # only here
+            from holon_actors.cli.stored_entities import stored_dead_letters  # noqa: PLC0415  # keeps startup fast
 
-            found = await stored_dead_letters(store, verb if acts else None, ids, limit)
-            return [letter | {"time": _time(letter["time"])} for letter in found]
+            selected = await stored_dead_letters(store, verb if acts else None, ids, limit)
+            return [letter | {"time": _time(letter["time"])} for letter in selected]
 
-    acts = verb in _DONE and not dry_run
-    confirms = acts and verb == "drop" and not (yes or as_json) and _is_terminal()
-    found = run_interruptible(ask(ids, acts=acts and not confirms))
-    if confirms and found:  # between two runs: within one, Ctrl-C would not end the question
-        click.confirm(f"drop {counted(len(found), 'dead letter')}?", abort=True, err=True)
-        found = run_interruptible(ask([letter["id"] for letter in found], acts=True))
-    click.echo(_report(verb, found, as_json=as_json, dry_run=dry_run))
+    acts = verb in _PAST_TENSE and not dry_run
+    must_confirm = acts and verb == "drop" and not (yes or as_json) and _is_terminal()
+    selected = run_interruptible(ask(ids, acts=acts and not must_confirm))
+    # The question comes between two runs of the event loop: within one, Ctrl-C would not end it.
+    if must_confirm and selected:
+        click.confirm(f"drop {counted(len(selected), 'dead letter')}?", abort=True, err=True)
+        selected = run_interruptible(ask([letter["id"] for letter in selected], acts=True))
+    click.echo(_report(verb, selected, as_json=as_json, dry_run=dry_run))
 
 
 def _chosen_store(address: str | None, options: dict[str, Any]) -> str | None:
@@ -123,10 +128,10 @@ def _chosen_store(address: str | None, options: dict[str, Any]) -> str | None:
     return None
 
 
-async def _wanted(
+async def _selected_letters(
     letters: DeadLetters, verb: str, ids: Sequence[str], limit: int | None
 ) -> Sequence[DeadLetter]:
-    from holon_actors.integrations.consuming.letters import chosen  # noqa: PLC0415  # not for --help
+    from holon_actors.integrations.consuming.letters import chosen  # noqa: PLC0415  # keeps startup fast
 
     if ids:
         return chosen(await letters.read(), ids)[:limit]
@@ -139,17 +144,19 @@ def _is_terminal() -> bool:
     return sys.stdin.isatty() and sys.stderr.isatty()
 
 
-def _report(verb: str, found: Sequence[Letter], *, as_json: bool, dry_run: bool) -> str:
-    if verb in _DONE:
-        ids = [letter["id"] for letter in found]
+def _report(verb: str, letters: Sequence[Letter], *, as_json: bool, dry_run: bool) -> str:
+    if verb in _PAST_TENSE:
+        ids = [letter["id"] for letter in letters]
         if as_json:
-            return json_line({_DONE[verb]: ids, "dry_run": dry_run})
-        return f"{'would be ' if dry_run else ''}{_DONE[verb]}: {counted(len(ids), 'dead letter')}"
+            return json_line({_PAST_TENSE[verb]: ids, "dry_run": dry_run})
+        return f"{'would be ' if dry_run else ''}{_PAST_TENSE[verb]}: {counted(len(ids), 'dead letter')}"
     if as_json:
-        return json_line(found)
+        return json_line(letters)
     if verb == "show":
-        return "\n\n".join(map(_shown, found)) or "(no dead letters)"
-    return table_text([_row(letter) for letter in found], of="dead letters", width=terminal_width())
+        return "\n\n".join(map(_details_text, letters)) or "(no dead letters)"
+    return table_text(
+        [_row(letter) for letter in letters], of="dead letters", width=terminal_width()
+    )
 
 
 def _described(letter: DeadLetter) -> Letter:
@@ -170,21 +177,24 @@ def _described(letter: DeadLetter) -> Letter:
 
 
 def _row(letter: Letter) -> dict[str, Any]:
-    own = ("replayed",) if "replayed" in letter else ("type", "key", "kind")
-    row = {name: letter[name] for name in ("id", "time", "attempts", *own)}
+    # Only the letters of a broker have the key "replayed".
+    extra_columns = ("replayed",) if "replayed" in letter else ("type", "key", "kind")
+    row = {name: letter[name] for name in ("id", "time", "attempts", *extra_columns)}
     return row | {name: shortened(_text(letter[name])) for name in ("error", "value")}
 
 
-def _shown(letter: Letter) -> str:
-    lines = {name: value for name, value in letter.items() if name not in ("headers", "stack")}
-    lines |= {f"header {name}": value for name, value in letter.get("headers", {}).items()}
-    width = max(map(len, lines))
-    shown = [
+def _details_text(letter: Letter) -> str:
+    fields = {name: value for name, value in letter.items() if name not in ("headers", "stack")}
+    fields |= {f"header {name}": value for name, value in letter.get("headers", {}).items()}
+    width = max(map(len, fields))
+    field_lines = [
         f"{visible(name):{width}}  {visible(_text(value))}"
-        for name, value in lines.items()
+        for name, value in fields.items()
         if value is not None
     ]
-    return "\n".join([*shown, *(f"  {visible(line)}" for line in letter["stack"].splitlines())])
+    return "\n".join(
+        [*field_lines, *(f"  {visible(line)}" for line in letter["stack"].splitlines())]
+    )
 
 
 def _text(value: object) -> str:

@@ -1,4 +1,4 @@
-"""`holon dump`: write one file with all that a bug report needs."""
+"""`holon dump`: write one file for a bug report. `attach/dumping.py` collects it."""
 
 from __future__ import annotations
 
@@ -40,12 +40,10 @@ def command(words: tuple[str, ...], alone: bool, access: Access, as_json: bool) 
     """
     endpoint, file = _words(words)
     check_writable(None if file == "-" else file, "FILE")
-    given = split_words(() if endpoint is None else (endpoint,), path=False)
-    dump = run_attached(given, access, lambda system: gather(system, access, cluster=not alone))
-    for each in dump.missing:
-        note(
-            f"{each['node']} did not return {each['what']} ({each['after_s']:g}s): {each['reason']}"
-        )
+    parsed = split_words(() if endpoint is None else (endpoint,), path=False)
+    dump = run_attached(parsed, access, lambda system: gather(system, access, cluster=not alone))
+    for gap in dump.missing:
+        note(f"{gap['node']} did not return {gap['what']} ({gap['after_s']:g}s): {gap['reason']}")
     _write(dump, file)
     if as_json and file != "-":
         click.echo(json_line({"file": file, "nodes": len(dump.nodes), "missing": dump.missing}))

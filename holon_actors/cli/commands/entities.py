@@ -1,4 +1,8 @@
-"""`holon entities`: inspect and ask the entities of a store, and drop their messages."""
+"""`holon entities`: inspect and ask the entities of a store, and drop their messages.
+
+This module checks the command line and reads the files that it names. `stored_entities.py` does the
+work of each verb.
+"""
 
 from __future__ import annotations
 
@@ -35,8 +39,9 @@ _VERBS = {
     "drop": Verb("TYPE KEY [ID...]", ("reminders",)),
     "check": Verb("FILE"),
 }
-_LISTED = 100
-_ASK_S = 30.0  # longer than a failover
+_DEFAULT_LIMIT = 100
+# The default timeout of an ask is longer than a failover to another host takes.
+_ASK_S = 30.0
 
 _EPILOG = """
 The store must exist. Only `ask` needs a running host, and only `check` needs your code. Every key
@@ -90,7 +95,7 @@ is `unreadable` (a state), `unreadable-reminder`, `unreadable-message` or `type-
     "--limit",
     type=click.IntRange(min=1),
     metavar="N",
-    help=f"Print at most N entities or events.  [default: {_LISTED} entities, all events]",
+    help=f"Print at most N entities or events.  [default: {_DEFAULT_LIMIT} entities, all events]",
 )
 @click.option(
     "--after", metavar="KEY|NUMBER", help="Start after this key, or after this event's number."
@@ -127,8 +132,8 @@ def command(
     drop TYPE KEY [ID...]  Make waiting messages dead letters: by default the failed or first one.
     check FILE             List the states, reminders and messages that this code cannot read.
     """
-    from holon_actors.cli.store_client import client_at  # noqa: PLC0415  # not for --help
-    from holon_actors.cli.stored_entities import StoredEntities  # noqa: PLC0415  # as above
+    from holon_actors.cli.store_client import client_at  # noqa: PLC0415  # keeps startup fast
+    from holon_actors.cli.stored_entities import StoredEntities  # noqa: PLC0415
 
     verb, rest = parse_verb("entities", _VERBS, words)
     if store_address is None:
@@ -155,7 +160,7 @@ def _action(
     match verb:
         case "list":
             prefix = rest[1] if rest[1:] else ""
-            return lambda store: store.list_keys(rest[0], prefix, after, limit or _LISTED)
+            return lambda store: store.list_keys(rest[0], prefix, after, limit or _DEFAULT_LIMIT)
         case "show":
             return lambda store: store.show(*rest)
         case "history":
@@ -176,6 +181,7 @@ def _action(
 
 
 def _message_of(entity_type: str, word: str, options: dict[str, Any]) -> object:
+    """Return the message for `ask`: built from the classes of `--file`, or else left as JSON."""
     from holon_actors.durable.admin import (  # noqa: PLC0415
         JsonMessage,  # slow
         allow_classes_of,  # as above
@@ -184,7 +190,7 @@ def _message_of(entity_type: str, word: str, options: dict[str, Any]) -> object:
     message = JsonMessage(message_text(word, options["input_format"], options["max_input"]))
     if options["file"] is None:
         return message
-    classes = {each._entity_name: each for each in loaded_entities(options["file"])}
-    for each in classes.values():
-        allow_classes_of(each)  # type: ignore[arg-type]
+    classes = {cls._entity_name: cls for cls in loaded_entities(options["file"])}
+    for cls in classes.values():
+        allow_classes_of(cls)  # type: ignore[arg-type]
     return message.built(classes.get(entity_type))

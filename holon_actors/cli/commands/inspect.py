@@ -40,85 +40,85 @@ def command(target: str, as_json: bool) -> None:
         if not (loaded_schedules(target) or loaded_entities(target)):
             raise
         flows = {}
-    found = [inspect_flow(name, flow) for name, flow in flows.items()]
+    inspections = [inspect_flow(name, flow) for name, flow in flows.items()]
     schedules = [
         {
-            "name": each.name,
-            "flow": each.flow if isinstance(each.flow, str) else each.flow.meta.name,
-            "expression": each.expression,
-            "tz": each.tz,
+            "name": schedule.name,
+            "flow": schedule.flow if isinstance(schedule.flow, str) else schedule.flow.meta.name,
+            "expression": schedule.expression,
+            "tz": schedule.tz,
         }
-        for each in loaded_schedules(target)
+        for schedule in loaded_schedules(target)
     ]
     entities = [
         {
-            "name": each._entity_name,
-            "version": each._entity_version,
-            "state": getattr(each._state_class, "__name__", None),
+            "name": cls._entity_name,
+            "version": cls._entity_version,
+            "state": getattr(cls._state_class, "__name__", None),
         }
-        for each in loaded_entities(target)
+        for cls in loaded_entities(target)
     ]
     if as_json:
-        others = {"schedules": schedules, "entities": entities}
-        present = {name: value for name, value in others.items() if value}
-        click.echo(json_line({"target": target, "flows": found} | present))
+        optional_fields = {"schedules": schedules, "entities": entities}
+        present = {name: value for name, value in optional_fields.items() if value}
+        click.echo(json_line({"target": target, "flows": inspections} | present))
         return
-    for number, inspection in enumerate(found):
+    for number, inspection in enumerate(inspections):
         if number:
             click.echo()
         for line in _lines(inspection):
             click.echo(line)
-    if found and (schedules or entities):
+    if inspections and (schedules or entities):
         click.echo()
-    for each in schedules:
-        click.echo(printable("schedule {name}: {flow}, {expression} ({tz})".format(**each)))
+    for entry in schedules:
+        click.echo(printable("schedule {name}: {flow}, {expression} ({tz})".format(**entry)))
     for entity in entities:
         click.echo(printable("entity {name}: {state}, version {version}".format(**entity)))
 
 
-def _lines(found: Inspection) -> Iterator[str]:
-    yield printable(f"{found.name}{found.signature}")
-    if found.description:
-        yield f"    {printable(found.description)}"
-    for title, text in _facts(found):
+def _lines(flow: Inspection) -> Iterator[str]:
+    yield printable(f"{flow.name}{flow.signature}")
+    if flow.description:
+        yield f"    {printable(flow.description)}"
+    for title, text in _facts(flow):
         yield f"    {title:<8} {printable(text)}"
 
 
-def _facts(found: Inspection) -> Iterator[tuple[str, str]]:
-    if found.flow_name != found.name:
-        yield "name", found.flow_name
-    if found.tags:
-        yield "tags", ", ".join(found.tags)
-    if found.version:
-        yield "version", found.version
-    yield "runs", _runs(found)
-    if found.resources:
-        yield "needs", ", ".join(found.resources)
-    if found.requires:
-        yield "requires", ", ".join(found.requires)
-    yield "input", _schema(found.input_schema)
-    yield "output", _schema(found.output_schema)
-    yield "graph", _graph(found)
+def _facts(flow: Inspection) -> Iterator[tuple[str, str]]:
+    if flow.flow_name != flow.name:
+        yield "name", flow.flow_name
+    if flow.tags:
+        yield "tags", ", ".join(flow.tags)
+    if flow.version:
+        yield "version", flow.version
+    yield "runs", _runs(flow)
+    if flow.resources:
+        yield "needs", ", ".join(flow.resources)
+    if flow.requires:
+        yield "requires", ", ".join(flow.requires)
+    yield "input", _schema(flow.input_schema)
+    yield "output", _schema(flow.output_schema)
+    yield "graph", _graph(flow)
 
 
-def _runs(found: Inspection) -> str:
+def _runs(flow: Inspection) -> str:
     marks = {
-        "async": found.is_async,
-        "pure": found.pure,
-        "idempotent": found.idempotent,
-        "durable": found.durable,
+        "async": flow.is_async,
+        "pure": flow.pure,
+        "idempotent": flow.idempotent,
+        "durable": flow.durable,
     }
-    named = [name for name, holds in marks.items() if holds]
-    limit = [f"at most {found.max_concurrency} at once"] if found.max_concurrency else []
-    if found.global_concurrency:
-        limit.append(f"at most {found.global_concurrency} at once on all engines")
-    if found.global_rate:
-        limit.append(f"at most {found.global_rate} on all engines")
-    if found.key_concurrency:
-        limit.append(f"at most {found.key_concurrency} at once for each key")
-    if found.key_rate:
-        limit.append(f"at most {found.key_rate} for each key")
-    return ", ".join([f"isolation {found.isolation}", *limit, *named])
+    properties = [name for name, holds in marks.items() if holds]
+    limits = [f"at most {flow.max_concurrency} at once"] if flow.max_concurrency else []
+    if flow.global_concurrency:
+        limits.append(f"at most {flow.global_concurrency} at once on all engines")
+    if flow.global_rate:
+        limits.append(f"at most {flow.global_rate} on all engines")
+    if flow.key_concurrency:
+        limits.append(f"at most {flow.key_concurrency} at once for each key")
+    if flow.key_rate:
+        limits.append(f"at most {flow.key_rate} for each key")
+    return ", ".join([f"isolation {flow.isolation}", *limits, *properties])
 
 
 def _schema(schema: dict[str, Any] | None) -> str:
@@ -127,6 +127,6 @@ def _schema(schema: dict[str, Any] | None) -> str:
     return json_line(schema) if schema else "anything"
 
 
-def _graph(found: Inspection) -> str:
-    kinds = ", ".join(f"{count} {kind}" for kind, count in found.graph.kinds.items())
-    return f"{found.graph.nodes} nodes ({kinds}), {found.graph.depth} deep"
+def _graph(flow: Inspection) -> str:
+    kinds = ", ".join(f"{count} {kind}" for kind, count in flow.graph.kinds.items())
+    return f"{flow.graph.nodes} nodes ({kinds}), {flow.graph.depth} deep"

@@ -1,4 +1,8 @@
-"""`holon jobs`: manage the jobs of a coordinator or a store."""
+"""`holon jobs`: manage the jobs of a coordinator or a store.
+
+This module checks the command line, and holds the verbs for a coordinator. `stored_jobs.py` holds
+those for a store. `_VERBS` says which arguments and options each verb takes.
+"""
 
 from __future__ import annotations
 
@@ -55,17 +59,18 @@ if TYPE_CHECKING:
     _Action = Callable[[StoredJobs], Awaitable[None]]
 
 
-BAR_S = 0.2
+BAR_S = 0.2  # between two updates of the progress bar
 
 
 @dataclass(frozen=True)
 class _JobVerb(Verb):
-    of: tuple[str, ...] = ("store",)  # whose jobs it works on
-    repeatable: tuple[str, ...] = ()  # scripts for 0.2.0 repeat these options; the last one counts
+    of: tuple[str, ...] = ("store",)  # the verb works with a "store", a "coordinator" or both
+    # Scripts written for 0.2.0 repeat these options, and the last value counts.
+    repeatable: tuple[str, ...] = ()
 
 
 _BOTH = ("store", "coordinator")
-_SELECTION = (*FILTERS, "dry_run")  # instead of an ID
+_SELECTION = (*FILTERS, "dry_run")  # these options select jobs in place of an ID
 _FLOW_HINT = "FLOW is the name of a flow"
 _VERBS = {
     "": _JobVerb("", ("limit", *FILTERS), of=_BOTH, repeatable=("status", "flow")),
@@ -264,7 +269,7 @@ def command(
         _with_store(store, verb, rest, access.timeout_s, options)
         return
     with readable_logs():
-        text = run_interruptible(_ask(where or "", verb, rest, access, options))
+        text = run_interruptible(_ask_coordinator(where or "", verb, rest, access, options))
     if text:
         click.echo(text)
 
@@ -323,7 +328,8 @@ def _with_store(
     except Interrupted as interrupted:
         if verb != "stream":
             raise
-        code = exit_code_of(interrupted)  # the usual way to stop following, so no message
+        # Ctrl-C is the usual way to stop following a stream, so no error is printed.
+        code = exit_code_of(interrupted)
     if code:
         click.get_current_context().exit(code)
 
@@ -352,7 +358,7 @@ def _action(verb: str, rest: list[str], timeout_s: float, options: dict[str, Any
         "resume": partial(selection.resume, force=force),
         "delete": selection.delete,
     }
-    others: dict[str, _Action] = {
+    by_argument: dict[str, _Action] = {
         "show": lambda jobs: jobs.show(first),
         "result": lambda jobs: jobs.result(first, wait_timeout_s),
         "stream": lambda jobs: jobs.stream(first, options["after"], wait_timeout_s),
@@ -367,10 +373,10 @@ def _action(verb: str, rest: list[str], timeout_s: float, options: dict[str, Any
         "export": lambda jobs: jobs.export(first, rest[1]),
         "schedules": lambda jobs: jobs.schedules(),
     }
-    return by_filter[verb] if verb in by_filter and not rest else others[verb]
+    return by_filter[verb] if verb in by_filter and not rest else by_argument[verb]
 
 
-async def _ask(
+async def _ask_coordinator(
     where: str, verb: str, rest: list[str], access: Access, options: dict[str, Any]
 ) -> str:
     as_json, follow = options["as_json"], options["follow"]
@@ -384,7 +390,7 @@ async def _ask(
                 return await _list(cluster, options)
             if verb == "cancel":
                 return await _cancel(cluster, rest[0], as_json)
-            return _shown(verb, await cluster.describe(rest[0]), as_json)
+            return _details_output(verb, await cluster.describe(rest[0]), as_json)
 
 
 async def _list(cluster: JobApi, options: dict[str, Any]) -> str:
@@ -398,7 +404,7 @@ async def _list(cluster: JobApi, options: dict[str, Any]) -> str:
     return table_text(list(job_rows(jobs[:limit])), of="jobs", width=terminal_width())
 
 
-def _shown(verb: str, details: JobDetails, as_json: bool) -> str:
+def _details_output(verb: str, details: JobDetails, as_json: bool) -> str:
     match verb:
         case "logs":
             return json_line(_log_of(details)) if as_json else "\n".join(log_lines(details))
@@ -412,8 +418,8 @@ def _log_of(details: JobDetails) -> list[LogLine]:
     """Return the log of a job. The traceback of a failed task is its last entry."""
     if not details.traceback:
         return details.log
-    at = details.info.finished_at or 0.0
-    return [*details.log, LogLine(at, "ERROR", "holon_actors", details.traceback)]
+    finished_at = details.info.finished_at or 0.0
+    return [*details.log, LogLine(finished_at, "ERROR", "holon_actors", details.traceback)]
 
 
 async def _follow(cluster: JobApi, job_id: str, as_json: bool) -> None:
@@ -432,10 +438,10 @@ async def print_result(cluster: JobApi, job_id: str, as_json: bool) -> None:
 
     details, warned = await cluster.describe(job_id), set[str]()
     info = details.info
-    _warn(details, warned)
+    _show_new_warnings(details, warned)
     job = cluster.job(job_id)
     with progress_bar(info.flow) as bar:
-        watching = asyncio.create_task(_watch(job, bar))
+        watching = asyncio.create_task(_update_bar(job, bar))
         try:
             result = await job
         except Exception as error:
@@ -444,7 +450,7 @@ async def print_result(cluster: JobApi, job_id: str, as_json: bool) -> None:
             watching.cancel()
     if info.status == "running":
         with suppress(JobError):  # the result is there, whatever has happened to the job since
-            _warn(await cluster.describe(job_id), warned)
+            _show_new_warnings(await cluster.describe(job_id), warned)
     name = name_within(info.flow)
     result, failed = (result, None) if name is None else split_outcomes(name, result)
     click.echo(value_text(result, as_json, terminal_width()))
@@ -452,7 +458,7 @@ async def print_result(cluster: JobApi, job_id: str, as_json: bool) -> None:
         raise failed
 
 
-def _warn(details: JobDetails, warned: set[str]) -> None:
+def _show_new_warnings(details: JobDetails, warned: set[str]) -> None:
     """Show the coordinator's warnings about a job, such as that of outdated code, once each."""
     for line in details.log:
         if (line.level, line.logger, line.worker) == ("WARNING", "holon_actors", ""):
@@ -461,14 +467,14 @@ def _warn(details: JobDetails, warned: set[str]) -> None:
             warned.add(line.text)
 
 
-async def _watch(job: Job, bar: ProgressBar) -> None:
+async def _update_bar(job: Job, bar: ProgressBar) -> None:
     while True:
         bar.update(job.progress.done, job.progress.total)
         await asyncio.sleep(BAR_S)
 
 
 async def _cancel(cluster: JobApi, job_id: str, as_json: bool) -> str:
-    found = await cluster.cancel(job_id)
-    if found.status != "cancelled":
-        raise JobError(f"job {job_id!r} has already finished: {found.status}")
+    job = await cluster.cancel(job_id)
+    if job.status != "cancelled":
+        raise JobError(f"job {job_id!r} has already finished: {job.status}")
     return json_line({"cancelled": job_id}) if as_json else f"cancelled {job_id}"

@@ -52,21 +52,21 @@ def command(words: tuple[str, ...], systems: bool, access: Access, as_json: bool
     Lists the actors directly below PATH (default: /user). ENDPOINT is tcp://host:port, ipc://path
     or the name of a local system. It is optional if only one local system is running.
     """
-    given = split_words(words)
-    no_more(given)
+    parsed = split_words(words)
+    no_more(parsed)
     if systems:
-        found = run_interruptible(_systems(access))
-        click.echo(json_line(found) if as_json else table_text(found, of="systems"))
+        rows = run_interruptible(_systems(access))
+        click.echo(json_line(rows) if as_json else table_text(rows, of="systems"))
         return
 
     async def look(system: Attached) -> None:
-        path = given.path or TOP
+        path = parsed.path or TOP
         levels = 0 if path.strip("/") in ("", "user", "system") else 1
         page: admin.ActorPage = await system.ask(admin.ListActors(path, "path", 0, LIMIT, levels))
         _show(page, path, as_json)
         check_complete(page, "holon tree --limit shows more")
 
-    run_attached(given, access, look)
+    run_attached(parsed, access, look)
 
 
 def _show(page: admin.ActorPage, path: str, as_json: bool) -> None:
@@ -79,9 +79,9 @@ def _show(page: admin.ActorPage, path: str, as_json: bool) -> None:
 
 
 async def _systems(access: Access) -> list[dict[str, Any]]:
-    quick = replace(access, timeout_s=min(access.timeout_s, VERSION_S))
+    short_access = replace(access, timeout_s=min(access.timeout_s, VERSION_S))
     systems = [*admin.local_systems(), *systems_elsewhere()]
-    versions = await asyncio.gather(*(_version_of(system, quick) for system in systems))
+    versions = await asyncio.gather(*(_version_of(system, short_access) for system in systems))
     return [
         asdict(system) | {"version": version}
         for system, version in zip(systems, versions, strict=True)

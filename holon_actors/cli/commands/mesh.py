@@ -52,58 +52,59 @@ def command(
     if count is None and not as_json and sys.stdout.isatty():
         run_interruptible(_watch(endpoint, interval, access), notice="")
     else:
-        run_interruptible(_print_looks(endpoint, interval, count or 1, access, as_json))
+        run_interruptible(_print_snapshots(endpoint, interval, count or 1, access, as_json))
 
 
 async def _watch(endpoint: str, interval: float, access: Access) -> None:
     """Show the mesh until Ctrl-C. A node that was reached once may be started again meanwhile."""
-    shown = _table(await describe(endpoint, access), terminal_width())
+    text = _table(await describe(endpoint, access), terminal_width())
     with Live(refresh_per_second=4) as screen:
         try:
             while True:
-                screen.update(Text(shown))
+                screen.update(Text(text))
                 await asyncio.sleep(interval)
                 try:
-                    shown = _table(await describe(endpoint, access), terminal_width())
+                    text = _table(await describe(endpoint, access), terminal_width())
                 except HolonError as error:
-                    shown = str(error)
+                    text = str(error)
         except asyncio.CancelledError:
-            return  # Ctrl-C is how it ends
+            return  # Ctrl-C is the normal way to end the live view
 
 
-async def _print_looks(
+async def _print_snapshots(
     endpoint: str, interval: float, count: int, access: Access, as_json: bool
 ) -> None:
-    for look in range(count):
-        if look:
+    for number in range(count):
+        if number:
             await asyncio.sleep(interval)
-        found = await describe(endpoint, access, schemas=as_json)
-        click.echo(json_line(found) if as_json else _table(found))
+        description = await describe(endpoint, access, schemas=as_json)
+        click.echo(json_line(description) if as_json else _table(description))
 
 
-def _table(found: dict[str, Any], width: int | None = None) -> str:
-    rows = list(_rows(found))
+def _table(description: dict[str, Any], width: int | None = None) -> str:
+    rows = list(_rows(description))
     if not any(row["version"] for row in rows):
         for row in rows:
             del row["version"]
     return table_text(rows, of="services", width=width)
 
 
-def _rows(found: dict[str, Any]) -> Iterator[dict[str, Any]]:
+def _rows(description: dict[str, Any]) -> Iterator[dict[str, Any]]:
     """Yield a row for each endpoint. Last come the node's own flows, with the calls that it has
     served.
     """
-    for service in found["services"]:
-        measured = _measured(service)  # of the service, so only the first of its rows has them
+    for service in description["services"]:
+        # The numbers are those of the whole service, so only its first row has them.
+        measured = _call_columns(service)
         for endpoint in service["endpoints"]:
-            if endpoint["instance"] != found["instance"]:
+            if endpoint["instance"] != description["instance"]:
                 versions = endpoint["versions"]
                 yield _row(service["name"], versions, endpoint, endpoint["health"]) | measured
                 measured = {}
-    for name, flow in {flow["name"]: flow for flow in found["flows"]}.items():
-        versions = [each["version"] for each in found["flows"] if each["name"] == name]
-        health = "ok" if found["ready"] else "draining"
-        yield _row(name, versions, found | flow, health) | _measured(flow)
+    for name, flow in {flow["name"]: flow for flow in description["flows"]}.items():
+        versions = [each["version"] for each in description["flows"] if each["name"] == name]
+        health = "ok" if description["ready"] else "draining"
+        yield _row(name, versions, description | flow, health) | _call_columns(flow)
 
 
 def _row(
@@ -119,10 +120,10 @@ def _row(
     }
 
 
-def _measured(counted: dict[str, Any]) -> dict[str, Any]:
-    calls = counted["calls"]
+def _call_columns(statistics: dict[str, Any]) -> dict[str, Any]:
+    calls = statistics["calls"]
     return {
         "calls": calls,
-        "p50 ms": 1_000 * counted["p50"] if calls else None,
-        "p99 ms": 1_000 * counted["p99"] if calls else None,
+        "p50 ms": 1_000 * statistics["p50"] if calls else None,
+        "p99 ms": 1_000 * statistics["p99"] if calls else None,
     }

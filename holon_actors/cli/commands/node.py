@@ -76,12 +76,16 @@ def command(target: str, **options: Any) -> None:
     """
     settings = settings_of(options)
     node = NodeOptions.of(target, options)
-    where = strongest(click.get_current_context(), "port", "bind")
+    listen_options = strongest(click.get_current_context(), "port", "bind")
     with naming_key_options():
         for seed in node.seeds:
             check_protected(seed, parse_endpoint(seed), protected=node.is_protected)
-    if not where and node.seeds and all(parse_endpoint(seed).is_local for seed in node.seeds):
+    if (
+        not listen_options
+        and node.seeds
+        and all(parse_endpoint(seed).is_local for seed in node.seeds)
+    ):
         node = replace(node, port=0)
-    elif len(where) != 1:
+    elif len(listen_options) != 1:
         raise click.UsageError("specify either --port or --bind")
     serve_file(target, node, ServingOptions.of(options), settings)

@@ -59,18 +59,18 @@ def command(
     lists the actors below it. ENDPOINT is tcp://host:port, ipc://path or the name of a local
     system. It is optional if only one local system is running.
     """
-    given = split_words(words)
-    no_more(given)
+    parsed = split_words(words)
+    no_more(parsed)
     is_limit_chosen = options.is_chosen("limit")
 
     async def look(system: Attached) -> None:
-        page: ActorPage = await system.ask(ListActors(given.path or "/", sort, 0, limit))
+        page: ActorPage = await system.ask(ListActors(parsed.path or "/", sort, 0, limit))
         blocked = system.blocked
-        details = await _details(system, page, given.path, stacks)
-        _show(system.label, page, details, blocked, given.path, as_json)
+        details = await _details(system, page, parsed.path, stacks)
+        _show(system.label, page, details, blocked, parsed.path, as_json)
         check_complete(page, "--limit shows more", is_limit_chosen=is_limit_chosen)
 
-    run_attached(given, access, look)
+    run_attached(parsed, access, look)
 
 
 async def _details(
@@ -116,11 +116,11 @@ def _data(
     """Return the actors as plain data, with the details that are known, and the stack of the actor
     that blocks the loop.
     """
-    full = {detail.row.path: views.as_data(detail) for detail in details}
+    details_by_path = {detail.row.path: views.as_data(detail) for detail in details}
     data = []
     for row in page.rows:
         entry = views.as_data(row)
-        extra = full.get(row.path)
+        extra = details_by_path.get(row.path)
         if extra is not None:
             entry |= {name: value for name, value in extra.items() if name != "row"}
         if blocked is not None and blocked.path == row.path:

@@ -1,4 +1,7 @@
-"""`holon raft`: inspect the Raft groups of a running system, and change their members."""
+"""`holon raft`: inspect the Raft groups of a running system, and change their members.
+
+`raft_member.py` sends the requests, and `raft_views.py` formats the responses.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +29,7 @@ from holon_actors.distributed.consensus.wire.requests import change_of
 
 Words = tuple[str, ...]
 
-# For changes that wait until a member has caught up.
+# A change that waits until a member has caught up needs a longer default timeout.
 _long_timeout_access_options = partial(access_options, timeout_s=30.0)
 _force_option = click.option(
     "--force",
@@ -90,7 +93,7 @@ def _status(words: Words, access: Access, as_json: bool) -> None:
         click.echo(table_text(member_rows(status), of="members", width=terminal_width()))
         if status["joint"]:
             note("a membership change is in progress (joint consensus of old and new members)")
-        if status["node"] not in [each["name"] for each in status["members"]]:
+        if status["node"] not in [peer["name"] for peer in status["members"]]:
             note("this node is not a member of the group, according to its own log")
 
     run_on_member(words, access, look)
@@ -107,7 +110,7 @@ def _members(words: Words, access: Access, as_json: bool) -> None:
         if as_json:
             leader = status["leader"]
             members = [
-                without_type(each) | {"leads": each["name"] == leader} for each in status["members"]
+                without_type(peer) | {"leads": peer["name"] == leader} for peer in status["members"]
             ]
             click.echo(json_line(members))
         else:
@@ -226,20 +229,25 @@ def _force_new_group(words: Words, address: str | None, as_json: bool) -> None:
     if len(words) not in (2, 3):
         raise click.UsageError("expected DIR [GROUP] NAME")
     folder, *group, name = words
-    wanted = group[0] if group else None
-    forced = run_interruptible(force_new_group(name, folder, group=wanted, address=address))
+    group_name = group[0] if group else None
+    forced = run_interruptible(force_new_group(name, folder, group=group_name, address=address))
     if as_json:
-        click.echo(json_line([asdict(each) for each in forced]))
+        click.echo(json_line([asdict(outcome) for outcome in forced]))
         return
-    for each in forced:
-        click.echo(f"{name} is the only member of {each.group}, at log index {each.last_index}")
-        if each.without:
-            note(f"{', '.join(each.without)} can only rejoin with empty directories and join=True")
+    for outcome in forced:
+        click.echo(
+            f"{name} is the only member of {outcome.group}, at log index {outcome.last_index}"
+        )
+        if outcome.without:
+            note(
+                f"{', '.join(outcome.without)} can only rejoin with empty directories and join=True"
+            )
 
 
 def _carry_out(
     words: Words, access: Access, as_json: bool, request: Callable[..., object], *needs: str
 ) -> None:
+    """Send a change to the leader, and report it. `needs` names the words that `request` takes."""
     group, _ = run_at_leader(words, access, request, needs=needs)
     if as_json:
         click.echo(json_line({"group": group, "done": True}))

@@ -60,9 +60,9 @@ class MemberAddress:
         `request` is a message with plain fields.
         """
         # Defaults are left out, as a member of an older release rejects fields that it lacks.
-        defaults = {each.name: each.default for each in fields(request)}
-        given = {name: value for name, value in asdict(request).items() if value != defaults[name]}
-        text = json.dumps({"type": wire_name(type(request)), **given})
+        defaults = {field.name: field.default for field in fields(request)}
+        values = {name: value for name, value in asdict(request).items() if value != defaults[name]}
+        text = json.dumps({"type": wire_name(type(request)), **values})
         limit = self.access.timeout_s
         delivery = Deliver(member_path(self.group), text, True, limit)
         answer: Asked = await self.system.ask(delivery, limit + _TRANSIT_S)
@@ -122,8 +122,8 @@ def run_on_member(words: Words, access: Access, body: Callable[[MemberAddress], 
     """Connect to the system of `[ENDPOINT] [GROUP]`, and run `body` with the group's member there.
     Raises UsageError, `Declined`, and the errors of `run_attached`.
     """
-    given, group, _ = _split_words(words, ())
-    return _run(given, group, access, body)
+    parsed, group, _ = _split_words(words, ())
+    return _run(parsed, group, access, body)
 
 
 def run_at_leader(
@@ -136,15 +136,15 @@ def run_at_leader(
     Raises the errors of `run_on_member`. An invalid request is a UsageError, raised before anything
     is sent.
     """
-    given, group, rest = _split_words(words, needs)
-    wanted = request(*rest)
-    objection = objection_to(wanted)
+    parsed, group, rest = _split_words(words, needs)
+    message = request(*rest)
+    objection = objection_to(message)
     if objection is not None:
         raise click.UsageError(objection)
 
     async def ask(member: MemberAddress) -> tuple[str, Any]:
         try:
-            return member.group, await member.ask_leader(wanted)
+            return member.group, await member.ask_leader(message)
         except (Declined, NodeNotAnswering) as error:
             if exit_code_of(error) == ExitCode.TIMEOUT:
                 note(
@@ -152,46 +152,49 @@ def run_at_leader(
                 )
             raise
 
-    return _run(given, group, access, ask)
+    return _run(parsed, group, access, ask)
 
 
 def _split_words(words: Words, needs: Words) -> tuple[Given, str | None, Words]:
     """Split the words into the endpoint, the group, and the words that `needs` lists."""
-    given = split_words(words, path=False)
-    most = len(needs) + 1
-    if len(given.rest) > most:
-        raise click.UsageError(f"unexpected argument {given.rest[most]!r}")
-    if len(given.rest) < len(needs):
+    parsed = split_words(words, path=False)
+    max_words = len(needs) + 1
+    if len(parsed.rest) > max_words:
+        raise click.UsageError(f"unexpected argument {parsed.rest[max_words]!r}")
+    if len(parsed.rest) < len(needs):
         raise click.UsageError(f"expected ENDPOINT [GROUP] {' '.join(needs)}")
-    group = given.rest[0] if len(given.rest) == most else None
-    return given, group, given.rest[len(given.rest) - len(needs) :]
+    group = parsed.rest[0] if len(parsed.rest) == max_words else None
+    return parsed, group, parsed.rest[len(parsed.rest) - len(needs) :]
 
 
 def _run(
-    given: Given, group: str | None, access: Access, body: Callable[[MemberAddress], Awaitable[T]]
+    parsed: Given, group: str | None, access: Access, body: Callable[[MemberAddress], Awaitable[T]]
 ) -> T:
     async def ask(system: Attached) -> T:
-        return await body(MemberAddress(system, await _group(system, group), access))
+        return await body(MemberAddress(system, await _find_group(system, group), access))
 
-    return run_attached(given, access, ask)
+    return run_attached(parsed, access, ask)
 
 
-async def _group(system: Attached, wanted: str | None) -> str:
+async def _find_group(system: Attached, name: str | None) -> str:
     """Return the name of the group. If none is named, the system must have exactly one."""
     page: ActorPage = await system.ask(ListActors("/user", "path", 0, _ACTORS_MAX, 1))
+    # The path of every member is this prefix, followed by the name of its group.
     prefix = member_path("x").removesuffix("x")
-    there = [row.path.removeprefix(prefix) for row in page.rows if row.path.startswith(prefix)]
-    if wanted is None and len(there) == 1:
-        return there[0]
-    if wanted in there:
-        assert wanted is not None
-        return wanted
-    if wanted is None and there:
+    groups = [row.path.removeprefix(prefix) for row in page.rows if row.path.startswith(prefix)]
+    if name is None and len(groups) == 1:
+        return groups[0]
+    if name in groups:
+        assert name is not None
+        return name
+    if name is None and groups:
         raise Declined(
             "not-found",
             "",
-            f"several Raft groups at {system.label}; specify one: " + ", ".join(there),
+            f"several Raft groups at {system.label}; specify one: " + ", ".join(groups),
         )
-    what = "no Raft group" if wanted is None else f"no Raft group {wanted!r}"
-    has = f" (found: {', '.join(there)})" if there else ", or the member is still loading its log"
-    raise Declined("not-found", "", f"{what} at {system.label}{has}")
+    problem = "no Raft group" if name is None else f"no Raft group {name!r}"
+    detail = (
+        f" (found: {', '.join(groups)})" if groups else ", or the member is still loading its log"
+    )
+    raise Declined("not-found", "", f"{problem} at {system.label}{detail}")

@@ -1,4 +1,4 @@
-"""Formats the state of a Raft group for people."""
+"""Formats the responses of a Raft group's member, which arrive as plain data, for `holon raft`."""
 
 from __future__ import annotations
 
@@ -29,8 +29,8 @@ def status_text(status: dict[str, Any]) -> str:
         "rejected messages": status["refused"],
         "stopped": status["stopped"],
     }
-    shown = {name: value for name, value in facts.items() if value not in ("", 0)}
-    return "\n".join(visible(f"{name:<16} {value}") for name, value in shown.items())
+    non_empty = {name: value for name, value in facts.items() if value not in ("", 0)}
+    return "\n".join(visible(f"{name:<16} {value}") for name, value in non_empty.items())
 
 
 def member_rows(status: dict[str, Any]) -> list[dict[str, Any]]:
@@ -39,14 +39,14 @@ def member_rows(status: dict[str, Any]) -> list[dict[str, Any]]:
     """
     return [
         {
-            "member": each["name"],
-            "address": each["address"],
-            "voter": "yes" if each["voter"] else "no",
-            "leader": "yes" if each["name"] == status["leader"] else "",
-            "match index": "" if each["match"] < 0 else each["match"],
-            "replication": each["state"],
+            "member": member["name"],
+            "address": member["address"],
+            "voter": "yes" if member["voter"] else "no",
+            "leader": "yes" if member["name"] == status["leader"] else "",
+            "match index": "" if member["match"] < 0 else member["match"],
+            "replication": member["state"],
         }
-        for each in status["members"]
+        for member in status["members"]
     ]
 
 
@@ -67,11 +67,11 @@ def log_rows(lines: list[dict[str, Any]]) -> list[dict[str, Any]]:
 def without_type(answer: dict[str, Any]) -> dict[str, Any]:
     """Return a response without the class names of Holon's own messages, recursively."""
     return {
-        name: [without_type(each) for each in value] if _is_list(value) else value
+        name: [without_type(each) for each in value] if _is_list_of_objects(value) else value
         for name, value in answer.items()
         if name != "type"
     }
 
 
-def _is_list(value: Any) -> bool:
-    return isinstance(value, list) and all(isinstance(each, dict) for each in value)
+def _is_list_of_objects(value: Any) -> bool:
+    return isinstance(value, list) and all(isinstance(entry, dict) for entry in value)

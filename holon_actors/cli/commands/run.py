@@ -1,4 +1,8 @@
-"""`holon run`: run a flow on one input or on each item of it, and print its result."""
+"""`holon run`: run a flow on one input or on each item of it, and print its result.
+
+The flow runs on an engine in this process, or with `--on` on a cluster. The items of a generator
+are printed as they come, unless the output needs the whole list.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +41,7 @@ from holon_actors.flows import Flow, as_caller
 from holon_actors.flows.signatures.shape import is_generator
 from holon_actors.runtime import Span
 
-_OF_THIS_PROCESS = frozenset(
+_LOCAL_ONLY_OPTIONS = frozenset(
     {"cpu", "isolation", "max_concurrency", "memory", "report", "retries", "trace", "trace_file"}
 )
 
@@ -156,8 +160,8 @@ def command(
     if caller is not None:
         click.get_current_context().with_resource(as_caller(caller))
     form = "json" if as_json else form
-    is_live = is_generator(flow) and not each and output is None and form != "table"
-    if cluster is None and is_live:
+    prints_items = is_generator(flow) and not each and output is None and form != "table"
+    if cluster is None and prints_items:
         running = _print_items(flow, value, plan, files, _ItemPrinter(form, compact=as_json))
     elif cluster is None:
         running = _run(flow, value, plan, files, each=each, keep_going=keep_going)
@@ -176,7 +180,7 @@ def command(
             _show_times(error.spans, as_json)
         raise
 
-    if not is_live:
+    if not prints_items:
         _write_result(flow, run, form, output, compact=as_json, keep_going=keep_going)
     files.write_report(flow.meta.name, run)
     if trace:
@@ -195,7 +199,7 @@ def _write_result(
     compact: bool,
     keep_going: bool,
 ) -> None:
-    """Raises `ItemsFailed` after the results of the other items."""
+    """Write the result. With `keep_going`, raise `ItemsFailed` afterwards if any item failed."""
     result, failed = (
         split_outcomes(flow.meta.name, run.result) if keep_going else (run.result, None)
     )
@@ -207,7 +211,7 @@ def _write_result(
 
 
 class _ItemPrinter:
-    """Prints the items of a generator to the stdout that the command has now."""
+    """Prints the items of a generator. Create it before `data_only_stdout` redirects stdout."""
 
     def __init__(self, form: OutputFormat, *, compact: bool) -> None:
         self.stdout = click.get_current_context().with_resource(kept_stdout())
@@ -242,22 +246,25 @@ async def _run(
             return await run_flow(engine, flow, value, plan)
 
 
-def _check_options(cluster: JobTarget | None, given: dict[str, Any]) -> None:
+def _check_options(cluster: JobTarget | None, options: dict[str, Any]) -> None:
     """Reject options that conflict. Raises UsageError."""
-    if given["as_json"] and given["form"] == "table":
+    if options["as_json"] and options["form"] == "table":
         raise click.UsageError("--json and --format table are mutually exclusive")
-    excluded = {name: given[name] for name in ("partition", "reduce", "trace", "report")}
-    check_each(given["each"], given["keep_going"], **excluded)
+    excluded = {name: options[name] for name in ("partition", "reduce", "trace", "report")}
+    check_each(options["each"], options["keep_going"], **excluded)
     if cluster is not None:
-        _check_elsewhere()
+        _reject_local_options()
 
 
-def _check_elsewhere() -> None:
+def _reject_local_options() -> None:
     """Reject options that are for runs in this process. Raises UsageError."""
     ctx = click.get_current_context()
-    given = click.core.ParameterSource.COMMANDLINE
+    command_line = click.core.ParameterSource.COMMANDLINE
     for option in ctx.command.params:
-        if option.name in _OF_THIS_PROCESS and ctx.get_parameter_source(option.name) is given:
+        if (
+            option.name in _LOCAL_ONLY_OPTIONS
+            and ctx.get_parameter_source(option.name) is command_line
+        ):
             raise click.UsageError(f"{option.opts[0]} and --on are mutually exclusive")
 
 
@@ -265,7 +272,7 @@ def _show_times(spans: tuple[Span, ...], as_json: bool) -> None:
     """Print the times per node on stderr, as stdout is for the result."""
     if not spans:
         return
-    from holon_actors.cli.timing import timing_data, timing_table  # noqa: PLC0415 - rich is slow
+    from holon_actors.cli.timing import timing_data, timing_table  # noqa: PLC0415  # keeps startup fast
 
     click.echo(
         json_line({"trace": timing_data(spans)}) if as_json else timing_table(spans), err=True

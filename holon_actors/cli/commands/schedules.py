@@ -1,4 +1,7 @@
-"""`holon schedules`: list, store and delete the schedules of a store."""
+"""`holon schedules`: list, store and delete the schedules of a store.
+
+This module turns the command line into a `Schedule`. `stored_schedules.py` talks to the store.
+"""
 
 from __future__ import annotations
 
@@ -30,10 +33,12 @@ if TYPE_CHECKING:
     from holon_actors.durable import Schedule
 
 
-_OF_SCHEDULE = ("cron", "every", "tz", "catchup", "overlap", "key", "tags")
+_SCHEDULE_OPTIONS = ("cron", "every", "tz", "catchup", "overlap", "key", "tags")
 _VERBS = {
     "list": Verb("[PREFIX]", ("limit", "after")),
-    "put": Verb("NAME FLOW", (*_OF_SCHEDULE, "deadline", "sources", "input_format", "max_input")),
+    "put": Verb(
+        "NAME FLOW", (*_SCHEDULE_OPTIONS, "deadline", "sources", "input_format", "max_input")
+    ),
     "delete": Verb("NAME"),
 }
 
@@ -90,23 +95,24 @@ def command(words: tuple[str, ...], store_address: str | None, **options: Any) -
 
 
 def _schedule_of(name: str, target: str, options: dict[str, Any]) -> Schedule:
-    from holon_actors.durable import Schedule  # noqa: PLC0415  # not for --help
-    from holon_actors.durable.client import new_job  # noqa: PLC0415  # as above
+    from holon_actors.durable import Schedule  # noqa: PLC0415  # keeps startup fast
+    from holon_actors.durable.client import new_job  # noqa: PLC0415
 
     if (options["cron"] is None) == (options["every"] is None):
         raise click.UsageError("specify either --cron or --every")
     is_file = target.endswith(".py") or not {":", "/"}.isdisjoint(target)
     flow = flow_to_call(target) if is_file else target
-    settings = {each: options[each] for each in _OF_SCHEDULE}
-    given = options["sources"], options["max_input"], options["input_format"]
+    settings = {option: options[option] for option in _SCHEDULE_OPTIONS}
+    input_options = options["sources"], options["max_input"], options["input_format"]
     if options["sources"] and isinstance(flow, str):
-        untyped = untyped_input_of(*given, as_json=options["as_json"])
+        untyped = untyped_input_of(*input_options, as_json=options["as_json"])
         value = untyped.value
         settings["input"] = ExternalInput(NamedInput(value)) if untyped.is_named else value
     elif options["sources"] and not isinstance(flow, str):
-        settings["input"] = input_of(flow, *given, as_json=options["as_json"])
+        settings["input"] = input_of(flow, *input_options, as_json=options["as_json"])
     schedule = Schedule(flow, name=name, timeout=options["deadline"], **settings)
-    if not isinstance(flow, str):  # first, so that invalid input creates no store
+    # Build one job now, so that invalid input is rejected before a store is created.
+    if not isinstance(flow, str):
         new_job(name, b"", flow, schedule._input_at(0, flow))
     return schedule
 
@@ -114,8 +120,8 @@ def _schedule_of(name: str, target: str, options: dict[str, Any]) -> Schedule:
 async def _run(
     address: str, verb: str, name: str, schedule: Schedule | None, options: dict[str, Any]
 ) -> ExitCode:
-    from holon_actors.cli import stored_schedules  # noqa: PLC0415  # not for --help
-    from holon_actors.cli.store_client import client_at  # noqa: PLC0415  # as above
+    from holon_actors.cli import stored_schedules  # noqa: PLC0415  # keeps startup fast
+    from holon_actors.cli.store_client import client_at  # noqa: PLC0415
 
     timeout_s, as_json = options["timeout"], options["as_json"]
     async with client_at(address, timeout_s, create=schedule is not None) as engine:

@@ -1,4 +1,8 @@
-"""`holon serve`: serve the flows of a file, over one or several protocols."""
+"""`holon serve`: serve the flows of a file, over one or several protocols.
+
+The command takes one of three roles. With `--reload` or `--processes`, it supervises child
+processes that run the same command line. Otherwise, and in such a child, it serves the flows.
+"""
 
 from __future__ import annotations
 
@@ -74,25 +78,25 @@ def command(
     do the schedules of FILE. Its entities are hosted at the mesh endpoint, or else on a socket
     file.
     """
-    from holon_actors.cli.servers.served_process import ServedProcess  # noqa: PLC0415  # not for --help
+    from holon_actors.cli.servers.served_process import ServedProcess  # noqa: PLC0415  # keeps startup fast
 
     protocols = ProtocolOptions.taken_from(options)
     watchdog_s = watchdog_s_of(options["watchdog_timeout"], processes, protocols.timeout)
     if proto:
         _print_proto(target, protocols)
         return
-    mesh = strongest(click.get_current_context(), "port", "bind")
-    if len(mesh) > 1:
+    mesh_options = strongest(click.get_current_context(), "port", "bind")
+    if len(mesh_options) > 1:
         raise click.UsageError("specify either --mesh or --bind")
-    if not (protocols.http or protocols.grpc or mesh):
+    if not (protocols.http or protocols.grpc or mesh_options):
         raise click.UsageError("specify at least one of --http PORT, --grpc PORT and --mesh PORT")
-    if processes is not None and mesh:
+    if processes is not None and mesh_options:
         raise click.UsageError(
             "--processes does not work with --mesh or --bind: start several nodes instead"
         )
     dashboard = dashboard_of(options, protocols.tokens)
     if dashboard is not None and dashboard.tokens and not (protocols.http or protocols.grpc):
-        protocols = replace(protocols, tokens=None)  # they are for the dashboard alone
+        protocols = replace(protocols, tokens=None)  # the tokens are for the dashboard alone
     protocols.check()
     settings = settings_of(options)
     check_shared_store(processes, settings)
@@ -117,7 +121,7 @@ def _supervise(
     node: NodeOptions,
     serving: ServingOptions,
 ) -> None:
-    from holon_actors.cli.servers import process_group  # noqa: PLC0415  # not for --help
+    from holon_actors.cli.servers import process_group  # noqa: PLC0415  # keeps startup fast
 
     settings = process_group.GroupSettings(
         count=count,
@@ -136,14 +140,16 @@ def _supervise(
             if (address := getattr(protocols, protocol)) is not None:
                 host = f"[{address[0]}]" if ":" in address[0] else address[0]
                 addresses[protocol] = f"{scheme}{host}:{group.ports[protocol]}"
-        said = announcement_of(addresses, group.flows, group.entities, node.name, node.instance)
-        return group.with_pids(said)
+        announcement = announcement_of(
+            addresses, group.flows, group.entities, node.name, node.instance
+        )
+        return group.with_pids(announcement)
 
     serve(lambda: process_group.ProcessGroup(settings), serving, describe)
 
 
 def _print_proto(target: str, protocols: ProtocolOptions) -> None:
-    from holon_actors.integrations.grpc import proto_of  # noqa: PLC0415  # an extra
+    from holon_actors.integrations.grpc import proto_of  # noqa: PLC0415  # an optional dependency
 
     flows, _ = flows_and_authenticator(target, protocols.authenticate)
     click.echo(proto_of(flows, lock=protocols.proto_lock), nl=False)

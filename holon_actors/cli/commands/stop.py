@@ -11,6 +11,7 @@ from holon_actors.cli.attach.targets import Access, actor_in
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.terminal_text import json_line
 
+# Seconds for the way to the actor and back, in addition to the time that the actor has.
 TRANSIT_S = 2.0
 
 
@@ -28,9 +29,9 @@ def command(words: tuple[str, ...], kill: bool, yes: bool, access: Access, as_js
     ENDPOINT, the command prints the system that it found to stderr, and asks for confirmation on a
     terminal.
     """
-    given, path = actor_in(words)
-    given = confirmed(given, f"stop {path}", yes=yes, as_json=as_json)
+    parsed, path = actor_in(words)
+    parsed = confirmed(parsed, f"stop {path}", yes=yes, as_json=as_json)
     request = StopActor(path, kill, access.timeout_s)
-    ask_attached(given, access, request, access.timeout_s + TRANSIT_S)
+    ask_attached(parsed, access, request, access.timeout_s + TRANSIT_S)
     if as_json:
         click.echo(json_line({"stopped": path}))

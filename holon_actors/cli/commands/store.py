@@ -1,4 +1,4 @@
-"""`holon store`: work on a store as a whole."""
+"""`holon store`: copy a whole store to another one, or print the SQL that creates a store."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def command(
     """
     verb, rest = parse_verb("store", _VERBS, words)
     if verb == "schema":
-        from holon_actors.storage.postgres_script import creation_script  # noqa: PLC0415  # slow
+        from holon_actors.storage.postgres_script import creation_script  # noqa: PLC0415  # keeps startup fast
 
         sql = creation_script(schema)
         click.echo(json_line({"sql": sql}) if as_json else sql.rstrip())
@@ -71,8 +71,8 @@ def command(
 
 
 def _store_at(address: str, role: str) -> CopyableStore:
-    from holon_actors.storage.addresses import store_at  # noqa: PLC0415  # not for --help
-    from holon_actors.storage.copy_support import CopyableStore  # noqa: PLC0415  # as above
+    from holon_actors.storage.addresses import store_at  # noqa: PLC0415  # keeps startup fast
+    from holon_actors.storage.copy_support import CopyableStore  # noqa: PLC0415
 
     is_target = role == "TARGET"
     try:
@@ -87,8 +87,9 @@ def _store_at(address: str, role: str) -> CopyableStore:
 def _copy(
     source: CopyableStore, target: CopyableStore, timeout_s: float, *, restart: bool
 ) -> CopyReport:
-    from holon_actors.durable.admin import StoreCopy  # noqa: PLC0415  # not for --help
+    from holon_actors.durable.admin import StoreCopy  # noqa: PLC0415  # keeps startup fast
 
+    # `run` puts the copy here, so that an error can say whether the target was left incomplete.
     started: list[StoreCopy] = []
 
     async def run() -> CopyReport:

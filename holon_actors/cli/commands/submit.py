@@ -42,7 +42,14 @@ if TYPE_CHECKING:
     from holon_actors.durable.client import SubmitOptions
 
 
-_OF_COORDINATOR = ("each", "keep_going", "partition", "reduce", "wait_for_workers", *KEY_OPTIONS)
+_COORDINATOR_OPTIONS = (
+    "each",
+    "keep_going",
+    "partition",
+    "reduce",
+    "wait_for_workers",
+    *KEY_OPTIONS,
+)
 
 _EPILOG = """
 With a store, a word without `.py`, `/` or `:` is the name of a flow, as in `holon submit order
@@ -123,11 +130,13 @@ def command(
     """
     store = store_or_coordinator(store_address, where)
     if store is not None:
-        reject(_OF_COORDINATOR, NOT_WITH_STORE)
-        work = _store(store, *_flow_and_input(target, options), access.timeout_s, options)
+        reject(_COORDINATOR_OPTIONS, NOT_WITH_STORE)
+        work = _submit_to_store(store, *_flow_and_input(target, options), access.timeout_s, options)
     else:
         reject(["delay", "job_key", "tags", "if_queued"], NEEDS_STORE)
-        work = _submit(where or "", *_flow_and_items(target, options), access, options)
+        work = _submit_to_coordinator(
+            where or "", *_flow_and_items(target, options), access, options
+        )
     if options["caller"] is not None:
         click.get_current_context().with_resource(as_caller(options["caller"]))
     with readable_logs():
@@ -138,8 +147,8 @@ def _flow_and_items(target: str, options: dict[str, Any]) -> tuple[Flow[Any, Any
     each, keep_going = options["each"], options["keep_going"]
     check_each(each, keep_going, partition=options["partition"], reduce=options["reduce"])
     flow = flow_to_call(target)
-    given = options["sources"], options["max_input"], options["input_format"]
-    value = input_of(flow, *given, as_json=options["as_json"], each=each)
+    input_options = options["sources"], options["max_input"], options["input_format"]
+    value = input_of(flow, *input_options, as_json=options["as_json"], each=each)
     if keep_going:
         flow = with_failures(flow)
     elif each:
@@ -153,18 +162,19 @@ def _flow_and_input(target: str, options: dict[str, Any]) -> tuple[Flow[Any, Any
     """Return the flow of a file, or the name of a flow, and its input."""
     if target.endswith(".py") or not {":", "/"}.isdisjoint(target):
         return _flow_and_items(target, options)
-    given = untyped_input_of(
+    untyped = untyped_input_of(
         options["sources"],
         options["max_input"],
         options["input_format"],
         as_json=options["as_json"],
     )
-    if given.is_named:
-        return target, ExternalInput(NamedInput(given.value))  # the worker reads the values
-    return target, given.value
+    if untyped.is_named:
+        # The flow's types are unknown here, so the worker converts the texts.
+        return target, ExternalInput(NamedInput(untyped.value))
+    return target, untyped.value
 
 
-async def _submit(
+async def _submit_to_coordinator(
     where: str, flow: Flow[Any, Any], value: Any, access: Access, options: dict[str, Any]
 ) -> None:
     names = ("partition", "priority", "each", "wait_for_workers")
@@ -183,14 +193,14 @@ async def _submit(
             _print_id(job.id, options)
 
 
-async def _store(
+async def _submit_to_store(
     address: str, flow: Flow[Any, Any] | str, value: Any, timeout_s: float, options: dict[str, Any]
 ) -> None:
     from holon_actors.cli.store_client import client_at, responding
     from holon_actors.cli.stored_jobs import StoredJobs
     from holon_actors.durable.client import new_job
 
-    # First, so that invalid input creates no store.
+    # Build the job first, so that invalid input creates no store.
     settings = _submit_options(options)
     job = new_job(options["job_id"] or uuid4().hex, uuid4().bytes, flow, value)
     settings.apply_to(job.head)
@@ -203,7 +213,8 @@ async def _store(
             _note_waiting(job_id, options)
         else:
             _print_id(job_id, options)
-        with suppress(HolonError):  # the job is stored
+        # The job is stored, so a failure of this check must not fail the command.
+        with suppress(HolonError):
             is_by_name = isinstance(flow, str) and not options["wait"]
             await jobs.warn_if_unclaimed(job_id, is_by_name=is_by_name)
         if options["wait"]:
@@ -211,7 +222,7 @@ async def _store(
 
 
 def _submit_options(options: dict[str, Any]) -> SubmitOptions:
-    """Raises `ConfigError` and UsageError, which name the flag."""
+    """Return the checked options of the job. Raises `ConfigError` and UsageError."""
     from holon_actors.durable import client
 
     job_id, key, if_queued = options["job_id"], options["job_key"], options["if_queued"]

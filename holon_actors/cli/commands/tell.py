@@ -38,7 +38,7 @@ def command(
     that it found to stderr, and asks for confirmation on a terminal.
     """
     message = read_message(words, input_format, max_input)
-    given = confirmed(message.words, f"tell {message.path}", yes=yes, as_json=as_json)
-    deliver(replace(message, words=given), access, ask=False)
+    with_endpoint = confirmed(message.words, f"tell {message.path}", yes=yes, as_json=as_json)
+    deliver(replace(message, words=with_endpoint), access, ask=False)
     if as_json:
         click.echo(json_line({"told": message.path}))

@@ -128,8 +128,8 @@ def command(
 def _read_cases(path: str, form: Format | None, limit: int, pattern: str | None) -> list[Case]:
     where = f"test cases {path!r}"
     document = read_file(path, "test cases", limit, form=form, exact=True)
-    for each in document.notes:
-        note(f"note: {each}")
+    for remark in document.notes:
+        note(f"note: {remark}")
     cases = parse_cases(case_entries(document, where), where)
     chosen = select(cases, pattern)
     if not chosen:

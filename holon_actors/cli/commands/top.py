@@ -53,41 +53,41 @@ def command(
     Press d, a, b, p, r or n to sort, Enter to show an actor and its stack, and q to quit. Without a
     terminal, or with --json or --count, the command prints plain snapshots instead.
     """
-    given = split_words(words)
-    no_more(given)
-    path = given.path or "/"
-    screen = count is None and not as_json and sys.stdout.isatty() and sys.stdin.isatty()
-    if screen:
+    parsed = split_words(words)
+    no_more(parsed)
+    path = parsed.path or "/"
+    is_interactive = count is None and not as_json and sys.stdout.isatty() and sys.stdin.isatty()
+    if is_interactive:
         _need_textual()
 
     async def watch(system: Attached) -> None:
-        if not screen:
-            await _print_looks(system, path, sort, interval, count or 1, as_json)
+        if not is_interactive:
+            await _print_snapshots(system, path, sort, interval, count or 1, as_json)
             return
-        from holon_actors.cli.attach.top_app import TopApp  # noqa: PLC0415  # an extra
+        from holon_actors.cli.attach.top_app import TopApp  # noqa: PLC0415  # an optional dependency
 
         app = TopApp(system.ask, system.label, path=path, sort=sort, interval_s=interval)
         await app.run_async()
 
-    run_attached(given, access, watch)
+    run_attached(parsed, access, watch)
 
 
 def _need_textual() -> None:
     try:
-        import textual  # noqa: F401, PLC0415  # an extra
+        import textual  # noqa: F401, PLC0415  # an optional dependency
     except ImportError as error:
         raise MissingExtra("viz", "holon top") from error
 
 
-async def _print_looks(
+async def _print_snapshots(
     system: Attached, path: str, sort: str, interval_s: float, count: int, as_json: bool
 ) -> None:
-    for left in range(count, 0, -1):
+    for remaining in range(count, 0, -1):
         page: ActorPage = await system.ask(ListActors(path, sort, 0, ROWS))
         if as_json:
             click.echo(json_line([as_data(row) for row in page.rows]))
         else:
             click.echo(table_text(table_cells(page.rows), of="actors"))
         sys.stdout.flush()
-        if left > 1:
+        if remaining > 1:
             await asyncio.sleep(interval_s)

@@ -1,4 +1,8 @@
-"""`holon trace`: follow the messages of a running system's actors."""
+"""`holon trace`: follow the messages of a running system's actors.
+
+The system buffers a record of each message while a trace is open. The command polls for those
+records, and ends the trace when it exits.
+"""
 
 from __future__ import annotations
 
@@ -61,9 +65,9 @@ def command(
     sender, recipient, message and outcome. Runs until Ctrl-C, or until --for or --count is reached.
     --timeout also stops it, with exit code 124.
     """
-    given = split_words(words)
-    no_more(given)
-    follower = _Follower(given.path or TOP, count, as_json)
+    parsed = split_words(words)
+    no_more(parsed)
+    follower = _Follower(parsed.path or TOP, count, as_json)
 
     async def follow(system: Attached) -> None:
         async with time_limit("the trace", timeout):
@@ -76,7 +80,7 @@ def command(
         if follower.has_gaps:
             raise Declined("failed", "", "the trace is incomplete")
 
-    run_attached(given, access_of(None, key, authorized, insecure), follow)
+    run_attached(parsed, access_of(None, key, authorized, insecure), follow)
 
 
 class _Follower:
@@ -106,8 +110,8 @@ class _Follower:
         records = batch.records[: self._left]
         now = datetime.now(UTC).astimezone()
         for record in records:
-            at = now - timedelta(seconds=record.age_s)
-            click.echo(_line(record, at, self._as_json))
+            handled_at = now - timedelta(seconds=record.age_s)
+            click.echo(_line(record, handled_at, self._as_json))
         sys.stdout.flush()
         if self._left is not None:
             self._left -= len(records)
@@ -115,7 +119,8 @@ class _Follower:
             self._untraced.add(path)
             self.has_gaps = True
             note(f"warning: the children of {path} are not traced, as they live in its process")
-        if batch.dropped and len(records) == len(batch.records):  # else they are beyond --count
+        # If `--count` has cut this batch, the dropped messages would not have been shown anyway.
+        if batch.dropped and len(records) == len(batch.records):
             self.has_gaps = True
             note(f"{batch.dropped} messages were not shown because they arrived too fast")
 
@@ -128,9 +133,9 @@ async def _end(system: Attached, trace: int) -> None:
         pass
 
 
-def _line(record: admin.TraceRecord, at: datetime, as_json: bool) -> str:
+def _line(record: admin.TraceRecord, handled_at: datetime, as_json: bool) -> str:
     if not as_json:
-        return record_text(record, at.strftime("%H:%M:%S.%f")[:-3])
+        return record_text(record, handled_at.strftime("%H:%M:%S.%f")[:-3])
     data = as_data(record)
     del data["age_s"]
-    return json_line({"time": at.isoformat(timespec="milliseconds"), **data})
+    return json_line({"time": handled_at.isoformat(timespec="milliseconds"), **data})

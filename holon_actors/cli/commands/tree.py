@@ -27,14 +27,14 @@ def command(
     The tree starts at PATH. ENDPOINT is tcp://host:port, ipc://path or the name of a local system.
     It is optional if only one local system is running.
     """
-    given = split_words(words)
-    no_more(given)
+    parsed = split_words(words)
+    no_more(parsed)
     is_limit_chosen = is_chosen("limit")
 
     async def look(system: Attached) -> None:
-        page: ActorPage = await system.ask(ListActors(given.path or "/", "path", 0, limit, levels))
+        page: ActorPage = await system.ask(ListActors(parsed.path or "/", "path", 0, limit, levels))
         rows = page.rows
         click.echo(json_line([as_data(row) for row in rows]) if as_json else tree_text(rows))
         check_complete(page, "--limit shows more", is_limit_chosen=is_limit_chosen)
 
-    run_attached(given, access, look)
+    run_attached(parsed, access, look)

@@ -1,4 +1,9 @@
-"""`holon worker`: run the tasks of coordinators, or the jobs of a store."""
+"""`holon worker`: run the tasks of coordinators, or the jobs of a store.
+
+Without a store, the process runs a `CommandWorker`, which replaces itself after `--max-tasks`. With
+`--store` it runs a `StoreWorker`, or with `--reload` or `--processes` it supervises child processes
+that do.
+"""
 
 from __future__ import annotations
 
@@ -46,7 +51,7 @@ if TYPE_CHECKING:
     from holon_actors.cli.servers.served_process import ServedProcess
 
 
-_OF_STORE = ("exclusive", "processes", "watchdog_timeout", "reload")
+_STORE_OPTIONS = ("exclusive", "processes", "watchdog_timeout", "reload")
 
 _EPILOG = """
 With --store, the worker runs the jobs of all flows of the file except generators, and takes no
@@ -142,11 +147,13 @@ def command(
     launch, received = Launch(), Handover.receive()
     serving = replace(ServingOptions.of(options), captures_info=True)
     handover = received or Handover(bind=bind, health=serving.health)
-    if dashboard is not None and options["max_tasks"]:  # each restart has the same port
+    # Choose the dashboard's port now, so that it stays the same after each restart.
+    if dashboard is not None and options["max_tasks"]:
         handover.dashboard = handover.dashboard or dashboard.check()
         serving = replace(serving, dashboard=replace(dashboard, port=handover.dashboard))
     flows = _load(target, packages, handover)
-    made: list[CommandWorker] = []
+    # `make` puts the worker here, so that it can be asked about a restart once it has stopped.
+    workers: list[CommandWorker] = []
 
     def make() -> CommandWorker:
         worker = CommandWorker(
@@ -161,7 +168,7 @@ def command(
             name=name,
             **cluster.peer_arguments(options),
         )
-        made.append(worker)
+        workers.append(worker)
         return worker
 
     def describe(worker: CommandWorker) -> Announcement | None:
@@ -170,23 +177,26 @@ def command(
     with cluster.naming_key_options():
         serving = replace(serving, health=handover.health)
         health = serve(make, serving, describe, uvloop=not options["no_uvloop"])
-    if made[0].should_restart:
-        launch.repeat(made[0].hand_over(health))
+    if workers[0].should_restart:
+        launch.repeat(workers[0].hand_over(health))
 
 
 def _reject_options_of_store(options: dict[str, Any]) -> None:
-    """Raise UsageError for one that is given. One in the environment may be for `holon serve`."""
+    """Raise UsageError for an option that needs a store.
+
+    Values from the environment are ignored, because they may be meant for `holon serve`.
+    """
     source = click.get_current_context().get_parameter_source
-    given = [name for name in _OF_STORE if source(name) is not ParameterSource.ENVIRONMENT]
-    reject([name for name in given if options[name]], NEEDS_STORE)
+    names = [name for name in _STORE_OPTIONS if source(name) is not ParameterSource.ENVIRONMENT]
+    reject([name for name in names if options[name]], NEEDS_STORE)
 
 
 def _run_jobs(
     target: str | None, packages: Sequence[str], store: StoreSettings, options: dict[str, Any]
 ) -> None:
-    from holon_actors.cli.servers.durable_file import load_durable  # noqa: PLC0415  # only here
-    from holon_actors.cli.servers.reloading import is_load_check  # noqa: PLC0415  # as above
-    from holon_actors.cli.servers.served_process import ServedProcess  # noqa: PLC0415  # as above
+    from holon_actors.cli.servers.durable_file import load_durable  # noqa: PLC0415  # keeps startup fast
+    from holon_actors.cli.servers.reloading import is_load_check  # noqa: PLC0415
+    from holon_actors.cli.servers.served_process import ServedProcess  # noqa: PLC0415
 
     if options["max_tasks"] and (options["bind"] or options["reload"]):
         raise click.UsageError("with --store, --max-tasks does not work with --bind or --reload")
@@ -213,7 +223,7 @@ def _run_jobs(
 def _supervise(
     count: int, watchdog_s: float, store: StoreSettings, serving: ServingOptions
 ) -> None:
-    from holon_actors.cli.servers import process_group  # noqa: PLC0415  # not for --help
+    from holon_actors.cli.servers import process_group  # noqa: PLC0415  # keeps startup fast
 
     settings = process_group.GroupSettings(
         count=count,
@@ -234,8 +244,8 @@ def _run_engine(
 ) -> None:
     from holon_actors.cli.servers.store_worker import StoreWorker, SupervisedWorker  # noqa: PLC0415
 
-    given = {"max_concurrency": options["concurrency"], "isolation": options["isolation"]}
-    settings = store | {name: value for name, value in given.items() if value is not None}
+    overrides = {"max_concurrency": options["concurrency"], "isolation": options["isolation"]}
+    settings = store | {name: value for name, value in overrides.items() if value is not None}
     settings |= {"labels": options["labels"], "exclusive": options["exclusive"]}
 
     def make() -> StoreWorker:
@@ -267,16 +277,16 @@ def _load(target: str | None, packages: Sequence[str], handover: Handover) -> li
 
 def _announcement(worker: CommandWorker, flows: list[Flow[Any, Any]]) -> Announcement:
     names = sorted({flow.meta.name for flow in flows if labels_of(flow).issubset(worker.labels)})
-    lacking = {
+    missing_labels = {
         flow.meta.name: sorted(labels_of(flow).difference(worker.labels))
         for flow in flows
         if flow.meta.name not in names
     }
-    at = "" if worker.endpoint is None else f" at {worker.endpoint}"
-    text = f"{worker.name} runs {', '.join(names) or 'no flows'}{at}"
-    for name, labels in sorted(lacking.items()):
+    location = "" if worker.endpoint is None else f" at {worker.endpoint}"
+    text = f"{worker.name} runs {', '.join(names) or 'no flows'}{location}"
+    for name, labels in sorted(missing_labels.items()):
         text += f"; {name} requires --label {','.join(labels)}"
     fields: dict[str, Any] = {"worker": worker.name, "address": worker.endpoint, "flows": names}
-    if worker.labels or lacking:
-        fields |= {"labels": list(worker.labels), "lacks_labels": lacking}
+    if worker.labels or missing_labels:
+        fields |= {"labels": list(worker.labels), "lacks_labels": missing_labels}
     return Announcement(text, fields)

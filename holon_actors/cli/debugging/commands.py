@@ -1,4 +1,8 @@
-"""The commands of the prompt of `holon debug`: what they take, and what they print."""
+"""The commands at the prompt of `holon debug`.
+
+`Commands.run` takes a line and returns a `Response`. A *move*, such as `step`, goes to the flow.
+Any other verb is carried out by the method of its name, so `break` by `_break`.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +47,7 @@ HELP = {
     "quit": "cancel the flow and exit",
 }
 _VERBS = tuple(dict.fromkeys(line.split()[0] for line in HELP))
-_OTHER_NAMES = {
+_ALIASES = {
     "b": "break",
     "breakpoint": "break",
     "set_breakpoint": "break",
@@ -71,7 +75,7 @@ _MOVES = frozenset({*LiveRun.moves, *RecordedFlow.moves})
 
 def verb_of(word: str) -> str:
     """Return the command that a word stands for. Raises UsageError."""
-    verb = _OTHER_NAMES.get(word, word)
+    verb = _ALIASES.get(word, word)
     if verb not in _VERBS:
         raise click.UsageError(f"unknown command {word!r}; try 'help'")
     return verb
@@ -103,7 +107,7 @@ class Commands:
         return carry_out(rest)
 
     def completions(self, before: str, text: str) -> Sequence[str]:
-        """Return the words that may stand behind `before` and start with `text`."""
+        """Return the words that can follow `before` and start with `text`."""
         if not before.strip():
             return [f"{verb} " for verb in (*_VERBS, "help") if verb.startswith(text)]
         words = before.split()
@@ -126,7 +130,7 @@ class Commands:
             )
         return self._flow.move(verb, node)
 
-    # --- looking ---
+    # --- inspection ---
 
     def _state(self, _rest: str) -> Response:
         return stop_response(self._flow.look())
@@ -149,15 +153,15 @@ class Commands:
             lines.append(run_line(run, depth))
         return Response("\n".join(lines), self._flow.runs)
 
-    # --- changing ---
+    # --- breakpoints and edits ---
 
     def _break(self, rest: str) -> Response:
         flow = self._running("break")
         if rest:
             flow.set_breakpoint(rest)
-        shown = [str(each) for each in flow.breakpoints]
-        lines = [f"{number:>4} {each}" for number, each in enumerate(shown, 1)]
-        return Response("\n".join(lines) or "no breakpoints", shown)
+        descriptions = [str(point) for point in flow.breakpoints]
+        lines = [f"{number:>4} {text}" for number, text in enumerate(descriptions, 1)]
+        return Response("\n".join(lines) or "no breakpoints", descriptions)
 
     def _clear(self, rest: str) -> Response:
         flow = self._running("clear")
@@ -179,7 +183,7 @@ class Commands:
             raise click.UsageError(f"{verb!r} needs a running flow, but this is a recording")
         return self._flow
 
-    # --- keeping ---
+    # --- saving to files ---
 
     def _save(self, rest: str) -> Response:
         if not rest:
@@ -214,10 +218,10 @@ def add_case(path: str, recording: Recording, name: str | None) -> str:
     if name is not None and name in taken:
         raise CaseFileError(f"test cases {path!r}", f"a case named {name!r} already exists")
     case = recording.test_case(name)
-    first, number = case["name"], 1
+    base_name, number = case["name"], 1
     while case["name"] in taken:
         number += 1
-        case["name"] = f"{first} {number}"
+        case["name"] = f"{base_name} {number}"
     if "input" in case:
         case["input"] = with_marks(case["input"])
     write_file(path, exact_json([*cases, case], for_people=True) + "\n")

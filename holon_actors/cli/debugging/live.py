@@ -1,4 +1,8 @@
-"""A flow that runs, for the prompt of `holon debug`."""
+"""Runs a flow under a debugger, for the prompt of `holon debug`.
+
+`LiveRun` translates the prompt's words into calls of a blocking `Debugger`. `RecordedFlow` in
+`stops.py` offers the same moves for a recording.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +24,7 @@ from holon_actors.typed_values.units import parse_size
 from holon_actors.viz import Breakpoint, DebugState, RecordedRun, Recording
 
 _MAX_INPUT = parse_size("64MB")
-_END_S = 3.0  # for a cancelled flow to end
+_END_S = 3.0  # how long the exit waits for a cancelled flow
 _CONDITION = re.compile(r"\s(?:if|when)\s+")
 
 
@@ -44,7 +48,7 @@ class LiveRun:
         ending.start()
         ending.join(_END_S)
 
-    # --- looking ---
+    # --- inspection ---
 
     @property
     def names(self) -> list[str]:
@@ -92,8 +96,8 @@ class LiveRun:
 
     def run_out(self) -> Stop:
         """Run to the end, whatever the breakpoints."""
-        for each in self._debugger.breakpoints:
-            self._debugger.remove_breakpoint(each)
+        for point in self._debugger.breakpoints:
+            self._debugger.remove_breakpoint(point)
         stop = self.look()
         while stop.status == "paused":
             stop = self.move("resume", "")
@@ -102,8 +106,10 @@ class LiveRun:
     def _restart(self) -> DebugState:
         self._debugger.cancel()
         value = self._value
-        with suppress(TypeError, RecursionError):  # it has a lock or the like, or is too deep
-            value = deepcopy(value)  # nodes may modify it
+        # Nodes may modify the input, so each run gets a copy. A value that cannot be copied, such
+        # as a lock, is passed as it is.
+        with suppress(TypeError, RecursionError):
+            value = deepcopy(value)
         return self._debugger.run(value, stop_first=True)
 
     def _go(self, way: Callable[[], DebugState]) -> Stop:
@@ -116,7 +122,7 @@ class LiveRun:
     def _stop(self, state: DebugState) -> Stop:
         return Stop.of(state, self._debugger.result if state.status == "done" else None)
 
-    # --- changing ---
+    # --- breakpoints and edits ---
 
     def edit(self, text: str) -> None:
         """Replace the value that is about to enter the node, by the rules of `--input`."""
@@ -165,4 +171,4 @@ def _condition(text: str, name: str) -> Callable[[Any], object]:
         code = compile(text, "<condition>", "eval")
     except SyntaxError as error:
         raise click.UsageError(f"the condition {text!r} is not valid Python: {error.msg}") from None
-    return lambda found: eval(code, {name: found})  # noqa: S307  # the user's own, as the flow is
+    return lambda value: eval(code, {name: value})  # noqa: S307  # the user typed this condition

@@ -39,18 +39,22 @@ class DebugPrompt:
         """Run lines until there are no more. Returns the exit code: that of the flow, if it has
         ended.
         """
-        is_typed = sys.stdin.isatty()
-        with _responses_only(is_typed) as out:
-            begun = self._flow.start() if isinstance(self._flow, LiveRun) else self._flow.look()
-            self._print(commands.stop_response(begun), out)
-            lines = typed_lines(self._label, self._commands.completions) if is_typed else sys.stdin
+        is_terminal = sys.stdin.isatty()
+        with _responses_only(is_terminal) as out:
+            first_stop = (
+                self._flow.start() if isinstance(self._flow, LiveRun) else self._flow.look()
+            )
+            self._print(commands.stop_response(first_stop), out)
+            lines = (
+                typed_lines(self._label, self._commands.completions) if is_terminal else sys.stdin
+            )
             for line in lines:
                 code = self._line(line, out)
                 if code is None:
                     return self._outcome()
-                if code != ExitCode.OK and not is_typed:
+                if code != ExitCode.OK and not is_terminal:
                     return code
-            if not is_typed and isinstance(self._flow, LiveRun):
+            if not is_terminal and isinstance(self._flow, LiveRun):
                 self._run_out(self._flow, out)
             return self._outcome()
 
@@ -78,7 +82,7 @@ class DebugPrompt:
         return ExitCode.OK
 
     def _run_out(self, flow: LiveRun, out: TextIO) -> None:
-        """Run a flow to its end, as no command is left that could do it."""
+        """Run a paused flow to its end, because stdin has no more commands."""
         if flow.look().status == "paused":
             self._print(commands.stop_response(flow.run_out()), out)
 
@@ -100,18 +104,18 @@ def _help() -> str:
 
 
 @contextmanager
-def _responses_only(is_typed: bool) -> Iterator[TextIO]:
+def _responses_only(is_terminal: bool) -> Iterator[TextIO]:
     """Yield the stream for responses. What the flow prints goes to stderr, also between commands,
     unless a person reads both.
     """
-    if is_typed:
+    if is_terminal:
         yield sys.stdout
         return
     with ExitStack() as opened:
         out = sys.stdout
         try:
             copy = os.dup(out.fileno())
-        except (OSError, ValueError):  # no file, as in tests
+        except (OSError, ValueError):  # stdout has no descriptor, as in tests
             pass
         else:
             out = opened.enter_context(open(copy, "w", encoding=out.encoding, errors=out.errors))  # noqa: PTH123

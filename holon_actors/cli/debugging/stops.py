@@ -1,4 +1,7 @@
-"""A place in a flow, running or recorded, as text and as JSON."""
+"""Where a debugged flow stands, and how to move through a recording.
+
+A `Stop` is a position in a running or a recorded flow. A *run* is one execution of one node.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +25,7 @@ class Stop:
     reason: str = ""
     stack: tuple[RecordedRun, ...] = ()  # outermost first; its last run is the current one
     error: str | None = None
-    result: Any = None  # at the end
+    result: Any = None  # set once the flow is done
 
     @classmethod
     def of(cls, state: DebugState, result: Any = None) -> Stop:
@@ -43,9 +46,9 @@ class Stop:
 
     def data(self) -> dict[str, Any]:
         """Return the place as one JSON object."""
-        found: dict[str, Any] = {"status": self.status}
+        fields: dict[str, Any] = {"status": self.status}
         if self.current is not None:
-            found |= {
+            fields |= {
                 "node": self.current.node,
                 "path": self.current.path,
                 "value": self.current.value,
@@ -53,18 +56,18 @@ class Stop:
                 "stack": [run.node for run in self.stack],
             }
         if self.error is not None:
-            found["error"] = self.error
+            fields["error"] = self.error
         if self.status == "done":
-            found["result"] = self.result
-        return found
+            fields["result"] = self.result
+        return fields
 
     def text(self) -> str:
         """Return the place as a line."""
         if self.current is None:
             return self.status if self.error is None else f"{self.status}: {visible(self.error)}"
         reason = f" ({visible(self.reason)})" if self.reason else ""
-        shown = self.error if self.error is not None else json_line(self.current.value)
-        return f"{visible(self.current.node)}{reason}: {shortened(visible(shown), _WIDTH)}"
+        detail = self.error if self.error is not None else json_line(self.current.value)
+        return f"{visible(self.current.node)}{reason}: {shortened(visible(detail), _WIDTH)}"
 
 
 def run_line(run: RecordedRun, depth: int) -> str:

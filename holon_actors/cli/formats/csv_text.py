@@ -16,13 +16,13 @@ from holon_actors.cli.errors import InputRejected
 _DELIMITERS = {",": "comma", ";": "semicolon", "\t": "tab", "|": "bar"}
 _SEP_LINE = re.compile(r'"?sep=(.)"?\s*\r?\n', re.IGNORECASE)  # written by and for Excel
 _NUMBER = re.compile(r"\s*[-+]?\d+([.,]\d+)?\s*", re.ASCII)
-# 1.234 in a file whose delimiter leaves the comma free for decimals.
+# A number such as 1.234. If the delimiter is not a comma, the point may separate thousands.
 _UNCLEAR = re.compile(
     r"""(?:^|[;\t|])[ "]*([-+]?\d{1,3}\.\d{3})[ "]*(?=[;\t|\r\n]|$)""", re.MULTILINE
 )
 _SAMPLE_ROWS = 50
 
-Row = tuple[int, list[str]]  # the line that it starts at, and its cells
+Row = tuple[int, list[str]]  # the number of the row's first line, and its cells
 
 
 def parse_csv(text: str, where: str) -> tuple[list[dict[str, str]], tuple[str, ...]]:
@@ -55,8 +55,9 @@ def _note_on(unclear: re.Match[str], skipped: int) -> str:
 
 
 def _has_blanks_after_delimiters(text: str, rows: list[Row]) -> bool:
-    """Return whether cells start with a blank that is no part of them: the names in the header do
-    so, too, or a quote follows.
+    """Return whether the file has a blank after each delimiter, which is no part of the cell.
+
+    The signs are that all names in the header start with a blank, or that a quote follows one.
     """
     names = rows[0][1][1:] if rows else []
     if names and all(name[:1] == " " for name in names):
@@ -76,20 +77,22 @@ def _rows(
         skipinitialspace=skipinitialspace,
         strict=True,
     )
-    cell_max = csv.field_size_limit(max(len(text), 1))  # the size of the input is limited already
+    # A cell may be as large as the input, whose size is limited already.
+    previous_limit = csv.field_size_limit(max(len(text), 1))
     try:
         return list(_with_lines(reader, skipped))
     except csv.Error as error:
         line = reader.line_num + skipped
         raise InputRejected(where, f"not CSV: {error} at line {line}") from error
     finally:
-        csv.field_size_limit(cell_max)
+        csv.field_size_limit(previous_limit)
 
 
 def _with_lines(reader: Iterator[list[str]], skipped: int) -> Iterator[Row]:
     line = skipped + 1
     for row in reader:
-        # A lone empty cell is one that was written with quotes.
+        # Blank rows are skipped. `[""]` is not blank: the reader returns it only for a quoted empty
+        # cell.
         if row and (row[0].strip() or any(cell.strip() for cell in row) or row == [""]):
             yield line, row
         line = reader.line_num + skipped + 1  # type: ignore[attr-defined]
@@ -120,16 +123,16 @@ def _delimiter_of(text: str, where: str) -> str:
 def _widths(text: str, delimiter: str) -> list[int]:
     """Return the number of cells in each of the first rows that are not empty."""
     reader = csv.reader(io.StringIO(text, newline=""), delimiter=delimiter)
-    found: list[int] = []
+    widths: list[int] = []
     try:
         for row in reader:
             if any(cell.strip() for cell in row):
-                found.append(len(row))
-            if len(found) == _SAMPLE_ROWS:
+                widths.append(len(row))
+            if len(widths) == _SAMPLE_ROWS:
                 break
     except csv.Error:
-        pass  # reported when all is read
-    return found
+        pass  # `_rows` reports the error when it reads the whole text
+    return widths
 
 
 def _header(row: Row, where: str) -> list[str]:
@@ -150,7 +153,7 @@ def _header(row: Row, where: str) -> list[str]:
 def _record(header: list[str], row: Row, where: str) -> dict[str, str]:
     line, cells = row
     width = len(header)
-    if len(cells) != width and (len(cells) < width or any(each.strip() for each in cells[width:])):
+    if len(cells) != width and (len(cells) < width or any(cell.strip() for cell in cells[width:])):
         raise InputRejected(
             where,
             f"line {line} has the wrong number of cells ({len(cells)}, the header has {width}): "

@@ -32,15 +32,14 @@ _ENDINGS: dict[str, Format] = {
 class Document:
     """A parsed document.
 
-    `notes` explain how unclear parts were read. `records` is true if the value is a list of the
-    records of a CSV or JSON Lines file, `cells` if these have only text. `other` is another reading
-    of the same text, for flows that reject `value`; `other_note` is for flows that accept both.
+    Some texts have two *readings*: `5` is a number or a string. `value` is the first reading, and
+    `other` the one for flows that reject the first. `other_note` is shown if a flow accepts both.
     """
 
     value: Any
-    notes: tuple[str, ...] = ()
-    records: bool = False
-    cells: bool = False
+    notes: tuple[str, ...] = ()  # explain how unclear parts were read
+    records: bool = False  # `value` is the list of the records of a CSV or JSON Lines file
+    cells: bool = False  # the records are CSV rows, whose cells are all text
     other: Document | None = None
     other_note: str = ""
 
@@ -92,8 +91,10 @@ def parse_text(text: str, where: str, form: Format, *, exact: bool = False) -> D
 
 
 def _with_only_list(table: dict[str, Any]) -> Document:
-    """Return a document of a TOML table. As TOML has no lists at the top, a list that is all of the
-    table is its other reading.
+    """Return the document for a TOML table.
+
+    TOML has no lists at the top level. So if the table's only value is a list, that list is the
+    document's other reading.
     """
     only = next(iter(table.values())) if len(table) == 1 else None
     return Document(table, other=Document(only, records=True) if type(only) is list else None)

@@ -12,10 +12,11 @@ import zlib
 from holon_actors.cli.errors import InputRejected
 
 _GZIP = b"\x1f\x8b"
-_GZIP_FORMAT = 31  # of zlib's `wbits`: the largest window, with gzip's header
+# This value of zlib's `wbits` selects the largest window and gzip's header.
+_GZIP_FORMAT = 31
 _UTF_8_HINT = "save it as UTF-8"
 
-# What starts like this is no text.
+# The first bytes of common files that are not text, and the advice for each.
 _OTHER_FILES = {
     b"PK\x03\x04": "it is a ZIP archive or a workbook; save a workbook as CSV",
     b"\xd0\xcf\x11\xe0": "it is an old workbook; save it as CSV",
@@ -38,15 +39,15 @@ def decompress(content: bytes, limit: int, where: str) -> bytes:
     if not content.startswith(_GZIP):
         return content
     parts: list[bytes] = []
-    left = limit + 1
+    bytes_left = limit + 1
     while content.startswith(_GZIP):  # a gzip file may have several members
         member = zlib.decompressobj(_GZIP_FORMAT)
         try:
-            parts.append(member.decompress(content, left))
+            parts.append(member.decompress(content, bytes_left))
         except zlib.error as error:
             raise InputRejected(where, f"damaged gzip data: {error}") from error
-        left -= len(parts[-1])
-        if left <= 0:
+        bytes_left -= len(parts[-1])
+        if bytes_left <= 0:
             raise too_large(where, limit)
         if not member.eof:
             raise InputRejected(where, "damaged gzip data: the data is truncated")
@@ -66,9 +67,9 @@ def decode_text(content: bytes, where: str) -> str:
     except UnicodeDecodeError as error:
         before = content[: error.start].decode(encoding, "ignore").lstrip("\ufeff")
         name = "UTF-8" if encoding == "utf-8" else "UTF-16"
-        found = f" (byte 0x{content[error.start]:02X})" if encoding == "utf-8" else ""
+        bad_byte = f" (byte 0x{content[error.start]:02X})" if encoding == "utf-8" else ""
         place = _place(before, len(before))
-        raise InputRejected(where, f"not {name} at {place}{found}: {_hint(content)}") from error
+        raise InputRejected(where, f"not {name} at {place}{bad_byte}: {_hint(content)}") from error
     text = text.lstrip("\ufeff")
     nul = text.find("\0")
     if nul >= 0:
@@ -78,8 +79,8 @@ def decode_text(content: bytes, where: str) -> str:
 
 def _hint(content: bytes) -> str:
     """Return what to do with content that is not text in a known encoding."""
-    found = (hint for start, hint in _OTHER_FILES.items() if content.startswith(start))
-    return next(found, _UTF_8_HINT)
+    hints = (hint for start, hint in _OTHER_FILES.items() if content.startswith(start))
+    return next(hints, _UTF_8_HINT)
 
 
 def _encoding_of(content: bytes, where: str) -> str:
@@ -89,8 +90,8 @@ def _encoding_of(content: bytes, where: str) -> str:
         return "utf-16-le"
     if content.startswith(codecs.BOM_UTF16_BE):
         return "utf-16-be"
-    # Texts in these formats start with an ASCII character, which has one zero byte in UTF-16. A
-    # zero byte is never part of them in UTF-8.
+    # Without a byte-order mark, zero bytes reveal UTF-16. These formats start with ASCII
+    # characters, and each of those has one zero byte in UTF-16 and none in UTF-8.
     if len(content) % 2 == 0 and b"\0" in content[:2]:
         if content[1] == 0 and 0 not in content[:200:2]:
             return "utf-16-le"

@@ -42,8 +42,8 @@ def parse_json_lines(text: str, where: str, *, exact: bool = False) -> list[Any]
     decoder = _decoder(exact=exact)
     return [
         _parse(line, where, decoder, line=number)
-        # Other line breaks, such as U+2028, may be part of JSON texts. A file that was put together
-        # from several ones may have a byte-order mark within.
+        # Split at "\n" only, as other line breaks, such as U+2028, may be inside JSON strings.
+        # Files that were concatenated may have a byte-order mark at the start of a line.
         for number, line in enumerate(text.replace("\n\ufeff", "\n").split("\n"), start=1)
         if line.strip()
     ]
@@ -70,29 +70,31 @@ def _decoder(*, exact: bool) -> json.JSONDecoder:
 
 
 def _parse(text: str, where: str, decoder: json.JSONDecoder, line: int | None) -> Any:
-    what = "JSON" if line is None else "JSON Lines"
+    format_name = "JSON" if line is None else "JSON Lines"
     if not text.strip():
-        raise InputRejected(where, f"not {what}: empty")
+        raise InputRejected(where, f"not {format_name}: empty")
     try:
         return decoder.decode(text)
     except json.JSONDecodeError as error:
         place = f"line {line or error.lineno} column {error.colno}"
-        several = line is None and error.lineno > 1 and error.msg == "Extra data"
+        has_several_values = line is None and error.lineno > 1 and error.msg == "Extra data"
         hint = (
-            "; for one value per line, use the format jsonl" if several else _hint(text, error.pos)
+            "; for one value per line, use the format jsonl"
+            if has_several_values
+            else _hint(text, error.pos)
         )
-        raise InputRejected(where, f"not {what}: {error.msg} at {place}{hint}") from error
+        raise InputRejected(where, f"not {format_name}: {error.msg} at {place}{hint}") from error
     except ValueError as error:
-        at = "" if line is None else f" at line {line}"
-        raise InputRejected(where, f"not {what}: {error}{at}") from error
+        location = "" if line is None else f" at line {line}"
+        raise InputRejected(where, f"not {format_name}: {error}{location}") from error
 
 
 def _hint(text: str, place: int) -> str:
     """Return what to write instead of the text at `place`, or nothing if it is not known."""
-    found = text[place : place + 10]
-    if found[:1] in ("]", "}") and text[:place].rstrip().endswith(","):
+    excerpt = text[place : place + 10]
+    if excerpt[:1] in ("]", "}") and text[:place].rstrip().endswith(","):
         return "; remove the trailing comma"
-    return next((f"; {hint}" for starts, hint in _HINTS.items() if found.startswith(starts)), "")
+    return next((f"; {hint}" for starts, hint in _HINTS.items() if excerpt.startswith(starts)), "")
 
 
 def _shortened(text: str) -> str:
@@ -114,6 +116,7 @@ def parse_toml(text: str, where: str, *, exact: bool = False) -> Any:
 
 
 def _plain(value: Any) -> Any:
+    """Return a TOML value with its dates and times as ISO strings."""
     if isinstance(value, dict):
         return {key: _plain(item) for key, item in value.items()}
     if isinstance(value, list):

@@ -62,21 +62,21 @@ def parse_yaml(text: str, where: str, *, exact: bool = False) -> tuple[Any, tupl
 
 
 @dataclass
-class _Open:
+class _OpenCollection:
     """A list or mapping whose end has not come yet."""
 
     value: list[Any] | dict[str, Any]
     anchor: str | None
-    values_before: int
-    key: str | None = None
-    merged: list[dict[str, Any]] = field(default_factory=list)
+    values_before: int  # `_Builder.values` before this collection started
+    key: str | None = None  # in a mapping, the key whose value comes next
+    merged: list[dict[str, Any]] = field(default_factory=list)  # the mappings of `<<` keys
 
 
 class _Builder:
-    """Builds a value from events.
+    """Builds a value from the parser's events.
 
-    Invariant: `values` counts the values built so far, with a copy for each alias, and stays below
-    `values_max`.
+    `values` counts the values built so far, and each alias counts as a copy of its anchor. The
+    count is limited to `values_max`, so that a small file cannot expand to fill the memory.
     """
 
     def __init__(self, where: str, parse_float: Callable[[str], float], values_max: int) -> None:
@@ -86,8 +86,9 @@ class _Builder:
         self.values_max = values_max
         self._where = where
         self._parse_float = parse_float
-        self._open: list[_Open] = []
-        self._anchors: dict[str, tuple[Any, int]] = {}  # a value, and how many are in it
+        self._open: list[_OpenCollection] = []
+        # For each anchor: its value, and the number of values within that.
+        self._anchors: dict[str, tuple[Any, int]] = {}
         self._unclear: list[tuple[int, str]] = []
 
     def notes(self) -> Iterator[str]:
@@ -143,7 +144,7 @@ class _Builder:
             raise self._rejected(event, "a key is a list or a mapping")
         self._count(event, 1)
         new: list[Any] | dict[str, Any] = [] if "Sequence" in type(event).__name__ else {}
-        self._open.append(_Open(new, event.anchor, self.values - 1))
+        self._open.append(_OpenCollection(new, event.anchor, self.values - 1))
 
     def _end(self, event: Any) -> None:
         ended = self._open.pop()
@@ -154,7 +155,7 @@ class _Builder:
         self._add(event, ended.value, self.values - ended.values_before, ended.anchor)
 
     def _add(self, event: Any, value: Any, count: int, anchor: str | None) -> None:
-        """Put a value where it belongs."""
+        """Add a value to the innermost open collection, or make it the result if there is none."""
         if anchor is not None:
             self._anchors[anchor] = value, count
         if not self._open:
@@ -201,8 +202,8 @@ class _Builder:
         if self.values > self.values_max:
             raise self._rejected(event, f"aliases expand to more than {self.values_max} values")
 
-    def _check_tag(self, event: Any, *known: str) -> None:
-        if event.tag not in (None, "!", *(_TAG + name for name in known)):
+    def _check_tag(self, event: Any, *allowed: str) -> None:
+        if event.tag not in (None, "!", *(_TAG + name for name in allowed)):
             raise self._rejected(event, f"the tag {event.tag!r} is unknown")
 
     def _rejected(self, event: Any, reason: str) -> InputRejected:

@@ -1,15 +1,15 @@
 """Makes the input of a flow from the values of `--input`, by the types of the flow.
 
-A value is the first of these that it can be:
+A value is read as the first of these that it can be:
 
-1. `-`, for stdin;
-2. the name of an existing file;
-3. `NAME=VALUE`, for a parameter of the flow or a field of its only one: see `named_values`;
-4. JSON;
-5. plain text, if the flow accepts text. Text that looks like the name of a file is rejected.
+- `-`, for stdin;
+- the name of an existing file;
+- `NAME=VALUE`, for a parameter of the flow or a field of its only one (see `run_input.py`);
+- JSON;
+- plain text, if the flow accepts text. Text that looks like the name of a file is rejected.
 
-A number, `true` or `false` that the flow rejects is tried as text as well: `2024` is valid as an
-`int` and a `str`.
+A value can have two *readings*: `2024` is valid as an `int` and as a `str`. The second reading is
+used if the flow rejects the first. To *fit* a value is to convert it to the flow's types.
 """
 
 from __future__ import annotations
@@ -69,41 +69,45 @@ class FlowInput:
             coerce_input(self.flow, self.types.fit(value).value)
         except FlowInputError as error:
             return error
-        except Exception as error:  # noqa: BLE001 - of a user's validator; the run will report it
+        except Exception as error:  # noqa: BLE001  # a user's validator; the run reports its error
             return FlowInputError(self.flow.meta.name, None, str(error))
         return None
 
     def _fits_better(self, other: Document, first_error: FlowInputError) -> bool:
-        """Return whether to use the other reading of a string whose first one is rejected. If only
-        its error is about one record, that is the error to report.
+        """Return whether to use the second reading, after the flow has rejected the first.
+
+        If the flow rejects both, prefer the reading whose error names a single record.
         """
         error = self.misfit(self._argument(other))
         if error is None:
             return True
-        return other.records and _is_of_item(error) and not _is_of_item(first_error)
+        return other.records and _names_list_item(error) and not _names_list_item(first_error)
 
     def _accepts(self, document: Document) -> bool:
         return self.misfit(self._argument(document)) is None
 
     def _with_empty_cells(self, document: Document) -> Document:
-        """Return the rows with the empty cells that their columns' types reject replaced: by null
-        if that is accepted, else by the default of the field.
+        """Return the rows of a CSV file, with the empty cells that the flow rejects replaced.
+
+        Each column goes through up to three stages, until the flow accepts it: its empty cells
+        become null, then are left out so that the field's default applies, and last are empty text
+        again.
         """
         nulls, left_out, texts = set[Any](), set[Any](), set[Any]()  # columns, by their stage
         filled, fields = document, self.types.field_names()
-        # A flow that runs for each row reports its columns one by one.
+        # This takes several rounds, as a flow that runs for each row reports one column at a time.
         while error := self.misfit(self._argument(filled)):
-            before = len(nulls), len(left_out), len(texts)
-            for given, column in _rejected_cells(error):
-                if given is _ABSENT and column in left_out:
+            sizes_before = len(nulls), len(left_out), len(texts)
+            for rejected, column in _rejected_cells(error):
+                if rejected is _ABSENT and column in left_out:
                     texts.add(column)
-                elif given is None and column in nulls:
+                elif rejected is None and column in nulls:
                     left_out.add(column)
                     if column not in fields:  # a key of a dict has no default
                         texts.add(column)
-                elif isinstance(given, str) and not given:
+                elif isinstance(rejected, str) and not rejected:
                     nulls.add(column)
-            if before == (len(nulls), len(left_out), len(texts)):
+            if sizes_before == (len(nulls), len(left_out), len(texts)):
                 break
             as_null, dropped = nulls - left_out, left_out - texts
             rows = [
@@ -118,11 +122,13 @@ class FlowInput:
         return filled
 
     def _argument(self, document: Document) -> Any:
-        """Return the value for the input rule, which would spread a list over several
-        parameters.
+        """Return a document's value as the input of the flow.
+
+        A flow with several parameters unpacks a list. So a list of records is wrapped in another
+        list, to arrive whole as the first argument.
         """
-        several = document.records and self.parameters.shape == "many"
-        return [document.value] if several else document.value
+        would_unpack = document.records and self.parameters.shape == "many"
+        return [document.value] if would_unpack else document.value
 
     def _document(self, source: str) -> Document:
         if not source:
@@ -145,7 +151,7 @@ class FlowInput:
         if not looks_like_file(source) and names and self._accepts(Document(source)):
             hint = f"for the text, pass --input {names[0]}={source}"
         try:
-            found = read_file(
+            document = read_file(
                 source, "input file", self._limit, form=self._form, exact=self.types.exact
             )
         except InputRejected as error:
@@ -153,7 +159,7 @@ class FlowInput:
                 raise
             raise InputRejected(error.where, f"{error.reason}; {hint}") from error
         notes = (f"{source!r} is read as a file; {hint}",) if hint else ()
-        return replace(found, notes=(*found.notes, *notes))
+        return replace(document, notes=(*document.notes, *notes))
 
     def _missing(self, source: str) -> Document:
         """Raise the error for a file that is not there, with the way to pass its name as text."""
@@ -173,7 +179,8 @@ class FlowInput:
             return replace(
                 text, notes=(f"{shortened(source)!r} is not a file, so it is read as text",)
             )
-        if takes_secrets(self.flow):  # the errors below quote the text; the flow rejects it
+        # The errors below would quote the text, which may be a secret. The flow rejects it instead.
+        if takes_secrets(self.flow):
             return text
         if source[0] in _NUMBER_STARTS:
             self._reject_number(source)
@@ -209,12 +216,14 @@ def inline_document(text: str, where: str, *, exact: bool) -> Document | None:
         raise InputRejected(where, "not UTF-8")
     only_json = text.lstrip()[:1] in ("{", "[", '"')
     try:
-        found = parse_text(text, where, "json", exact=exact)
+        document = parse_text(text, where, "json", exact=exact)
     except InputRejected:
         if only_json:
             raise
         return None
-    return found if only_json or found.value is None else replace(found, other=Document(text))
+    return (
+        document if only_json or document.value is None else replace(document, other=Document(text))
+    )
 
 
 def data_of(source: str | None, limit: int, form: Format | None) -> Any:
@@ -231,11 +240,11 @@ def data_of(source: str | None, limit: int, form: Format | None) -> Any:
         return read_file(source, "input file", limit, form=form, exact=True).value
     if looks_like_file(source):
         raise InputMissing("input file", source, "no such file")
-    found = inline_document(source, _INLINE, exact=True)
-    return source if found is None else found.value
+    document = inline_document(source, _INLINE, exact=True)
+    return source if document is None else document.value
 
 
-def _is_of_item(error: FlowInputError) -> bool:
+def _names_list_item(error: FlowInputError) -> bool:
     """Return whether a flow takes a list, and has rejected one of its items."""
     details: list[Any] = getattr(error.__cause__, "errors", list)()
     return ", in item " in error.reason or any(
@@ -245,9 +254,9 @@ def _is_of_item(error: FlowInputError) -> bool:
 
 def _rejected_cells(error: FlowInputError) -> Iterator[tuple[Any, Any]]:
     """Yield each value that the types of a flow have rejected, with each name that leads to it."""
-    for each in (error, *error.others):
-        if each.kind == "missing":
-            yield _ABSENT, each.parameter
-        for detail in getattr(each.__cause__, "errors", list)():
-            given = _ABSENT if detail["type"].startswith("missing") else detail["input"]
-            yield from ((given, step) for step in detail["loc"] or (each.parameter,))
+    for failure in (error, *error.others):
+        if failure.kind == "missing":
+            yield _ABSENT, failure.parameter
+        for detail in getattr(failure.__cause__, "errors", list)():
+            value = _ABSENT if detail["type"].startswith("missing") else detail["input"]
+            yield from ((value, step) for step in detail["loc"] or (failure.parameter,))

@@ -38,9 +38,9 @@ def looks_like_file(source: str) -> bool:
 
 
 def read_file(
-    path: str, what: str, limit: int, *, form: Format | None = None, exact: bool = False
+    path: str, description: str, limit: int, *, form: Format | None = None, exact: bool = False
 ) -> Document:
-    """Return the value of a file. `what` names its kind in errors.
+    """Return the value of a file. `description`, such as "input file", names it in errors.
 
     Without `form`, the ending of the name determines the format. With `exact`, the value has to be
     fitted to a flow by `InputTypes.fit`.
@@ -48,19 +48,19 @@ def read_file(
     Raises InputMissing if the file cannot be read, InputRejected if it is too large or does not
     have the format.
     """
-    content = read_bytes(path, what, limit)
-    where = f"{what} {path!r}"
+    content = read_bytes(path, description, limit)
+    where = f"{description} {path!r}"
     return read_document(content, where, limit, name=path, form=form, exact=exact)
 
 
 def read_stdin(
-    what: str, limit: int, *, form: Format | None = None, exact: bool = False
+    description: str, limit: int, *, form: Format | None = None, exact: bool = False
 ) -> Document:
     """Return the value on stdin, which is JSON without `form`. Arguments and errors are those of
     `read_file`.
     """
-    content = read_bytes("-", what, limit)
-    return read_document(content, f"{what} on stdin", limit, form=form, exact=exact)
+    content = read_bytes("-", description, limit)
+    return read_document(content, f"{description} on stdin", limit, form=form, exact=exact)
 
 
 def read_document(
@@ -78,42 +78,42 @@ def read_document(
     InputRejected.
     """
     text = text_of(content, where, limit)
-    known = form or format_of(name)
-    if form is not None or known == "json":
-        return parse_text(text, where, known or "json", exact=exact)
+    expected_format = form or format_of(name)
+    if form is not None or expected_format == "json":
+        return parse_text(text, where, expected_format or "json", exact=exact)
     try:
-        found = parse_text(text, where, "json", exact=exact)
+        document = parse_text(text, where, "json", exact=exact)
     except InputRejected as error:
-        if known is not None:
-            return parse_text(text, where, known, exact=exact)
+        if expected_format is not None:
+            return parse_text(text, where, expected_format, exact=exact)
         raise InputRejected(where, f"{error.reason}{_FORMAT_HINT}") from error
-    return _as_json_too(found, known)
+    return _with_list_reading(document, expected_format)
 
 
-def _as_json_too(found: Document, known: Format | None) -> Document:
-    """Return a JSON value, and with the one line of a JSON Lines file also the list of it."""
-    if known != "jsonl":
-        return found
+def _with_list_reading(document: Document, expected_format: Format | None) -> Document:
+    """Give a JSON Lines file with only one line a second reading: the list of that one value."""
+    if expected_format != "jsonl":
+        return document
     note = "one line of JSON Lines is read as its value; for a list, pass --input-format jsonl"
-    return Document(found.value, other=Document([found.value], records=True), other_note=note)
+    return Document(document.value, other=Document([document.value], records=True), other_note=note)
 
 
-def read_bytes(path: str, what: str, limit: int) -> bytes:
+def read_bytes(path: str, description: str, limit: int) -> bytes:
     """Return the content of a file of at most `limit` bytes, or of stdin if `path` is `-`.
 
     Raises InputMissing if it cannot be read, InputRejected if it is larger.
     """
     if path == "-":
         if sys.stdin is None:
-            raise InputMissing(what, "-", "stdin is closed")
-        return _within(sys.stdin.buffer.read(limit + 1), limit, f"{what} on stdin")
+            raise InputMissing(description, "-", "stdin is closed")
+        return _within(sys.stdin.buffer.read(limit + 1), limit, f"{description} on stdin")
     try:
         with Path(path).open("rb") as file:
-            return _within(file.read(limit + 1), limit, f"{what} {path!r}")
+            return _within(file.read(limit + 1), limit, f"{description} {path!r}")
     except (OSError, ValueError) as error:
         if isinstance(error, InputRejected):
             raise
-        raise InputMissing(what, path, _reason(error)) from error
+        raise InputMissing(description, path, _reason(error)) from error
 
 
 def _within(content: bytes, limit: int, where: str) -> bytes:

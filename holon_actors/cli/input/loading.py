@@ -1,4 +1,8 @@
-"""Loads the flows that the command line names, and finds the input of runs without `--input`."""
+"""Imports the files and modules that the command line names, and returns what they define.
+
+A *target* is `FILE[:FLOW]` or `MODULE[:FLOW]`, and its *source* is the part before the flow's name.
+What a module prints while it is imported goes to stderr, as stdout is for results.
+"""
 
 from __future__ import annotations
 
@@ -70,8 +74,8 @@ def autouse_resources(
     target: str | None, packages: Iterable[str] = ()
 ) -> tuple[Resource[Any], ...]:
     """Return the public resources with `autouse` of a file and of packages, also imported ones."""
-    found = (each for each in public_values(target, packages) if type(each) is Resource)
-    return tuple(dict.fromkeys(each for each in found if each.autouse))
+    resources = (value for value in public_values(target, packages) if type(value) is Resource)
+    return tuple(dict.fromkeys(resource for resource in resources if resource.autouse))
 
 
 def names_flow(target: str) -> bool:
@@ -85,8 +89,8 @@ def load_for(target: str, names: Sequence[str | None]) -> list[Flow[Any, Any]]:
     Raises FlowLoadError.
     """
     source = _source_of(target)
-    found = {name: load_one(f"{source}:{name}" if name else target) for name in set(names)}
-    return [found[name] for name in names]
+    flows = {name: load_one(f"{source}:{name}" if name else target) for name in set(names)}
+    return [flows[name] for name in names]
 
 
 def input_when_none_given(flow: Flow[Any, Any]) -> Any:
@@ -110,9 +114,9 @@ def _importing(target: str) -> Iterator[None]:
     The directory of a flow file comes last. Processes that a flow starts with `multiprocessing` get
     `sys.path`, and so find the file and its neighbours, as those of a script do.
     """
-    here = str(Path.cwd())
-    if here not in sys.path:
-        sys.path.insert(0, here)
+    working_directory = str(Path.cwd())
+    if working_directory not in sys.path:
+        sys.path.insert(0, working_directory)
     file = Path(_source_of(target))
     if file.suffix == ".py" and file.is_file():
         from holon_actors.flows.from_file import append_root  # noqa: PLC0415  # only for files

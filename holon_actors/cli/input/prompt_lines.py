@@ -30,12 +30,13 @@ def _prepare_readline(complete: Complete) -> None:
         import readline  # noqa: PLC0415  # changes how input() works, and is not everywhere
     except ImportError:
         return
-    found: list[str] = []
+    candidates: list[str] = []
 
     def completer(text: str, state: int) -> str | None:
+        # Readline asks for one candidate at a time, with `state` counting up from 0.
         if state == 0:
-            found[:] = complete(readline.get_line_buffer()[: readline.get_begidx()], text)
-        return found[state] if state < len(found) else None
+            candidates[:] = complete(readline.get_line_buffer()[: readline.get_begidx()], text)
+        return candidates[state] if state < len(candidates) else None
 
     readline.set_completer_delims(" ")
     readline.set_completer(completer)

@@ -1,4 +1,9 @@
-"""The input of a flow from the command line, with notes on how it was read."""
+"""Turns the values of `--input` into the input of a flow, and prints notes on how they were read.
+
+`input_of` is for a loaded flow, whose types decide how a value is read. `untyped_input_of` is for a
+flow of which only the name is known, so the worker or node converts the values. With `--each`, the
+input is a list of *items*, and each item is the input of one run.
+"""
 
 from __future__ import annotations
 
@@ -39,15 +44,17 @@ def read_items(
     """
     if len(sources) != 1:
         raise InputRejected("--each", f"needs exactly one input: {_EXPECTED}")
-    one, rows = FlowInput(flow, limit), FlowInput(flow.map(), limit)
-    document = _document(sources[0], limit, form, exact=one.types.exact)
-    document = _reading(document, one)
+    item_input, list_input = FlowInput(flow, limit), FlowInput(flow.map(), limit)
+    document = _document(sources[0], limit, form, exact=item_input.types.exact)
+    document = _reading(document, item_input)
     if type(document.value) is not list:
         raise InputRejected("--each", f"the input is not a list: {_EXPECTED}")
     items: list[Any] = []
     unknown: dict[str, UnknownKey] = {}
     for value in document.value:
-        fitted = _row(value, one, rows) if document.cells else one.types.fit(value)
+        fitted = (
+            _row(value, item_input, list_input) if document.cells else item_input.types.fit(value)
+        )
         items.append(fitted.value)
         unknown.update((key.path, key) for key in fitted.unknown_keys)
     return FittedInput(items, tuple(unknown.values())), document.notes
@@ -66,57 +73,67 @@ def _of_stdin(limit: int, form: Format | None, *, exact: bool) -> Document:
     if form is not None:
         return read_document(content, where, limit, form=form, exact=exact)
     try:
-        found = read_document(content, where, limit, name="stdin.jsonl", exact=exact)
+        document = read_document(content, where, limit, name="stdin.jsonl", exact=exact)
     except InputRejected as error:
         reason = f"{error.reason}; for another format, pass --input-format"
         raise InputRejected(where, reason) from error
-    return replace(found, other=None) if type(found.value) is list else found
+    return replace(document, other=None) if type(document.value) is list else document
 
 
-def _reading(document: Document, one: FlowInput) -> Document:
-    """Return the reading that has the items: the only list of TOML, or the only line of JSON Lines.
-    A line that is a list is one item if the flow accepts it.
+def _reading(document: Document, item_input: FlowInput) -> Document:
+    """Choose the reading of a document that is the list of items.
+
+    A TOML file with one list, and a JSON Lines file with one line, have two readings. If that line
+    is itself a list, it counts as a single item if the flow accepts it.
     """
     if document.other is None or not document.other.records:
         return document
     if type(document.value) is not list:
         return document.other
-    if one.misfit(document.value) is not None:
+    if item_input.misfit(document.value) is not None:
         return document
     return replace(document.other, notes=(_ONE_ITEM,))
 
 
-def _row(row: dict[str, str], one: FlowInput, rows: FlowInput) -> FittedInput:
+def _row(row: dict[str, str], item_input: FlowInput, list_input: FlowInput) -> FittedInput:
     """Return a row of CSV as input. A flow whose only parameter takes no object gets the cell of
     the column with that name. Columns that no parameter takes are ignored.
     """
-    names = one.parameters.inputs
-    if one.parameters.shape == "one" and names[0] in row and one.misfit(row) is not None:
+    names = item_input.parameters.inputs
+    if (
+        item_input.parameters.shape == "one"
+        and names[0] in row
+        and item_input.misfit(row) is not None
+    ):
         cell = row[names[0]]
-        fits = one.misfit(cell) is None
-        if not cell and not fits and one.misfit(None) is None:
+        fits = item_input.misfit(cell) is None
+        if not cell and not fits and item_input.misfit(None) is None:
             return FittedInput(None)
-        if fits or len(row) == 1 or not one.types.field_names():
-            return one.types.fit(cell)
+        if fits or len(row) == 1 or not item_input.types.field_names():
+            return item_input.types.fit(cell)
     ignored: list[UnknownKey] = []
-    if one.parameters.shape == "many" and not one.parameters.takes_any_keyword:
-        free = {name.lower(): name for name in names if name not in row}
+    if item_input.parameters.shape == "many" and not item_input.parameters.takes_any_keyword:
+        unmatched_names = {name.lower(): name for name in names if name not in row}
         for column in row:
-            if column not in one.parameters.names:
-                close = get_close_matches(column.lower(), free, n=1)
-                ignored.append(UnknownKey(f"$.{column}", free[close[0]] if close else None))
-        row = {column: cell for column, cell in row.items() if column in one.parameters.names}
+            if column not in item_input.parameters.names:
+                similar = get_close_matches(column.lower(), unmatched_names, n=1)
+                ignored.append(
+                    UnknownKey(f"$.{column}", unmatched_names[similar[0]] if similar else None)
+                )
+        row = {
+            column: cell for column, cell in row.items() if column in item_input.parameters.names
+        }
     if "" not in row.values():
-        fitted = one.types.fit(row)
+        fitted = item_input.types.fit(row)
         return FittedInput(fitted.value, (*ignored, *fitted.unknown_keys))
-    fitted, _ = rows.fit(Document([row], records=True, cells=True))
+    # Only `FlowInput.fit` handles empty cells, and it takes a whole table. So pass a table of one
+    # row.
+    fitted, _ = list_input.fit(Document([row], records=True, cells=True))
     keys = (replace(key, path=key.path.replace("$[0]", "$", 1)) for key in fitted.unknown_keys)
     return FittedInput(fitted.value[0], (*ignored, *keys))
 
 
-# Makes the input of a flow from the values of `--input`, which may be several `NAME=VALUE`.
-#
-# `flows.named_texts` has the rules for those.
+# --- a single input, which may be several `NAME=VALUE` (see `read_named_texts`) ---
 
 
 @dataclass(frozen=True)
@@ -187,12 +204,12 @@ def _is_named(source: str, flow_input: FlowInput) -> bool:
 def _texts_by_name(sources: Sequence[str]) -> dict[str, str]:
     texts: dict[str, str] = {}
     for source in sources:
-        found = _NAMED.fullmatch(source)
-        if found is None:
+        match = _NAMED.fullmatch(source)
+        if match is None:
             raise InputRejected(
                 f"input {shortened(source)!r}", "not NAME=VALUE, but the last --input is"
             )
-        name, text = found.groups()
+        name, text = match.groups()
         if name in texts:
             raise InputRejected(f"input {name!r}", "specified twice")
         inline_document(text, f"input {name!r}", exact=True)  # rejects malformed JSON
@@ -229,9 +246,9 @@ def untyped_input_of(
     sources: Sequence[str], max_input: int, input_format: Format | None, *, as_json: bool
 ) -> UntypedInput:
     """Like `input_of`, for a flow of which only the name is known."""
-    given, notes = read_untyped(sources, max_input, input_format)
+    untyped, notes = read_untyped(sources, max_input, input_format)
     _show_notes(notes, as_json)
-    return given
+    return untyped
 
 
 def _show_notes(notes: tuple[str, ...], as_json: bool) -> None:
@@ -239,8 +256,8 @@ def _show_notes(notes: tuple[str, ...], as_json: bool) -> None:
     if notes and as_json:
         click.echo(json_line({"notes": notes}), err=True)
     elif notes:
-        for each in notes:
-            note(f"note: {each}")
+        for remark in notes:
+            note(f"note: {remark}")
 
 
 def _warn(unknown: tuple[UnknownKey, ...], as_json: bool) -> None:

@@ -37,8 +37,8 @@ class Broker:
     title: str
     server_option: str  # the parameter with the address of the server
     source_option: str  # the parameter with the name of the topic or stream
-    options: tuple[AddOption, ...]  # of both commands
-    consumer_options: tuple[AddOption, ...]  # of `holon consume` only
+    options: tuple[AddOption, ...]  # for both `holon consume` and `holon dlq`
+    consumer_options: tuple[AddOption, ...]  # for `holon consume` only
     own_flags: tuple[str, ...] = ()  # parameters that are an error with any other broker
     # Takes the keyword arguments that all consumers share.
     consumer: Callable[[Source, dict[str, Any]], AbstractAsyncContextManager[Server]]
@@ -61,14 +61,14 @@ class Source:
 
 
 def _kafka_consumer(source: Source, shared: dict[str, Any]) -> AbstractAsyncContextManager[Server]:
-    from holon_actors.integrations.kafka import KafkaRunner  # noqa: PLC0415  # an extra
+    from holon_actors.integrations.kafka import KafkaRunner  # noqa: PLC0415  # an optional dependency
 
     guarantee: Any = "exactly-once" if source.options["exactly_once"] else "at-least-once"
     return KafkaRunner(**_kafka_arguments(source), guarantee=guarantee, **shared)
 
 
 def _kafka_dead_letters(source: Source, dlq: str) -> DeadLetters:
-    from holon_actors.integrations.kafka import KafkaDeadLetters  # noqa: PLC0415  # an extra
+    from holon_actors.integrations.kafka import KafkaDeadLetters  # noqa: PLC0415  # an optional dependency
 
     return KafkaDeadLetters(**_kafka_arguments(source), dlq=dlq)
 
@@ -125,14 +125,14 @@ _KAFKA = Broker(
 
 
 def _redis_consumer(source: Source, shared: dict[str, Any]) -> AbstractAsyncContextManager[Server]:
-    from holon_actors.integrations.redis import RedisStreamConsumer  # noqa: PLC0415  # an extra
+    from holon_actors.integrations.redis import RedisStreamConsumer  # noqa: PLC0415  # an optional dependency
 
-    own = {name: source.options[name] for name in _REDIS.own_flags}
-    return RedisStreamConsumer(**_redis_arguments(source), **own, **shared)
+    redis_options = {name: source.options[name] for name in _REDIS.own_flags}
+    return RedisStreamConsumer(**_redis_arguments(source), **redis_options, **shared)
 
 
 def _redis_dead_letters(source: Source, dlq: str) -> DeadLetters:
-    from holon_actors.integrations.redis import RedisDeadLetters  # noqa: PLC0415  # an extra
+    from holon_actors.integrations.redis import RedisDeadLetters  # noqa: PLC0415  # an optional dependency
 
     return RedisDeadLetters(**_redis_arguments(source), dlq=dlq)
 
@@ -204,7 +204,9 @@ def source_of(options: Mapping[str, Any]) -> Source:
         for flag in other.own_flags:
             if other is not broker and origin_of(flag) not in (None, ParameterSource.DEFAULT):
                 text = f"--{flag.replace('_', '-')} is for {other.title} only"
-                if flag != "min_idle":  # which earlier releases have accepted
+                # Earlier releases accepted `--min-idle` with any broker, so it only causes a
+                # warning.
+                if flag != "min_idle":
                     raise click.UsageError(text)
                 notice(f"warning: {text}, and is ignored")
 
@@ -218,10 +220,14 @@ def source_of(options: Mapping[str, Any]) -> Source:
 
 
 def _selected(options: Mapping[str, Any]) -> Broker:
-    servers = strongest(click.get_current_context(), *(each.server_option for each in BROKERS))
-    match [each for each in BROKERS if options[each.source_option] is not None]:
+    servers = strongest(
+        click.get_current_context(), *(candidate.server_option for candidate in BROKERS)
+    )
+    match [candidate for candidate in BROKERS if options[candidate.source_option] is not None]:
         case [broker] if broker.server_option in servers:
             return broker
 
-    pairs = (f"--{each.server_option} and --{each.source_option}" for each in BROKERS)
+    pairs = (
+        f"--{candidate.server_option} and --{candidate.source_option}" for candidate in BROKERS
+    )
     raise click.UsageError(f"specify either {', or '.join(pairs)}")

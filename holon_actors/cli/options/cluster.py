@@ -1,4 +1,7 @@
-"""The options that coordinators and workers share."""
+"""The options for clusters: those of coordinators and workers, and those that send them a job.
+
+A *peer* is another process of the cluster, that is, a coordinator or a worker.
+"""
 
 from __future__ import annotations
 
@@ -67,7 +70,7 @@ def peer_arguments(options: Mapping[str, Any]) -> dict[str, Any]:
 
 @dataclass(frozen=True, kw_only=True)
 class JobTarget:
-    """Where a job runs, and how its input is cut."""
+    """The cluster that runs a job, and how the job's input is partitioned."""
 
     where: str  # the addresses of coordinators, or that of a Dask or Ray cluster
     access: Access
@@ -103,9 +106,7 @@ def each_options(function: F) -> F:
 
 
 def check_each(each: bool, keep_going: bool, **excluded: object) -> None:
-    """Raise UsageError if the options conflict. `excluded` are those that `--each` is not
-    for.
-    """
+    """Raise UsageError if options conflict. `excluded` has those that cannot go with `--each`."""
     if keep_going and not each:
         raise click.UsageError("--keep-going requires --each")
     for name, value in excluded.items():
@@ -151,7 +152,7 @@ def elsewhere_options(function: F) -> F:
         key: str | None,
         authorized: str | None,
         insecure: bool,
-        **others: Any,
+        **other_options: Any,
     ) -> Any:
         if where is None:
             if wait_for_workers is not None:
@@ -160,10 +161,10 @@ def elsewhere_options(function: F) -> F:
                 raise click.UsageError(
                     "--partition, --reduce and the security options require --on ADDRESS"
                 )
-            return function(cluster=None, **others)
+            return function(cluster=None, **other_options)
         from holon_actors.cli.attach.options import access_of  # noqa: PLC0415  # only with --on
 
-        access = access_of(others["timeout"], key, authorized, insecure)
+        access = access_of(other_options["timeout"], key, authorized, insecure)
         cluster = JobTarget(
             where=where,
             access=access,
@@ -171,7 +172,7 @@ def elsewhere_options(function: F) -> F:
             reduce=reduce,
             wait_for_workers=wait_for_workers,
         )
-        return function(cluster=cluster, **others)
+        return function(cluster=cluster, **other_options)
 
     options = (
         click.option(
@@ -202,10 +203,10 @@ def addresses_of(flag: str, text: str | None) -> tuple[str, ...]:
     """Return the addresses of a list with commas. Raises UsageError."""
     if text is None:
         return ()
-    from holon_actors.actors import InvalidAddress  # noqa: PLC0415  # not for --help
-    from holon_actors.actors.remote.endpoints import checked_endpoint  # noqa: PLC0415  # as above
+    from holon_actors.actors import InvalidAddress  # noqa: PLC0415  # keeps startup fast
+    from holon_actors.actors.remote.endpoints import checked_endpoint  # noqa: PLC0415
 
-    addresses = tuple(each.strip() for each in text.split(",") if each.strip())
+    addresses = tuple(part.strip() for part in text.split(",") if part.strip())
     if not addresses:
         raise click.UsageError(f"{flag}: no address")
     for address in addresses:
@@ -219,12 +220,12 @@ def addresses_of(flag: str, text: str | None) -> tuple[str, ...]:
 @contextmanager
 def naming_key_options() -> Iterator[None]:
     """Report which options are missing when an endpoint beyond this machine is rejected."""
-    from holon_transports import EndpointRefused  # noqa: PLC0415  # not for --help
+    from holon_transports import EndpointRefused  # noqa: PLC0415  # keeps startup fast
 
     try:
         yield
     except EndpointRefused as error:
         if error.kind != "unprotected":
-            raise  # a port that needs a privilege
+            raise  # the port needs a privilege, so keys would not help
         text = "an endpoint other than loopback requires --security and --authorized, or --insecure"
         raise click.UsageError(f"{error.endpoint}: {text}") from error

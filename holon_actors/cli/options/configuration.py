@@ -1,7 +1,7 @@
-"""Options that may also stand in a file or in the environment.
+"""Lets options come from the environment or from a configuration file.
 
-The command line counts most, then the environment, then the file of `--config`, which has a table
-for each command. Commands that run until they are ended make their options with `option`.
+The command line is the *strongest* source, then the environment, then the file of `--config`, which
+has a table for each command. Commands that run a server declare their options with `option`.
 """
 
 from __future__ import annotations
@@ -17,8 +17,9 @@ from holon_actors.cli.errors import InputRejected
 
 F = TypeVar("F", bound=Callable[..., Any])
 
-# Chosen one by one. For a service called "holon-node" Kubernetes sets HOLON_NODE_PORT, and others
-# that have _PORT_ or end in _SERVICE_HOST. So `--port` has none: HOLON_BIND has the whole endpoint.
+# The variables are listed by hand, to avoid those that Kubernetes sets: for a service called
+# "holon-node", HOLON_NODE_PORT and others with _PORT_ or _SERVICE_HOST. So `--port` has no
+# variable, and HOLON_BIND has the whole endpoint.
 VARIABLES = {
     "--advertise": "HOLON_ADVERTISE",
     "--authorized": "HOLON_AUTHORIZED",
@@ -59,7 +60,8 @@ VARIABLES = {
     "--watchdog-timeout": "HOLON_WATCHDOG_TIMEOUT",
     "--workers": "HOLON_WORKERS",
 }
-# Values that may contain a password. `NAME_FILE` in the environment names a file that has one.
+# These values may contain a password, so each can also come from the file that `VARIABLE_FILE`
+# names.
 SECRETS = frozenset({"--redis", "--tokens", "--discovery", "--idempotency-store", "--store"})
 
 _SIZE_MAX = 1_000_000
@@ -70,8 +72,10 @@ def option(flag: str, *names: str, **settings: Any) -> Callable[[F], F]:
     replaces the usual variable of a flag that means something else in this command.
     """
     variable = settings.pop("envvar", VARIABLES.get(flag))
-    shown = variable is not None
-    return click.option(flag, *names, cls=_Option, envvar=variable, show_envvar=shown, **settings)
+    has_variable = variable is not None
+    return click.option(
+        flag, *names, cls=_Option, envvar=variable, show_envvar=has_variable, **settings
+    )
 
 
 class _Option(click.Option):
@@ -112,10 +116,10 @@ def strongest(ctx: click.Context, *names: str) -> list[str]:
     command line comes before the environment, and the environment before the file.
     """
     source = click.core.ParameterSource
-    for each in (source.COMMANDLINE, source.ENVIRONMENT, source.DEFAULT_MAP):
-        found = [name for name in names if ctx.get_parameter_source(name) is each]
-        if found:
-            return found
+    for origin in (source.COMMANDLINE, source.ENVIRONMENT, source.DEFAULT_MAP):
+        from_origin = [name for name in names if ctx.get_parameter_source(name) is origin]
+        if from_origin:
+            return from_origin
     return []
 
 
@@ -136,10 +140,10 @@ def _read_config(ctx: click.Context, _parameter: click.Parameter, path: str | No
         if not isinstance(table, dict):
             raise InputRejected(where, f"{name!r} is not a table: write [{name}]")
     command = ctx.info_name or ""
-    known = {_key_of(parameter): parameter for parameter in ctx.command.params}
+    parameters = {_key_of(parameter): parameter for parameter in ctx.command.params}
     values = {}
     for key, value in tables.get(command, {}).items():
-        parameter = known.get(key.replace("_", "-"))
+        parameter = parameters.get(key.replace("_", "-"))
         if parameter is None or key == "config":
             raise InputRejected(where, f"[{command}] has an unknown option {key!r}")
         if isinstance(value, dict):
@@ -156,5 +160,5 @@ def _key_of(parameter: click.Parameter) -> str:
     """Return what a parameter is called in the file: its flag, or FILE as `file`."""
     if isinstance(parameter, click.Option):
         return max(parameter.opts, key=len).lstrip("-")
-    shown = str(parameter.metavar or parameter.name)
-    return shown.partition("[")[0].partition(":")[0].lower()
+    metavar = str(parameter.metavar or parameter.name)
+    return metavar.partition("[")[0].partition(":")[0].lower()

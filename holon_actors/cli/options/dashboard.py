@@ -36,7 +36,7 @@ class DashboardOptions:
         """Return the port, or a free one for 0. Raises `MissingExtra` and `EndpointInUse`, so that
         a command can fail before it has started any work.
         """
-        from holon_transports import EndpointInUse  # noqa: PLC0415  # not for --help
+        from holon_transports import EndpointInUse  # noqa: PLC0415  # keeps startup fast
 
         if find_spec("aiohttp") is None:
             raise MissingExtra("viz", "--dashboard")
@@ -51,13 +51,15 @@ class DashboardOptions:
         return port
 
     def with_store(self, settings: StoreSettings | None) -> DashboardOptions:
-        """Return the options of a dashboard that shows the store of an engine. It connects by
-        itself; only a store in memory is shared, and is put into `settings` for that.
+        """Return these options with the store of the engine that has `settings`.
+
+        The dashboard opens its own connection. A store in memory cannot be opened twice, so it is
+        created here, and replaces the address in `settings` too.
         """
         if settings is None:
             return self
         if settings["store"].endswith(":memory:"):
-            from holon_actors.storage.addresses import store_at  # noqa: PLC0415  # not for --help
+            from holon_actors.storage.addresses import store_at  # noqa: PLC0415  # keeps startup fast
 
             settings["store"] = store_at(settings["store"])
         return replace(self, store=settings["store"])

@@ -1,4 +1,8 @@
-"""The options for a store of durable jobs, and the choice between a store and a coordinator."""
+"""The options for a store of durable jobs, and the choice between a store and a coordinator.
+
+A store may be set in the environment while `--on` is typed, or the other way round. The option from
+the stronger source wins (see `configuration.py`).
+"""
 
 from __future__ import annotations
 
@@ -57,26 +61,28 @@ def _chosen_store(address: str | None, coordinator: str | None) -> str | None:
     if address is None or coordinator is None:
         return address
     ctx = click.get_current_context()
-    found = strongest(ctx, "store_address", coordinator)
-    if len(found) > 1:
-        both = " and ".join(_as_given(ctx, name) for name in found)
+    winners = strongest(ctx, "store_address", coordinator)
+    if len(winners) > 1:
+        both = " and ".join(_as_given(ctx, name) for name in winners)
         raise click.UsageError(f"{both} are mutually exclusive: use a store or a coordinator")
-    return None if found == [coordinator] else address
+    return None if winners == [coordinator] else address
 
 
 def settings_of(options: dict[str, Any], coordinator: str | None = None) -> StoreSettings | None:
     """Take the values of `engine_options` out of `options`. Returns None without a store. Raises
     UsageError.
     """
-    given = options.pop("store_address")
+    store_address = options.pop("store_address")
     durations = {name: options.pop(name) for name in ("lease", "retention")}
-    address = _chosen_store(given, coordinator)
+    address = _chosen_store(store_address, coordinator)
     if address is not None:
-        return {"store": address} | {k: v for k, v in durations.items() if v is not None}
+        return {"store": address} | {
+            setting: seconds for setting, seconds in durations.items() if seconds is not None
+        }
     source = click.get_current_context().get_parameter_source
-    # Those that stand beside an overridden store are overridden with it.
-    beside = None if given is None else source("store_address")
-    reject([name for name in durations if source(name) is not beside], NEEDS_STORE)
+    # If a coordinator has overridden the store, durations from the store's source are ignored too.
+    store_source = None if store_address is None else source("store_address")
+    reject([name for name in durations if source(name) is not store_source], NEEDS_STORE)
     return None
 
 
@@ -89,7 +95,7 @@ def reject(names: Sequence[str], reason: str) -> None:
 
 def _as_given(ctx: click.Context, name: str) -> str:
     """Return the flag of a parameter, or its variable if the value comes from there."""
-    parameter = next(each for each in ctx.command.params if each.name == name)
+    parameter = next(candidate for candidate in ctx.command.params if candidate.name == name)
     if ctx.get_parameter_source(name) is ParameterSource.ENVIRONMENT:
         variable = str(parameter.envvar)
         return variable if os.environ.get(variable) else f"{variable}_FILE"
@@ -100,16 +106,16 @@ def hide_store(arguments: Sequence[str]) -> tuple[list[str], dict[str, str]]:
     """Return the arguments and the environment for a child process. The address of a store may have
     a password, so it moves to the environment, which other users cannot read.
     """
-    kept: list[str] = []
+    remaining: list[str] = []
     address, rest = None, iter(arguments)
-    for each in rest:
-        flag, has_value, value = each.partition("=")
+    for argument in rest:
+        flag, has_value, value = argument.partition("=")
         if flag == "--store":
             address = value if has_value else next(rest, "")
         else:
-            kept.append(each)
+            remaining.append(argument)
     if address is None:
-        return kept, dict(os.environ)
+        return remaining, dict(os.environ)
     variable = VARIABLES["--store"]
-    others = {name: value for name, value in os.environ.items() if name != f"{variable}_FILE"}
-    return kept, others | {variable: address}
+    environment = {name: value for name, value in os.environ.items() if name != f"{variable}_FILE"}
+    return remaining, environment | {variable: address}

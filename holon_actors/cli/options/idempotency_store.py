@@ -37,10 +37,12 @@ def _members_of(text: str | None) -> dict[str, str] | str | None:
     if text is None or _REDIS.match(text):
         return text
     members = {}
-    for each in text.split(","):
-        name, is_pair, address = each.strip().partition("=")
+    for entry in text.split(","):
+        name, is_pair, address = entry.strip().partition("=")
         if not (name and is_pair and "://" in address):
-            raise click.BadParameter(f"{each!r} is not NAME=ADDRESS, such as a=tcp://10.0.0.1:7501")
+            raise click.BadParameter(
+                f"{entry!r} is not NAME=ADDRESS, such as a=tcp://10.0.0.1:7501"
+            )
         members[name] = address
     return members
 
@@ -56,14 +58,14 @@ async def store_of(
         yield None
         return
     if isinstance(members, str):
-        from holon_actors.integrations.redis import RedisStore  # noqa: PLC0415  # an extra
+        from holon_actors.integrations.redis import RedisStore  # noqa: PLC0415  # an optional dependency
 
         async with RedisStore(members, prefix=f"holon:{service}") as store:
             yield store
         return
-    from holon_actors.distributed import RaftStore  # noqa: PLC0415  # not for --help
-    from holon_actors.distributed.consensus import RaftClient  # noqa: PLC0415  # as above
-    from holon_actors.distributed.consensus.machines import KeyValue  # noqa: PLC0415  # as above
+    from holon_actors.distributed import RaftStore  # noqa: PLC0415  # keeps startup fast
+    from holon_actors.distributed.consensus import RaftClient  # noqa: PLC0415
+    from holon_actors.distributed.consensus.machines import KeyValue  # noqa: PLC0415
 
     client = RaftClient(members, name=service, security=security, insecure=insecure)
     async with client:

@@ -22,12 +22,13 @@ else:  # older versions of click have no generic class
 
 F = TypeVar("F", bound=Callable[..., Any])
 
-# The parameters. "key" is that of --security.
+# The names of the filters' parameters. `--key` is "job_key", because `--security` uses "key".
 FILTERS = ("status", "flow", "job_key", "tag", "since", "until")
 FILTER_FLAGS = "--status, --flow, --key, --tag, --since or --until"
 
 _EXAMPLES = "such as 2027-01-04T07:00Z or 2027-01-04T08:00+01:00"
-_MONTHS = "holon.months"  # in the context of click: why a duration is ambiguous
+# The key in click's `ctx.meta` for the warning that a duration such as "6M" is ambiguous.
+_MONTHS = "holon.months"
 
 
 class _DelayType(TimeType):
@@ -56,25 +57,26 @@ class _PastType(_DelayType):
     def convert(
         self, value: Any, param: click.Parameter | None, ctx: click.Context | None
     ) -> datetime:
-        from holon_actors.typed_values.units import may_mean_months  # noqa: PLC0415  # slow
+        from holon_actors.typed_values.units import may_mean_months  # noqa: PLC0415  # keeps startup fast
 
         if ctx is not None and param is not None and may_mean_months(str(value)):
             ctx.meta[_MONTHS] = f'"M" in {param.opts[0]} {value} could mean minutes or months'
             value = str(value).lower()
         try:
-            found = super().convert(value, param, ctx)
+            parsed = super().convert(value, param, ctx)
         except click.BadParameter:
+            # A value that starts like a date keeps its own error.
             if str(value).strip()[4:5] == "-":
                 raise
-            found = None
-        if isinstance(found, datetime):
-            return found
+            parsed = None
+        if isinstance(parsed, datetime):
+            return parsed
         # A bare number may be meant as a year or a Unix time, and would select other jobs.
-        if found is None or not str(value).strip()[-1].isalpha():
+        if parsed is None or not str(value).strip()[-1].isalpha():
             expected = f"a time, {_EXAMPLES}, nor a duration with a unit, such as 2h"
             self.fail(f"{value!r} is neither {expected}", param, ctx)
         try:
-            return datetime.now(UTC) - timedelta(seconds=found)
+            return datetime.now(UTC) - timedelta(seconds=parsed)
         except OverflowError:
             self.fail(f"{value!r} is too long ago", param, ctx)
 

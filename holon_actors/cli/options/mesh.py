@@ -1,4 +1,4 @@
-"""The options that tell a mesh node where to listen, and where others are."""
+"""The options of a mesh node: where it listens, its keys, and how it discovers other nodes."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def _registry_options(function: F) -> F:
 
 
 def node_options(function: F) -> F:
-    """Add where a node listens, with which keys, and how it finds others, and how much it does."""
+    """Add the options for a node's address, keys, discovery and concurrency."""
     options = (
         option("--name", metavar="NAME", help="Name of the service.  [default: the file name]"),
         option(
@@ -133,7 +133,7 @@ class NodeOptions:
     @classmethod
     def of(cls, target: str, options: Mapping[str, Any]) -> NodeOptions:
         """Pick the values out of all options of a command that serves the file of `target`."""
-        values = {each.name: options[each.name] for each in fields(cls) if each.name in options}
+        values = {field.name: options[field.name] for field in fields(cls) if field.name in options}
         values["name"] = values["name"] or PurePath(target.partition(":")[0]).stem
         values["drain_delay"] = values["drain_delay"] or 0.0
         where = strongest(click.get_current_context(), "port", "bind")
@@ -147,7 +147,7 @@ class NodeOptions:
 
     @property
     def is_protected(self) -> bool:
-        """True if other machines may be dialled."""
+        """True if the node may connect to other machines: it has a key, or is `--insecure`."""
         return bool(self.key or self.insecure)
 
 
@@ -157,7 +157,7 @@ def curve_of(key: str | None, authorized: str | None) -> Curve | None:
         raise click.UsageError("--security and --authorized must be used together")
     if key is None or authorized is None:
         return None
-    from holon_transports import Curve  # noqa: PLC0415  # not for --help
+    from holon_transports import Curve  # noqa: PLC0415  # keeps startup fast
 
     return Curve(key, authorized=authorized)
 
@@ -185,8 +185,8 @@ def discovery_of(
         )
     if where is None:
         return None
-    from holon_actors import InvalidAddress, mesh  # noqa: PLC0415  # not for --help
-    from holon_actors.actors.remote.endpoints import named_peer  # noqa: PLC0415  # as above
+    from holon_actors import InvalidAddress, mesh  # noqa: PLC0415  # keeps startup fast
+    from holon_actors.actors.remote.endpoints import named_peer  # noqa: PLC0415
 
     match kind:
         case "zeroconf":
@@ -200,13 +200,13 @@ def discovery_of(
                 rest, token=_token_of(token_file), ssl=_ssl_of(ca, cert, key)
             )
     try:
-        return mesh.StaticDiscovery([each.strip() for each in where.split(",") if each.strip()])
+        return mesh.StaticDiscovery([part.strip() for part in where.split(",") if part.strip()])
     except InvalidAddress as error:
         raise click.UsageError(f"--discovery: {error}") from error
 
 
 def _token_of(path: str | None) -> str | None:
-    """Return the token for Consul. Without one of Holon's, use the variables of Consul's tools."""
+    """Return the token for Consul: from Holon's settings, or else from Consul's own variables."""
     from holon_actors.cli.input.documents import read_bytes  # noqa: PLC0415  # rarely needed
 
     token, source = os.environ.get("HOLON_DISCOVERY_TOKEN"), "--discovery-token-file"

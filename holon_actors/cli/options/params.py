@@ -21,7 +21,8 @@ if TYPE_CHECKING:
 else:  # older versions of click have no generic class
     IntType = FloatType = PairType = click.ParamType
 
-FORMATS = ("json", "jsonl", "csv", "yaml", "toml")  # as in `formats`, which --help does not need
+# This repeats `formats.FORMATS`, so that `--help` need not import that package.
+FORMATS = ("json", "jsonl", "csv", "yaml", "toml")
 ISOLATIONS = ("auto", "inline", "loop", "thread", "process")
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -69,7 +70,7 @@ class HostPortType(PairType):
     def convert(
         self, value: Any, param: click.Parameter | None, ctx: click.Context | None
     ) -> tuple[str, int]:
-        if isinstance(value, tuple):  # converted before
+        if isinstance(value, tuple):  # click may convert a value twice
             return value
         host, colon, port = str(value).rpartition(":")
         host = host.removeprefix("[").removesuffix("]") if colon else "127.0.0.1"
@@ -88,13 +89,13 @@ def duration_option(flag: str, default: str, text: str) -> Callable[[F], F]:
     return click.option(flag, type=DURATION, default=default, show_default=True, help=text)
 
 
-def _note_debug(ctx: click.Context, _parameter: click.Parameter, wanted: bool) -> None:
-    ctx.ensure_object(Settings).debug |= wanted
+def _note_debug(ctx: click.Context, _parameter: click.Parameter, is_set: bool) -> None:
+    ctx.ensure_object(Settings).debug |= is_set
 
 
-def _note_json(ctx: click.Context, _parameter: click.Parameter, wanted: bool) -> bool:
-    ctx.ensure_object(Settings).json |= wanted
-    return wanted
+def _note_json(ctx: click.Context, _parameter: click.Parameter, is_set: bool) -> bool:
+    ctx.ensure_object(Settings).json |= is_set
+    return is_set
 
 
 debug_option = click.option(
@@ -145,14 +146,14 @@ def input_option(text: str = "Input for the flow, as for `holon run`.") -> Calla
     return click.option("--input", "sources", metavar="VALUE", multiple=True, help=text)
 
 
-def max_input_option(what: str, default: str = "64MB") -> Callable[[F], F]:
-    """Add `--max-input`, which limits the size of `what`. Passed on as `max_input`, in bytes."""
+def max_input_option(subject: str, default: str = "64MB") -> Callable[[F], F]:
+    """Add `--max-input`, passed on in bytes. `subject` is what the help says it limits."""
     return click.option(
         "--max-input",
         type=SIZE,
         default=default,
         show_default=True,
-        help=f"Maximum size of the {what}.",
+        help=f"Maximum size of the {subject}.",
     )
 
 

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 F = TypeVar("F", bound=Callable[..., Any])
 
 _WATCHDOG_S = 30.0
-_WATCHDOG_MIN_S = 2.0  # a few heartbeats
+_WATCHDOG_MIN_S = 2.0  # long enough for a few heartbeats
 
 
 def process_options(*, processes: str, watchdog_default: str, reload: str) -> Callable[[F], F]:

@@ -22,6 +22,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 Address = tuple[str, int]
 
 _FILE = click.Path(exists=True)
+# The type, metavar and help text of each option.
 _OPTIONS: dict[str, tuple[Any, str | None, str]] = {
     "--http": (
         HOST_PORT,
@@ -85,6 +86,7 @@ _OPTIONS: dict[str, tuple[Any, str | None, str]] = {
         "Ask gRPC clients to reconnect after this time. Default: never, or 10s with --processes.",
     ),
 }
+# Maps options to the fields of `grpc.KeepAlive`.
 _KEEPALIVE = {
     "grpc_keepalive": "interval",
     "grpc_keepalive_timeout": "timeout",
@@ -146,10 +148,10 @@ class ProtocolOptions:
         if self._tokens() and self.http is None and self.grpc is None:
             raise click.UsageError("--tokens is for --http and --grpc; the mesh uses keys instead")
         for protocols, names in _NEEDS.items():
-            given = [name for name in names if getattr(self, name) is not None]
-            if given and all(getattr(self, protocol) is None for protocol in protocols):
-                wanted = " or ".join(f"--{protocol}" for protocol in protocols)
-                raise click.UsageError(f"--{given[0].replace('_', '-')} needs {wanted}")
+            set_names = [name for name in names if getattr(self, name) is not None]
+            if set_names and all(getattr(self, protocol) is None for protocol in protocols):
+                flags = " or ".join(f"--{protocol}" for protocol in protocols)
+                raise click.UsageError(f"--{set_names[0].replace('_', '-')} needs {flags}")
         if self.cors_credentials and self.http is None:
             raise click.UsageError("--cors-credentials needs --http")
         self._check_tls()
@@ -169,11 +171,11 @@ class ProtocolOptions:
             if clients is not None:
                 raise click.UsageError("--tls-clients needs --tls-cert and --tls-key")
             return
-        from holon_actors.cli.servers.certificates import server_context  # noqa: PLC0415  # only then
+        from holon_actors.cli.servers.certificates import server_context  # noqa: PLC0415  # keeps startup fast
 
         try:
             server_context(certificate, key, None)
-        except OSError as error:  # `SSLError` is one
+        except OSError as error:  # includes `SSLError`
             text = (
                 f"--tls-cert {certificate!r}, --tls-key {key!r}: not a PEM certificate and its key"
             )
@@ -192,17 +194,17 @@ class ProtocolOptions:
             if getattr(self, name) is not None:
                 common[name] = getattr(self, name)
         common["tokens"] = self._tokens()
-        found, tls = {}, self._certificates()
+        servers, tls = {}, self._certificates()
         if self.http is not None:
-            found["http"] = self._http_server(self.http, process, tls, common | {"title": title})
+            servers["http"] = self._http_server(self.http, process, tls, common | {"title": title})
         if self.grpc is not None:
-            found["grpc"] = self._grpc_server(self.grpc, process, tls, common)
-        return found
+            servers["grpc"] = self._grpc_server(self.grpc, process, tls, common)
+        return servers
 
     def _certificates(self) -> ServerCertificates | None:
         if self.tls_cert is None or self.tls_key is None:
             return None
-        from holon_actors.cli.servers.certificates import ServerCertificates  # noqa: PLC0415  # only then
+        from holon_actors.cli.servers.certificates import ServerCertificates  # noqa: PLC0415  # keeps startup fast
 
         return ServerCertificates(self.tls_cert, self.tls_key, self.tls_clients)
 
@@ -213,7 +215,7 @@ class ProtocolOptions:
         tls: ServerCertificates | None,
         common: dict[str, Any],
     ) -> Any:
-        from holon_actors.integrations.http import HttpServer  # noqa: PLC0415  # an extra
+        from holon_actors.integrations.http import HttpServer  # noqa: PLC0415  # an optional dependency
         from holon_actors.integrations.http.shared_port import SharedPortHttpServer  # noqa: PLC0415
 
         if self.access_log:  # regardless of --log-level
@@ -239,13 +241,15 @@ class ProtocolOptions:
         tls: ServerCertificates | None,
         common: dict[str, Any],
     ) -> Any:
-        from holon_actors.integrations import grpc  # noqa: PLC0415  # an extra
+        from holon_actors.integrations import grpc  # noqa: PLC0415  # an optional dependency
         from holon_actors.integrations.grpc import shared_port  # noqa: PLC0415
 
-        given = {name: getattr(self, own) for own, name in _KEEPALIVE.items()}
+        durations = {name: getattr(self, option_name) for option_name, name in _KEEPALIVE.items()}
         if process is not None and self.grpc_max_connection_age is None:
-            given["max_connection_age"] = shared_port.CONNECTION_AGE_S
-        keepalive = grpc.KeepAlive(**{name: s for name, s in given.items() if s is not None})
+            durations["max_connection_age"] = shared_port.CONNECTION_AGE_S
+        keepalive = grpc.KeepAlive(
+            **{name: seconds for name, seconds in durations.items() if seconds is not None}
+        )
         options: dict[str, Any] = common | {
             "host": address[0],
             "lock": self.proto_lock,

@@ -1,4 +1,8 @@
-"""The verbs of commands such as `holon jobs VERB ARGUMENTS`, and the check of their words."""
+"""Checks the words and options of commands with verbs, such as `holon jobs VERB ARGUMENTS`.
+
+Such a command is one click command that declares the options of all its verbs. A `Verb` says which
+words and options belong to it, and `parse_verb` rejects the rest.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +19,7 @@ class Verb:
     """What may follow a verb."""
 
     words: str = ""  # as in the help, such as "TYPE [PREFIX]" or "[ID...]"
-    options: tuple[str, ...] = ()  # those that not every verb of the command has
+    options: tuple[str, ...] = ()  # its options, apart from those that all verbs take
     hint: str = ""  # for the error about a wrong number of words
 
 
@@ -42,6 +46,7 @@ def parse_verb(
 
 
 def _verbs_with(option: str, command: str, verbs: Mapping[str, Verb]) -> str:
+    """List the verbs that take `option`, for an error. Only the first has the command's name."""
     names = (name for name, verb in verbs.items() if option in verb.options)
     first, *others = sorted(names, key=lambda name: bool(verbs[name].words))
     usage = f"holon {command} {first} {'' if others else verbs[first].words}".strip()

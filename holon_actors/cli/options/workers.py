@@ -1,5 +1,7 @@
-"""Options of `holon worker` and `holon coordinator`. `holon cluster up` passes most of them on, and
-makes them with its own `option`, which does not read the environment.
+"""The options of `holon worker` and `holon coordinator`.
+
+`holon cluster up` has most of them too, but must not read them from the environment. So each
+function here takes the decorator that declares an option as its argument `option`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Jobs of a store as text."""
+"""Formats the jobs of a store as text, for `holon jobs`: the list, the details and the check."""
 
 from __future__ import annotations
 
@@ -16,10 +16,11 @@ if TYPE_CHECKING:
     from holon_actors.durable.admin import CheckReport
 
 
-_STEPS_SHOWN = 200
-_CELL_SHOWN = 40  # characters
-_WORD_SHOWN = 16  # characters, on a narrow terminal
-_VALUE_SHOWN = 2_000  # characters
+_STEPS_MAX = 200
+_CELL_CHARS = 40
+_WORD_CHARS = 16  # a narrow terminal may cut longer words
+_VALUE_CHARS = 2_000
+# On a narrow terminal, columns are dropped in this order until the table fits.
 _LEFT_OUT_FIRST = ("priority", "took s", "steps", "accepted", "tags", "key", "progress")
 
 
@@ -29,10 +30,10 @@ def jobs_text(jobs: Sequence[JobInfo], progress: Sequence[Any], width: int | Non
         {
             "id": job.id,
             "flow": job.flow,
-            "key": shortened(job.key or "", _CELL_SHOWN),
+            "key": shortened(job.key or "", _CELL_CHARS),
             "tags": shortened(", ".join(job.tags)),
             "status": job.status,
-            "progress": shortened(str(shown_progress(value)), _CELL_SHOWN),
+            "progress": shortened(str(shown_progress(value)), _CELL_CHARS),
             "steps": job.done,
             "priority": job.priority,
             "accepted": time_text(job.accepted_at),
@@ -45,8 +46,8 @@ def jobs_text(jobs: Sequence[JobInfo], progress: Sequence[Any], width: int | Non
     for name in _LEFT_OUT_FIRST:
         if width is not None and sum(widths.values()) > width:
             widths.pop(name, None)
-    shown = [{name: value for name, value in row.items() if name in widths} for row in rows]
-    return table_text(shown, of="jobs", width=width, whole=["id", "status"])
+    narrowed_rows = [{name: value for name, value in row.items() if name in widths} for row in rows]
+    return table_text(narrowed_rows, of="jobs", width=width, whole=["id", "status"])
 
 
 def _column_widths(rows: Sequence[dict[str, Any]]) -> dict[str, int]:
@@ -56,7 +57,7 @@ def _column_widths(rows: Sequence[dict[str, Any]]) -> dict[str, int]:
         for name, value in row.items():
             if value != "":
                 needed = max(map(len, str(value).split() or [""]))  # lines break at spaces
-                needed = len(str(value)) if name in ("id", "accepted") else min(needed, _WORD_SHOWN)
+                needed = len(str(value)) if name in ("id", "accepted") else min(needed, _WORD_CHARS)
                 widths[name] = max(widths.get(name, 0), len(name) + 3, needed + 3)
     return widths
 
@@ -84,22 +85,24 @@ def details_text(
         ("fork of", details.forked_from),
         ("caller", details.caller),
         ("error", job.error if job.error and job.error != details.reason else None),
-        ("input", shortened(json_line(details.input), _VALUE_SHOWN)),
-        ("result", shortened(json_line(result), _VALUE_SHOWN) if job.status == "done" else None),
+        ("input", shortened(json_line(details.input), _VALUE_CHARS)),
+        ("result", shortened(json_line(result), _VALUE_CHARS) if job.status == "done" else None),
     ]
     lines = list(field_lines(values))
-    if (hidden := len(details.steps) - _STEPS_SHOWN) > 0:
+    if (hidden := len(details.steps) - _STEPS_MAX) > 0:
         lines.append(f"({hidden} earlier steps: --json shows all)")
-    steps = [_step_row(step) for step in details.steps[-_STEPS_SHOWN:]]
+    steps = [_step_row(step) for step in details.steps[-_STEPS_MAX:]]
     lines.append(table_text(steps, of="steps", width=width))
     for event in details.invalid_events:
         value = shortened(json_line(event.value), 200)
-        at = time_text(event.sent_at)
-        lines.append(printable(f"invalid event {event.name!r} at {at}: {value}: {event.error}"))
+        sent_at = time_text(event.sent_at)
+        lines.append(
+            printable(f"invalid event {event.name!r} at {sent_at}: {value}: {event.error}")
+        )
     for unread in details.unread_events:
         value = shortened(json_line(unread.value), 200)
-        at = time_text(unread.sent_at)
-        lines.append(printable(f"unread event {unread.name!r} at {at}: {value}"))
+        sent_at = time_text(unread.sent_at)
+        lines.append(printable(f"unread event {unread.name!r} at {sent_at}: {value}"))
     return "\n".join([*lines, *map(visible, details.traceback.splitlines())])
 
 
@@ -123,8 +126,8 @@ def _step_row(step: StepInfo) -> dict[str, Any]:
 def check_text(report: CheckReport) -> str:
     """Return a line for each job that would not continue, and a summary."""
     lines = [
-        visible(f"{each.id} ({each.flow}, {each.status}): {each.reason}: {each.detail}")
-        for each in report.problems
+        visible(f"{job.id} ({job.flow}, {job.status}): {job.reason}: {job.detail}")
+        for job in report.problems
     ]
     verdict = f"{len(lines)} would not continue" if lines else "no problems"
     return "\n".join([*lines, f"checked {counted(report.checked, 'unfinished job')}: {verdict}"])

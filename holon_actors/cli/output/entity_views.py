@@ -1,4 +1,7 @@
-"""The entities of a store as text and as JSON data."""
+"""Formats the entities of a store for `holon entities`.
+
+A function that ends in `_text` returns what people read, and one in `_data` the form for `--json`.
+"""
 
 from __future__ import annotations
 
@@ -12,20 +15,20 @@ from holon_actors.cli.output.terminal_text import json_line, visible
 from holon_actors.durable import admin
 from holon_actors.typed_values.json_walker import fields_of
 
-_MESSAGE_SHOWN = 200  # characters
-_PROBLEMS_SHOWN = 100
+_MESSAGE_CHARS = 200
+_PROBLEMS_MAX = 100
 
 
 def types_text(types: Sequence[admin.TypeInfo], width: int | None) -> str:
     """Return a table of types."""
     rows = [
         {
-            "type": each.type,
-            "entities": each.count,
-            "waiting messages": each.waiting,
-            "hosts": ", ".join(map(_host_text, each.hosts)) or "none",
+            "type": info.type,
+            "entities": info.count,
+            "waiting messages": info.waiting,
+            "hosts": ", ".join(map(_host_text, info.hosts)) or "none",
         }
-        for each in types
+        for info in types
     ]
     return table_text(rows, of="entity types", width=width)
 
@@ -54,7 +57,9 @@ def list_text(entities: Sequence[admin.EntityInfo], width: int | None) -> str:
 def details_data(entity: admin.EntityDetails) -> dict[str, Any]:
     """Return an entity with its messages in the form that `holon entities ask` takes."""
     data = fields_of(entity)
-    data["reminders"] = [fields_of(r) | {"message": r.message.json} for r in entity.reminders]
+    data["reminders"] = [
+        fields_of(reminder) | {"message": reminder.message.json} for reminder in entity.reminders
+    ]
     data["messages"] = [
         fields_of(each)
         | {"sender": each.sender and each.sender._asdict(), "message": each.message.json}
@@ -81,21 +86,21 @@ def details_text(entity: admin.EntityDetails, width: int | None) -> str:
     lines = [visible(f"{name:<10} {value}") for name, value in values.items() if value is not None]
     reminders = [
         {
-            "reminder": each.name,
-            "due": time_text(each.due),
-            "every s": each.every,
-            "message": shortened(json_line(each.message.json), _MESSAGE_SHOWN),
+            "reminder": reminder.name,
+            "due": time_text(reminder.due),
+            "every s": reminder.every,
+            "message": shortened(json_line(reminder.message.json), _MESSAGE_CHARS),
         }
-        for each in entity.reminders
+        for reminder in entity.reminders
     ]
     messages = [
         {
-            "id": each.id,
-            "waiting message": shortened(json_line(each.message.json), _MESSAGE_SHOWN),
-            "sent": time_text(each.sent_at),
-            "sender": each.sender and f"{each.sender.type} {each.sender.key!r}",
+            "id": waiting.id,
+            "waiting message": shortened(json_line(waiting.message.json), _MESSAGE_CHARS),
+            "sent": time_text(waiting.sent_at),
+            "sender": waiting.sender and f"{waiting.sender.type} {waiting.sender.key!r}",
         }
-        for each in entity.messages
+        for waiting in entity.messages
     ]
     lines.append(table_text(reminders, of="reminders", width=width))
     if messages:
@@ -105,18 +110,18 @@ def details_text(entity: admin.EntityDetails, width: int | None) -> str:
 
 def dropped_data(dropped: Sequence[admin.Dropped]) -> dict[str, Any]:
     """Return dropped messages in the form that `holon entities ask` takes."""
-    return {"dropped": [fields_of(each) | {"message": each.message.json} for each in dropped]}
+    return {"dropped": [fields_of(entry) | {"message": entry.message.json} for entry in dropped]}
 
 
 def dropped_text(dropped: Sequence[admin.Dropped]) -> str:
     """Return what was dropped, with the ids of the dead letters."""
     lines = []
-    for each in dropped:
-        name = each.id if each.kind == "message" else repr(each.id)
-        message = shortened(json_line(each.message.json), _MESSAGE_SHOWN)
-        lines += [f"dropped {each.kind} {name}: {message}", f"  dead letter: {each.dead_letter}"]
-        if each.next_due is not None:
-            lines.append(f"  next due: {time_text(each.next_due)}")
+    for entry in dropped:
+        name = entry.id if entry.kind == "message" else repr(entry.id)
+        message = shortened(json_line(entry.message.json), _MESSAGE_CHARS)
+        lines += [f"dropped {entry.kind} {name}: {message}", f"  dead letter: {entry.dead_letter}"]
+        if entry.next_due is not None:
+            lines.append(f"  next due: {time_text(entry.next_due)}")
     return "\n".join(map(visible, lines))
 
 
@@ -128,10 +133,14 @@ def event_line(event: admin.Event) -> str:
 
 def check_text(report: admin.StateReport) -> str:
     """Return a line for each problem, and a summary."""
-    problems = sorted(report.problems, key=lambda each: (each.key is not None, each.id is None))
-    lines = [visible(_problem_text(each)) for each in problems[:_PROBLEMS_SHOWN]]
-    if len(problems) > _PROBLEMS_SHOWN:
-        lines.append(f"({len(problems) - _PROBLEMS_SHOWN} more: --json shows all)")
+    # Problems of whole types come first, then those of messages and reminders, then those of
+    # states.
+    problems = sorted(
+        report.problems, key=lambda problem: (problem.key is not None, problem.id is None)
+    )
+    lines = [visible(_problem_text(problem)) for problem in problems[:_PROBLEMS_MAX]]
+    if len(problems) > _PROBLEMS_MAX:
+        lines.append(f"({len(problems) - _PROBLEMS_MAX} more: --json shows all)")
     entities = f"{report.checked} {'entity' if report.checked == 1 else 'entities'}"
     verdict = f"{len(problems) or 'no'} problem{'' if len(problems) == 1 else 's'}"
     return "\n".join([*lines, f"checked {entities}: {verdict}"])

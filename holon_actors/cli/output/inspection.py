@@ -42,7 +42,7 @@ class Inspection:
     key_concurrency: int | None
     key_rate: str | None
     durable: bool  # it, or one of its stages, is durable or waits for an event
-    resources: tuple[str, ...]  # that its functions need
+    resources: tuple[str, ...]  # the resources that its functions need
     requires: tuple[str, ...]  # the labels of all its stages
     input_schema: dict[str, Any] | None
     output_schema: dict[str, Any] | None
@@ -70,7 +70,7 @@ def inspect_flow(name: str, flow: Flow[Any, Any]) -> Inspection:
         key_concurrency=meta.key_concurrency,
         key_rate=meta.key_rate,
         durable=is_durable(flow),
-        resources=tuple(each.name for each in summary_of(flow).resources),
+        resources=tuple(resource.name for resource in summary_of(flow).resources),
         requires=tuple(sorted(labels_of(flow))),
         input_schema=_schema(flow.input_schema),
         output_schema=_schema(flow.output_schema),

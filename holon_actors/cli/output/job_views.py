@@ -1,4 +1,7 @@
-"""Jobs of a coordinator as text."""
+"""Formats the jobs of a coordinator as text, for `holon jobs`: rows, details, logs and traces.
+
+The helpers for fields and times at the end also serve the views of a store.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +14,8 @@ from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.terminal_text import visible
 from holon_actors.distributed import JobDetails, JobInfo, JobTrace, LogLine
 
-_LOG_SHOWN = 10  # lines, with the details of a job
+# The details of a job end with this many of its log lines.
+_LOG_SHOWN = 10
 _YEAR_10000 = 253_402_300_800
 
 

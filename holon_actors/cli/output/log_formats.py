@@ -22,16 +22,16 @@ class JsonLines(logging.Formatter):
     """Formats log records as JSON Lines, with the time in UTC."""
 
     def format(self, record: logging.LogRecord) -> str:
-        at = time.gmtime(record.created)
+        created = time.gmtime(record.created)
         line = {
-            "time": f"{time.strftime('%Y-%m-%dT%H:%M:%S', at)}.{int(record.msecs):03d}Z",
+            "time": f"{time.strftime('%Y-%m-%dT%H:%M:%S', created)}.{int(record.msecs):03d}Z",
             "level": record.levelname.lower(),
             "logger": record.name,
             "message": record.getMessage(),
         }
         if record.exc_info:
             line["traceback"] = self.formatException(record.exc_info)
-        elif record.exc_text:  # of a worker process
+        elif record.exc_text:  # a record from a worker process has only the text
             line["traceback"] = record.exc_text
         if record.stack_info:
             line["stack"] = record.stack_info

@@ -21,7 +21,7 @@ def kept_stdout() -> Iterator[TextIO]:
     """Yield a file that still writes to stdout while `data_only_stdout` redirects that."""
     try:
         descriptor = os.dup(sys.stdout.fileno())
-    except (OSError, ValueError):  # it has no descriptor
+    except (OSError, ValueError):  # stdout has no descriptor
         descriptor = None
     if descriptor is None:
         yield sys.stdout
@@ -32,7 +32,7 @@ def kept_stdout() -> Iterator[TextIO]:
 
 def _pipe(stdout: TextIO) -> int | None:
     """Return the descriptor of stdout if it is a pipe that the event loop can watch."""
-    with suppress(OSError, ValueError):  # it has no descriptor
+    with suppress(OSError, ValueError):  # stdout has no descriptor
         descriptor = stdout.fileno()
         if sys.platform != "win32" and stat.S_ISFIFO(os.fstat(descriptor).st_mode):
             return descriptor
@@ -75,7 +75,8 @@ async def until_stdout_closes(stdout: TextIO | None = None) -> AsyncIterator[Non
 
     try:
         async with limit:
-            loop.add_reader(pipe, on_closed)  # the only event of the writing end is its error
+            # The writing end of a pipe counts as readable only once its reader has closed it.
+            loop.add_reader(pipe, on_closed)
             yield
     except TimeoutError:
         if not limit.expired():

@@ -62,7 +62,7 @@ def job_progress(title: str, read: Callable[[], Awaitable[Any]]) -> Iterator[Non
 
 async def _poll(read: Callable[[], Awaitable[Any]], bar: ProgressBar) -> None:
     while True:
-        with suppress(HolonError):  # the block that waits for the job reports it
+        with suppress(HolonError):  # the code that waits for the job reports the error
             bar.report(await read())
         await asyncio.sleep(POLL_S)
 
@@ -83,12 +83,12 @@ class ProgressBar:
         self.update(self._done + 1, self._total)
 
     def update(self, done: int, total: int | None) -> None:
-        """Take in how many steps are done, and how many there are, if that is known."""
+        """Set the number of finished steps, and the total if it is known."""
         self._done, self._total = done, total
         self.report(None if total is None else {"done": done, "total": total})
 
     def report(self, value: Any) -> None:
-        """Take in a value of `flows.set_progress`."""
+        """Set the progress to a value that a job has passed to `flows.set_progress`."""
         self._value = value
 
     def show(self) -> None:
@@ -109,18 +109,18 @@ class ProgressBar:
 
     def _line(self, console: Console, elapsed_s: float) -> RenderableType:
         """Return one line. The message comes last, and is cut off at the edge of the terminal."""
-        from rich.progress_bar import ProgressBar as Bar  # noqa: PLC0415 - as above
+        from rich.progress_bar import ProgressBar as Bar  # noqa: PLC0415
         from rich.text import Text  # noqa: PLC0415
 
-        shown = shown_progress(self._value)
+        progress = shown_progress(self._value)
         line = Text(f"{self._title} ", no_wrap=True, overflow="ellipsis")
-        if shown.fraction is not None or not shown.text:
-            total = None if shown.fraction is None else 1.0
+        if progress.fraction is not None or not progress.text:
+            total = None if progress.fraction is None else 1.0
             width = min(_BAR_WIDTH, console.width // 4)
-            for segment in console.render(Bar(total, shown.fraction or 0.0, width)):
+            for segment in console.render(Bar(total, progress.fraction or 0.0, width)):
                 line.append(segment.text, segment.style)
             line.pad_right(len(self._title) + 2 + width - len(line))
-        parts = (shown.amount, str(timedelta(seconds=int(elapsed_s))), printable(shown.text))
+        parts = (progress.amount, str(timedelta(seconds=int(elapsed_s))), printable(progress.text))
         line.append(" ".join(filter(None, parts)))
         line.truncate(console.width, overflow="ellipsis")
         return line

@@ -47,8 +47,10 @@ def report(error: BaseException, settings: Settings) -> int:
         for item in error.failed if isinstance(error, ItemsFailed) else ():
             reason = ": ".join(filter(None, (item["type"], item["message"])))
             note(f"item {item['index']} ({item['input']}): {reason}")
-        is_hidden = not settings.debug and code == ExitCode.FAILED and _remote_traceback(error)
-        advice = " (--debug shows the traceback)" if is_hidden else ""
+        hides_traceback = (
+            not settings.debug and code == ExitCode.FAILED and _remote_traceback(error)
+        )
+        advice = " (--debug shows the traceback)" if hides_traceback else ""
         cause = error.error if isinstance(error, FlowFailed) else error
         _write(f"error: {message}{advice}{see_manual(type(cause))}")
         if hint:
@@ -102,7 +104,7 @@ def _place_of(error: HolonError) -> str:
     task = failed_task_of(error)
     if task is None:
         return ""
-    from holon_actors.distributed.errors import PoisonTask  # noqa: PLC0415  # not for --help
+    from holon_actors.distributed.errors import PoisonTask  # noqa: PLC0415  # keeps startup fast
 
     return "" if isinstance(error, PoisonTask) else f" ({task})"
 
@@ -115,7 +117,7 @@ def _shorten(message: str) -> str:
 
 
 def _as_json(error: BaseException, message: str, code: int) -> str:
-    # `FlowFailed` only names the flow.
+    # Report the type of the flow's own error, as `FlowFailed` only adds the flow's name.
     cause = error.error if isinstance(error, FlowFailed) else error
     content: dict[str, object] = {
         "type": type(cause).__name__,
@@ -134,7 +136,7 @@ def _remote_traceback(error: BaseException) -> str:
     cause = error.error if isinstance(error, FlowFailed) else error
     if not hasattr(cause, "__notes__"):
         return ""
-    from holon_actors.actors.remote.error_codec import remote_traceback  # noqa: PLC0415  # slow
+    from holon_actors.actors.remote.error_codec import remote_traceback  # noqa: PLC0415  # keeps startup fast
 
     return remote_traceback(cause)
 

@@ -52,7 +52,7 @@ class RunFiles:
         """Return what has to be open during the run, and writes the trace at its end."""
         if self.trace is None:
             return nullcontext()
-        from holon_actors.viz import TraceRecorder  # noqa: PLC0415  # rarely wanted
+        from holon_actors.viz import TraceRecorder  # noqa: PLC0415  # keeps startup fast
 
         return TraceRecorder(engine.system, sample=1.0, file=self.trace)
 
@@ -60,7 +60,7 @@ class RunFiles:
         """Write the report of a run, if it is wanted. Raises `OutputRejected`."""
         if self.report is None:
             return
-        from holon_actors.viz import RunReport  # noqa: PLC0415  # rarely wanted
+        from holon_actors.viz import RunReport  # noqa: PLC0415  # keeps startup fast
 
         error = "" if isinstance(run, FinishedRun) else str(run)
         if isinstance(run, FlowFailed):

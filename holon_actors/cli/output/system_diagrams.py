@@ -1,4 +1,7 @@
-"""Looks at running systems, for `holon visualize`: each function returns a diagram and its data."""
+"""Asks a running system for what `holon visualize` draws: its actors, its mesh or a Raft group.
+
+Each function returns a `Picture`: the drawing, and the same facts as data for `--json`.
+"""
 
 from __future__ import annotations
 
@@ -19,25 +22,28 @@ from holon_actors.viz.drawing import Drawing
 from holon_actors.viz.system_drawing import draw_actors, draw_node, draw_raft
 
 _ACTORS_MAX = 1_000
-_PARENTS_MAX = 100  # each takes a request
+# The supervision strategy is shown for at most this many parents, as each takes a request.
+_PARENTS_MAX = 100
 
 Picture = tuple[Drawing, Any]
 
 
 def actors(words: tuple[str, ...], access: Access) -> Picture:
     """Return the supervision tree of a system."""
-    given = split_words(words)
-    no_more(given)
+    parsed = split_words(words)
+    no_more(parsed)
 
     async def look(system: Attached) -> Picture:
-        who: admin.Identity = await system.ask(admin.GetIdentity())
+        identity: admin.Identity = await system.ask(admin.GetIdentity())
         page: admin.ActorPage = await system.ask(admin.ListActors("/user", "path", 0, _ACTORS_MAX))
         check_complete(page, "the others are not drawn", is_limit_chosen=True)
         parents = [row.path for row in page.rows if row.children][:_PARENTS_MAX]
         strategies = {path: await _supervision(system, path) for path in parents}
-        return draw_actors(who.system, page.rows, strategies), [as_data(row) for row in page.rows]
+        return draw_actors(identity.system, page.rows, strategies), [
+            as_data(row) for row in page.rows
+        ]
 
-    return run_attached(given, access, look)
+    return run_attached(parsed, access, look)
 
 
 async def _supervision(system: Attached, path: str) -> str | None:
@@ -50,8 +56,8 @@ async def _supervision(system: Attached, path: str) -> str | None:
 
 def mesh(words: tuple[str, ...], access: Access) -> Picture:
     """Return the mesh as a node sees it."""
-    found = run_interruptible(describe(words[0], access))
-    return draw_node(found), found
+    description = run_interruptible(describe(words[0], access))
+    return draw_node(description), description
 
 
 def raft(words: tuple[str, ...], access: Access) -> Picture:

@@ -32,7 +32,7 @@ def table_text(
     """
     if not rows:
         return f"(no {of})"
-    # Here, because rich is slow to import, and most commands print no table.
+    # These are imported here because rich is slow to import, and most commands print no table.
     from rich.box import SIMPLE  # noqa: PLC0415
     from rich.console import Console  # noqa: PLC0415
     from rich.table import Table  # noqa: PLC0415
@@ -41,9 +41,9 @@ def table_text(
     names = list(dict.fromkeys(name for row in rows for name in row))
     table = Table(box=SIMPLE, title=title, title_justify="left", title_style="", pad_edge=False)
     for name in names:
-        right = all(_is_number(row.get(name)) for row in rows)
+        is_numeric = all(_is_number(row.get(name)) for row in rows)
         table.add_column(
-            Text(visible(name)), justify="right" if right else "left", no_wrap=name in whole
+            Text(visible(name)), justify="right" if is_numeric else "left", no_wrap=name in whole
         )
     for row in rows:
         table.add_row(*(Text(_cell(row.get(name))) for name in names))

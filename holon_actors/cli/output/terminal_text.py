@@ -30,7 +30,7 @@ def json_text(content: Any, indent: int | None) -> str:
         text.encode(getattr(sys.stdout, "encoding", None) or "utf-8")
     except UnicodeEncodeError:  # half a surrogate pair, or a stdout that is not UTF-8
         return escape_bytes(json.dumps(content, indent=indent))
-    return _CONTROLS.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
+    return _CONTROLS.sub(lambda match: f"\\u{ord(match[0]):04x}", text)
 
 
 def visible(text: str) -> str:

@@ -45,7 +45,7 @@ def render(
     """
     content = plain(value)
     if form == "table" or (form == "auto" and terminal_width and is_table(content)):
-        from holon_actors.cli.output.table import table_text  # noqa: PLC0415 - rich takes a while
+        from holon_actors.cli.output.table import table_text  # noqa: PLC0415  # keeps startup fast
 
         return table_text(rows_of(content), width=terminal_width)
     return json_text(with_marks(content) if keep_bytes else content, None if compact else 2)
@@ -88,12 +88,12 @@ def check_writable(output: str | None, option: str = "--output") -> None:
 def write_file(output: str, text: str, option: str = "--output") -> None:
     """Write a file that appears complete or not at all. Raises OutputRejected."""
     path = Path(output)
-    # Such as /dev/stdout or a named pipe, which cannot be replaced.
+    # A special file, such as /dev/stdout or a named pipe, cannot be replaced.
     if path.exists() and not path.is_file():
         _write_through(path, text, option)
         return
     try:
-        _replace(path.resolve(), text)  # resolved, so that a symbolic link stays one
+        _replace(path.resolve(), text)  # resolving keeps a symbolic link intact
     except OSError as error:
         raise OutputRejected(option, output, (error.strerror or str(error)).lower()) from error
 
@@ -121,6 +121,7 @@ def _mode_for(path: Path) -> int:
     """Return the file's mode, or the mode that `open` would give a new file."""
     if path.exists():
         return path.stat().st_mode & 0o777
+    # The only way to read the umask is to set it.
     mask = os.umask(0)
     os.umask(mask)
     return 0o666 & ~mask
@@ -136,7 +137,7 @@ def data_only_stdout() -> Iterator[None]:
 
 @contextlib.contextmanager
 def _redirected_descriptor() -> Iterator[None]:
-    """Do the same for child processes and C code, which write to the file descriptor."""
+    """Point stdout's descriptor at stderr, for child processes and C code."""
     try:
         saved = os.dup(STDOUT_FD)
     except OSError:  # stdout was closed by the caller: nothing to protect

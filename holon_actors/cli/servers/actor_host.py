@@ -1,5 +1,7 @@
-"""What `holon node` does for the actors of other nodes: it stays in their cluster, and moves them
-away when it drains.
+"""Lets `holon node` host actors that other nodes place on it.
+
+The node stays in the cluster of its *seeds*, the addresses of `--join`. When it drains, it lets the
+hosted actors restart on other hosts.
 """
 
 from __future__ import annotations
@@ -14,7 +16,7 @@ from holon_actors import mesh
 from holon_actors.actors import ActorSystem, ClusterUnreachable, NodeUnreachable
 from holon_actors.actors.remote.endpoints import endpoint_url
 
-_JOIN_BEATS = 3  # the timeout of a join
+_JOIN_BEATS = 3  # the timeout of a join, in heartbeats
 
 _logger = logging.getLogger("holon_actors")
 
@@ -73,20 +75,22 @@ async def in_cluster(system: ActorSystem, seeds: Sequence[str]) -> AsyncIterator
 
 
 async def _follow(system: ActorSystem, seed: str) -> None:
-    """Join a seed whenever it runs and is no member. The cluster brings back only a seed that has
-    called `join` itself, which a program that only waits for hosts has no reason to do. A system
-    with another name than the first one there has only got the seed's address.
+    """Join a seed whenever it is running but is not a member of this node's cluster.
+
+    After a restart, a seed only returns to the cluster by itself if it has called `join`, and a
+    program that just waits for hosts never does. A system with another name than the first one at
+    this address is not the seed, and is not joined.
     """
-    name, timeout_s = None, _JOIN_BEATS * system.heartbeat
+    seed_name, timeout_s = None, _JOIN_BEATS * system.heartbeat
     while True:
         with suppress(NodeUnreachable, ClusterUnreachable):
             peer = await system.connect(seed, timeout_s)
-            name = name or peer.name
+            seed_name = seed_name or peer.name
             is_member = any(
                 member.address == endpoint_url(peer.endpoint)
                 and member.incarnation >= peer.incarnation
                 for member in system.cluster.members
             )
-            if peer.name == name and not is_member:
+            if peer.name == seed_name and not is_member:
                 await system.cluster.join(seed, timeout_s)
         await asyncio.sleep(system.heartbeat)

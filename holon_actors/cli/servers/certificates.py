@@ -19,7 +19,7 @@ from holon_actors.errors import MissingExtra
 
 T = TypeVar("T")
 
-_NO_PASSWORD = ""  # else OpenSSL would ask at the terminal
+_NO_PASSWORD = ""  # with None, OpenSSL would ask for a password at the terminal
 
 _log = logging.getLogger("holon_actors")
 
@@ -64,17 +64,18 @@ class ServerCertificates:
     def grpc_credentials(self) -> Any:
         """Return credentials that follow the files."""
         try:
-            import grpc  # noqa: PLC0415  # an extra
+            import grpc  # noqa: PLC0415  # an optional dependency
         except ImportError as error:
             raise MissingExtra("grpc", "--grpc") from error
-        given: _Loaded | None = None
+        last_loaded: _Loaded | None = None
 
         def changed_configuration() -> Any:
-            nonlocal given
+            """Return the new configuration, or None if the files have not changed."""
+            nonlocal last_loaded
             loaded = self._files.current()
-            if loaded is given:
+            if loaded is last_loaded:
                 return None
-            given = loaded
+            last_loaded = loaded
             pairs = [(loaded.key, loaded.certificate)]
             return grpc.ssl_server_certificate_configuration(pairs, loaded.clients)
 
@@ -115,22 +116,22 @@ def _delegating(protocol: int, current: Callable[[], ssl.SSLContext]) -> ssl.SSL
 
 
 class _Files(Generic[T]):
-    """What `load` makes of some files. Raises `OSError`."""
+    """The result of `load(*paths)`, loaded again when a file changes. Raises `OSError`."""
 
     def __init__(self, load: Callable[..., T], *paths: str | None) -> None:
         self._load = load
-        # Not resolved, as a renewal may switch a link.
+        # Symbolic links are not resolved, because a renewal may point them to new files.
         self._paths = [str(Path(path).absolute()) if path else None for path in paths]
         self._lock = threading.Lock()  # gRPC has threads of its own
-        self._seen = self._versions()
+        self._last_versions = self._versions()
         self._loaded = load(*self._paths)
 
     def current(self) -> T:
         """Return the last valid result. The files may be replaced one after the other."""
         with self._lock:
             versions = self._versions()
-            if versions != self._seen:
-                self._seen = versions
+            if versions != self._last_versions:
+                self._last_versions = versions
                 self._reload()
             return self._loaded
 
@@ -142,7 +143,8 @@ class _Files(Generic[T]):
             text = "keeping the old TLS files, as the changed ones are not valid: %s: %s"
             _log.warning(text, names, error)
             return
-        if self._versions() == self._seen:  # else the next handshake loads them
+        # If the files changed again while they were read, the next handshake loads them.
+        if self._versions() == self._last_versions:
             self._loaded = loaded
             notice(f"loaded the changed TLS files: {names}")
 
@@ -152,7 +154,7 @@ class _Files(Generic[T]):
 
 def _version_of(path: Path) -> object:
     try:
-        found = path.stat()
+        status = path.stat()
     except OSError:
         return None
-    return found.st_ino, found.st_size, found.st_mtime_ns, found.st_ctime_ns
+    return status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns

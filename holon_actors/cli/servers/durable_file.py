@@ -1,4 +1,8 @@
-"""What a file gives to a `DurableEngine`."""
+"""Collects what a `DurableEngine` needs from the user's file: flows, schedules and entities.
+
+A file's own flows are registered with the engine. Flows that it only *imports* are a fallback: a
+worker runs their jobs while no engine has them registered.
+"""
 
 from __future__ import annotations
 
@@ -31,16 +35,16 @@ class DurableFile:
     flows: list[Flow[Any, Any]]
     schedules: list[Schedule]
     entities: list[type[Entity[Any]]]
-    resources: tuple[Resource[Any], ...] = ()  # with `autouse`
+    resources: tuple[Resource[Any], ...] = ()  # the resources that have `autouse`
     concurrency: int | None = None  # in place of the engine's default
-    imported: Sequence[Flow[Any, Any]] = ()  # they run while no engine has them registered
+    imported: Sequence[Flow[Any, Any]] = ()
 
     @classmethod
     def of(
         cls, target: str | None, flows: Sequence[Flow[Any, Any]], packages: Sequence[str] = ()
     ) -> DurableFile:
         """Return what a file has, given its flows. Raises FlowLoadError."""
-        jobs = [each for each in dict.fromkeys(flows) if is_durable(each) or _can_be_job(each)]
+        jobs = [flow for flow in dict.fromkeys(flows) if is_durable(flow) or _can_be_job(flow)]
         listed = [] if target is None else load_public(target).get("holon_jobs", [])
         are_flows = isinstance(listed, list | tuple) and all(isinstance(e, Flow) for e in listed)
         require("holon_jobs", listed, are_flows, "a list of flows")
@@ -51,14 +55,14 @@ class DurableFile:
 
     def with_imported(self, target: str | None, packages: Sequence[str]) -> DurableFile:
         """Add the flows that a worker's modules import or rename, unless a name is ambiguous."""
-        own = {each.meta.name for each in self.flows}
-        found: dict[tuple[str, str | None], list[Flow[Any, Any]]] = {}
-        for each in bound_flows(target, packages):
-            if each.meta.name not in own and _can_be_job(each):
-                found.setdefault((each.meta.name, each.meta.version), []).append(each)
+        own_names = {flow.meta.name for flow in self.flows}
+        by_name_and_version: dict[tuple[str, str | None], list[Flow[Any, Any]]] = {}
+        for flow in bound_flows(target, packages):
+            if flow.meta.name not in own_names and _can_be_job(flow):
+                by_name_and_version.setdefault((flow.meta.name, flow.meta.version), []).append(flow)
         imported = []
-        for (name, _), (first, *others) in found.items():
-            if all(is_same_flow(first, each) for each in others):
+        for (name, _), (first, *namesakes) in by_name_and_version.items():
+            if all(is_same_flow(first, flow) for flow in namesakes):
                 imported.append(first)
             else:
                 advice = "give each its own with flow(..., name=...)"
@@ -76,8 +80,8 @@ class DurableFile:
             resources=self.resources,
             **settings,
         )
-        for each in self.imported:
-            engine._registry.add_imported(each)
+        for flow in self.imported:
+            engine._registry.add_imported(flow)
         return engine
 
 

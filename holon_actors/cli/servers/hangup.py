@@ -1,4 +1,8 @@
-"""SIGHUP for a server without `--processes`, which it would otherwise kill at once."""
+"""Keeps SIGHUP from killing a server that has no `--processes`.
+
+The signal has two meanings. If the terminal has closed, the server shuts down gracefully. Otherwise
+an operator has probably asked for a reload, and the server says that it cannot do that.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +28,8 @@ class _Hangup:
     def __call__(self, number: int, frame: FrameType | None) -> None:
         if all(map(os.isatty, self._terminals)):
             notice(_NOTICE)
-        elif not self._is_stopping:  # both the kernel and the shell send one
+        elif not self._is_stopping:
+            # Both the kernel and the shell send SIGHUP, and a second SIGTERM would skip the drain.
             self._is_stopping = True
             signal.raise_signal(signal.SIGTERM)
 
@@ -37,15 +42,15 @@ def surviving_hangups() -> Iterator[None]:
     if threading.current_thread() is not threading.main_thread():
         yield
         return
-    before = signal.getsignal(signal.SIGHUP)
-    if before == signal.SIG_DFL:
+    previous_handler = signal.getsignal(signal.SIGHUP)
+    if previous_handler == signal.SIG_DFL:
         signal.signal(signal.SIGHUP, _Hangup())
     signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGHUP})
     try:
         yield
     finally:
-        if before is not None:
-            signal.signal(signal.SIGHUP, before)
+        if previous_handler is not None:
+            signal.signal(signal.SIGHUP, previous_handler)
 
 
 def hold_hangups() -> None:

@@ -1,9 +1,12 @@
-"""Finds blocked processes of `holon serve --processes`: what each reports, and what its supervisor
-decides from that.
+"""Lets the supervisor of `--processes` detect a process whose event loop is blocked.
 
-It writes lines to a pipe: `alive` while its event loop makes progress, and `closing` after its
-drain. Its lease keeper writes a line after each renewal, also while the process cannot run any
-Python code.
+A supervised process writes lines to a pipe: a *heartbeat* (`alive`) while its event loop makes
+progress, and `closing` after its drain. A process that runs durable jobs also reports each renewal
+of its *lease*, which keeps other engines from taking over those jobs. Renewals go on even while the
+process cannot run any Python code.
+
+In the supervisor, `process_watch.py` reads the pipe and feeds a `ProcessWatchdog`, which decides
+whether to kill the process.
 """
 
 from __future__ import annotations
@@ -24,45 +27,46 @@ from holon_actors.interprocess.watchdog_pipe import (
     watchdog_pipe,
 )
 
-CHECK_S = 0.5  # between two checks, and between two heartbeats
-CLOSE_S = 40.0  # beyond the drain, for resources to close
+CHECK_S = 0.5  # the interval of checks and of heartbeats
+CLOSE_S = 40.0  # the time that a process gets after its drain, to close its resources
 # A longer gap between two checks counts as this much: the supervisor was suspended, and probably
 # the process too.
 _GAP_MAX_S = 2 * CHECK_S
-_BLOCKED_S = 5.0  # without a heartbeat, after which the health checks report a process
+# The health checks report a process that has sent no heartbeat for this long.
+_BLOCKED_S = 5.0
 
-# The descriptors of the pipes for reports and for stacks. Apart from `process_link.VARIABLE`, as a
-# reload may start the processes of another version.
+# Holds the descriptors of the pipes for reports and for stacks. It is separate from
+# `process_link.VARIABLE`, because a reload may start processes of another version of Holon.
 VARIABLE = "HOLON_WATCHED_PROCESS"
 # The signals that ask for stacks. Applications are more likely to use SIGUSR1 and SIGUSR2.
 LOOP_STACK: int = signal.SIGRTMAX - 2 if hasattr(signal, "SIGRTMAX") else signal.SIGUSR1
 ALL_STACKS: int = signal.SIGRTMAX - 1 if hasattr(signal, "SIGRTMAX") else signal.SIGUSR2
 
 
-# Decides which processes of `holon serve --processes` are blocked, and when they are killed.
-#
-# It does no I/O, and gets the time as an argument. `process_watch.py` feeds it.
+# --- the supervisor's side: decisions without I/O, with the time as an argument ---
 
 
 class Verdict(Enum):
     """What the supervisor does with a process."""
 
     KEEP = auto()
-    SPARE = auto()  # it is blocked for too long, but its lease is renewed
+    SPARE = auto()  # the process is blocked for too long, but still holds its lease
     KILL_BLOCKED = auto()
-    KILL_OVERDUE = auto()  # it should have exited
+    KILL_OVERDUE = auto()  # the process should have exited by now
 
 
 @dataclass(kw_only=True)
 class ProcessWatchdog:
     """The state of one process. The `note_` methods take what has arrived since the last check."""
 
-    timeout_s: float  # without a heartbeat, after which the process is killed
-    silent_s: float = 0.0  # since the last heartbeat
+    timeout_s: float  # the process is killed after this long without a heartbeat
+    silent_s: float = 0.0  # the time since the last heartbeat
     _checked_at: float | None = None
-    _expects_heartbeats: bool = False  # not while it starts or closes, which may block the loop
+    # No heartbeats are expected while the process starts or closes, which may block its loop.
+    _expects_heartbeats: bool = False
     _lease_left_s: float = 0.0
-    _renewed_for_s: float = 0.0  # without a heartbeat, after which no lease is renewed
+    # The lease is no longer renewed after this long without a heartbeat.
+    _renewed_for_s: float = 0.0
     _exit_left_s: float | None = None
     _is_exit_final: bool = False
 
@@ -82,7 +86,7 @@ class ProcessWatchdog:
         self.silent_s = 0.0
 
     def note_lease(self, lease_s: float, renewed_for_s: float) -> None:
-        """Note the renewal of a lease, which is repeated for so long if the process is blocked."""
+        """Note a renewal of the lease. A blocked process renews it for `renewed_for_s` more."""
         self._renewed_for_s = renewed_for_s
         self._lease_left_s = max(self._lease_left_s, lease_s + CHECK_S)
 
@@ -151,6 +155,7 @@ def heartbeats() -> Iterator[None]:
 
 
 def _beat(loop: asyncio.AbstractEventLoop, stopped: threading.Event) -> None:
+    """Send a heartbeat at each interval in which the loop has turned or switched tasks."""
     has_turned = threading.Event()
     loop.call_soon_threadsafe(has_turned.set)
     last_task = id(None)

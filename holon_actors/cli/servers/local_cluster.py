@@ -31,13 +31,15 @@ from holon_actors.cli.options.dashboard import DashboardOptions
 
 _POLL_S = 0.05
 _STDERR = 2
-_KILLED_S = 10.0
+_KILLED_S = 10.0  # how long to wait for a worker to exit, or for a killed process to vanish
 _NAME = re.compile(r"[A-Za-z0-9][\w.-]*")
 _TOKENS = VARIABLES["--tokens"]
 _CLUSTERS = "clusters"
 _STATE = "cluster.json"
-_ANNOUNCEMENT = re.compile(r'\{"(worker|address)": .*\}\n')  # a flow file may print, too
-_NO_DRAIN_LIMIT = ("--drain-timeout", "3650d")  # `stop` has its own limit, `restart` wants none
+# The line that a process prints once it has started. A flow file may print other lines.
+_ANNOUNCEMENT = re.compile(r'\{"(worker|address)": .*\}\n')
+# `stop` enforces its own limit on a drain, and `restart` lets old workers take any time.
+_NO_DRAIN_LIMIT = ("--drain-timeout", "3650d")
 _RETIRED_S = 3.0  # how long `restart` waits for the old workers, which exit by themselves
 
 
@@ -47,9 +49,9 @@ class ClusterProcess:
 
     name: str  # "coordinator", or "worker-1" and so on
     pid: int
-    began_at: float  # as the operating system has it
-    log: Path | None = None  # its stderr
-    is_draining: bool = False  # it has got its signal, and a second one would kill it
+    began_at: float  # the start time, as the operating system reports it
+    log: Path | None = None  # the file that is its stderr
+    is_draining: bool = False  # it has had SIGTERM, and a second signal would kill it
 
     @property
     def lives(self) -> bool:
@@ -71,14 +73,14 @@ class ClusterProcess:
         return any(file.fd == _STDERR and file.path == path for file in process.open_files())
 
     def end(self, *, kill: bool = False) -> None:
-        """Ask the process to end, or end it."""
+        """Send SIGTERM, unless the process is draining already. With `kill`, send SIGKILL."""
         process = self._process()
         if process is None or (self.is_draining and not kill):
             return
         try:
             process.kill() if kill else process.terminate()
         except psutil.NoSuchProcess:
-            pass  # it has ended by itself
+            pass  # the process has ended by itself
 
 
 @dataclass(frozen=True)
@@ -101,14 +103,14 @@ class LocalCluster:
     """A coordinator and its workers on this machine."""
 
     def __init__(self, name: str) -> None:
-        """Raises `ClusterNotFound` for a name that is none, and `RuntimeFolderRefused`."""
+        """Raises `ClusterNotFound` for an invalid name, and `RuntimeFolderRefused`."""
         if not _NAME.fullmatch(name):
             raise ClusterNotFound(f"{name!r} is not a valid cluster name: use letters and digits")
         self.name = name
         self.folder = runtime_folder(create=True) / _CLUSTERS / name
         self.address = ""
-        self.dashboard = ""  # its URL, if the coordinator serves one
-        self.members: list[ClusterProcess] = []
+        self.dashboard = ""  # the URL of the dashboard, if the coordinator serves one
+        self.members: list[ClusterProcess] = []  # the coordinator comes first
         self._launch: _Launch | None = None  # None in a file of version 0.1
 
     @classmethod
@@ -123,35 +125,36 @@ class LocalCluster:
         raise ClusterNotFound(f"no cluster {name!r} on this machine: see holon cluster up")
 
     def _read(self) -> bool:
+        """Load the cluster's state file. Returns False if it is missing or unreadable."""
         try:
-            found = json.loads((self.folder / _STATE).read_text())
+            state = json.loads((self.folder / _STATE).read_text())
         except (OSError, ValueError):
             return False
-        self.address, self.dashboard = found["address"], found.get("dashboard", "")
-        self._launch = found.get("launch") and _Launch(**found["launch"])
-        draining = found.get("draining", ())
+        self.address, self.dashboard = state["address"], state.get("dashboard", "")
+        self._launch = state.get("launch") and _Launch(**state["launch"])
+        draining = state.get("draining", ())
         members = (
             ClusterProcess(
                 **each, log=self._log_of(each["name"]), is_draining=each["name"] in draining
             )
-            for each in found["members"]
+            for each in state["members"]
         )
         self.members = [each for each in members if not each.is_draining or each.lives]
         return True
 
     def _write(self) -> None:
-        found = {
+        state = {
             "address": self.address,
             "dashboard": self.dashboard,
             "members": [
-                {"name": each.name, "pid": each.pid, "began_at": each.began_at}
-                for each in self.members
+                {"name": member.name, "pid": member.pid, "began_at": member.began_at}
+                for member in self.members
             ],
-            "draining": [each.name for each in self.members if each.is_draining],
+            "draining": [member.name for member in self.members if member.is_draining],
             "launch": self._launch and asdict(self._launch),
         }
         draft = self.folder / f"{_STATE}.tmp"
-        draft.write_text(json.dumps(found))
+        draft.write_text(json.dumps(state))
         draft.replace(self.folder / _STATE)
 
     def _log_of(self, name: str) -> Path:
@@ -182,43 +185,52 @@ class LocalCluster:
             if self._read() and any(member.lives for member in self.members):
                 text = f"cluster {self.name!r} is already running at {self.address}"
                 raise ClusterNotStarted(f"{text}: stop it with holon cluster down")
-            own: dict[str, str] = {}
+            coordinator_only: dict[str, str] = {}
             if dashboard is not None:
                 dashboard.check()
                 coordinator = [*coordinator, f"--dashboard={dashboard.port}"]
-                if dashboard.tokens:  # other users can read a command line
+                # The tokens go into the environment, because other users can read a command line.
+                if dashboard.tokens:
                     coordinator.append("--control")
-                    own[_TOKENS] = ",".join(dashboard.tokens)
+                    coordinator_only[_TOKENS] = ",".join(dashboard.tokens)
             shutil.rmtree(self.folder, ignore_errors=True)
             self.folder.mkdir(mode=0o700)
             self.members = []
             self._launch = _Launch(sys.executable, str(Path.cwd()), list(worker), workers)
-            ours = frozenset(VARIABLES.values())  # for servers that are started by hand
-            environment = {key: value for key, value in os.environ.items() if key not in ours}
+            # Variables such as HOLON_BIND are meant for servers that are started by hand.
+            option_variables = frozenset(VARIABLES.values())
+            environment = {
+                key: value for key, value in os.environ.items() if key not in option_variables
+            }
             if dashboard is not None:
-                environment["HOLON_ATTACH"] = "1"  # so that it shows the workers, too
-            until = time.monotonic() + timeout_s
+                environment["HOLON_ATTACH"] = "1"  # lets the dashboard show the workers, too
+            deadline = time.monotonic() + timeout_s
             try:
-                self._spawn("coordinator", ["coordinator", *coordinator], environment | own)
-                said = self._wait_for_start(self.members[0], until)
-                self.address, self.dashboard = said["address"], said.get("dashboard", "")
-                self._start_workers(environment, until)
+                self._spawn(
+                    "coordinator", ["coordinator", *coordinator], environment | coordinator_only
+                )
+                announcement = self._wait_for_start(self.members[0], deadline)
+                self.address, self.dashboard = (
+                    announcement["address"],
+                    announcement.get("dashboard", ""),
+                )
+                self._start_workers(environment, deadline)
             except BaseException:
                 self._stop(0.0)
                 raise
 
-    def _start_workers(self, environment: Mapping[str, str], until: float) -> None:
-        """Add a full set of workers, with names that none has had."""
+    def _start_workers(self, environment: Mapping[str, str], deadline: float) -> None:
+        """Add a full set of workers, with numbers that no earlier worker has had."""
         assert self._launch is not None
-        before = len(self.members)
+        old_count = len(self.members)
         numbers = (int(log.stem.partition("-")[2]) for log in self.folder.glob("worker-*[0-9].log"))
         first = max(numbers, default=0) + 1
         for number in range(first, first + self._launch.workers):
             name = f"worker-{number}"
             to_join = ("--join", self.address, "--name", name)
             self._spawn(name, ["worker", *self._launch.arguments, *to_join], environment)
-        for member in self.members[before:]:
-            self._wait_for_start(member, until)
+        for member in self.members[old_count:]:
+            self._wait_for_start(member, deadline)
 
     def _spawn(self, name: str, args: Sequence[str], environment: Mapping[str, str]) -> None:
         assert self._launch is not None
@@ -227,7 +239,7 @@ class LocalCluster:
             self._log_of(name).open("wb") as log,
         ):
             try:
-                process = subprocess.Popen(  # noqa: S603  # this command itself
+                process = subprocess.Popen(  # noqa: S603  # runs `holon` itself
                     [
                         self._launch.python,
                         "-m",
@@ -246,22 +258,25 @@ class LocalCluster:
             except OSError as error:
                 raise ClusterNotStarted(f"{name} failed to start: {error}") from error
         began_at = psutil.Process(process.pid).create_time()
-        process.returncode = 0  # it outlives this command, and nothing waits for it
+        # The process outlives this command. A return code keeps `Popen` from warning about that.
+        process.returncode = 0
         self.members.append(ClusterProcess(name, process.pid, began_at, self._log_of(name)))
         self._write()
 
-    def _wait_for_start(self, member: ClusterProcess, until: float) -> dict[str, Any]:
+    def _wait_for_start(self, member: ClusterProcess, deadline: float) -> dict[str, Any]:
         """Return what a process prints once it has started. Raises `ClusterNotStarted`."""
         output = self.folder / f"{member.name}.out"
         while True:
-            lived = member.lives
-            found = _ANNOUNCEMENT.search(output.read_text(errors="replace"))
-            if found:
-                said: dict[str, Any] = json.loads(found[0])
-                return said
-            if not lived:
+            # Check this before reading, so that the last output of a process that has ended is not
+            # missed.
+            was_alive = member.lives
+            match = _ANNOUNCEMENT.search(output.read_text(errors="replace"))
+            if match:
+                announcement: dict[str, Any] = json.loads(match[0])
+                return announcement
+            if not was_alive:
                 raise ClusterNotStarted(f"{member.name} failed to start: {self._why(member)}")
-            if time.monotonic() > until:
+            if time.monotonic() > deadline:
                 raise ClusterNotStarted(f"{member.name} did not start before the timeout")
             time.sleep(_POLL_S)
 
@@ -283,20 +298,23 @@ class LocalCluster:
         with self._locked():
             environment = self._environment()
             self._launch = self._launch or self._launch_of_running()
-            before = len(self.members)
+            old_count = len(self.members)
             try:
                 self._start_workers(environment, time.monotonic() + timeout_s)
             except BaseException as error:
-                self._retire(self.members[before:])  # some may have started, and have tasks
+                self._retire(self.members[old_count:])  # some may have started, and have tasks
                 if isinstance(error, ClusterNotStarted):
                     raise ClusterNotStarted(f"{error}; the old workers keep running") from error
                 raise
-            started = self.members[before:]
-            self._retire(self.members[1:before])
+            started = self.members[old_count:]
+            self._retire(self.members[1:old_count])
             return started
 
     def _environment(self) -> dict[str, str]:
-        """Return the environment of `up`. It may have secrets, so only the coordinator keeps it."""
+        """Return the environment of `holon cluster up`, as read from the running coordinator.
+
+        It may contain secrets, so it is not written to the state file.
+        """
         process = self.members[0]._process() if self._read() and self.members else None
         if process is None:
             text = f"the coordinator of cluster {self.name!r} is not running"
@@ -316,10 +334,12 @@ class LocalCluster:
         for worker in workers:
             worker.end()
         self.members = [
-            replace(each, is_draining=True) if each in workers else each for each in self.members
+            replace(member, is_draining=True) if member in workers else member
+            for member in self.members
         ]
         self._write()
-        _wait_ended([each for each in workers if not each.is_draining], _RETIRED_S)
+        _wait_ended([member for member in workers if not member.is_draining], _RETIRED_S)
+        # Reading the state drops the draining workers that have exited.
         self._read()
         self._write()
 
@@ -344,18 +364,18 @@ class LocalCluster:
 
 def _ended(members: Iterable[ClusterProcess], timeout_s: float) -> Iterator[ClusterProcess]:
     """End processes, and yield those that had to be killed."""
-    left = [member for member in members if member.lives]
-    for member in left:
+    running = [member for member in members if member.lives]
+    for member in running:
         member.end()
-    _wait_ended(left, timeout_s)
-    for member in left:
+    _wait_ended(running, timeout_s)
+    for member in running:
         if member.lives:
             member.end(kill=True)
             yield member
-    _wait_ended(left, _KILLED_S)
+    _wait_ended(running, _KILLED_S)
 
 
 def _wait_ended(members: list[ClusterProcess], timeout_s: float) -> None:
-    until = time.monotonic() + timeout_s
-    while any(member.lives for member in members) and time.monotonic() < until:
+    deadline = time.monotonic() + timeout_s
+    while any(member.lives for member in members) and time.monotonic() < deadline:
         time.sleep(_POLL_S)

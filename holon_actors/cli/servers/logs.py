@@ -40,8 +40,8 @@ _LIBRARY = "holon_actors"
 
 def _on_option(context: click.Context, parameter: click.Parameter, value: str) -> str:
     """Start the log once both options are known."""
-    given = {**context.params, parameter.name: value}
-    level, log_format = given.get("log_level"), given.get("log_format")
+    values = {**context.params, parameter.name: value}
+    level, log_format = values.get("log_level"), values.get("log_format")
     if level in LEVELS and isinstance(log_format, str) and not context.resilient_parsing:
         context.find_root().with_resource(_logging(level, log_format))
         context.ensure_object(Settings).json_log = log_format == "json"
@@ -86,7 +86,7 @@ def server_logging(options: ServingOptions) -> Iterator[None]:
     """Log during the block, unless the options of the command have started the log already."""
     with _logging(options.log_level, options.log_format) as handler, ExitStack() as stack:
         root = logging.root
-        is_unconfigured = not root.handlers and root.level == handler.wanted
+        is_unconfigured = not root.handlers and root.level == handler.min_level
         if options.captures_info and is_unconfigured and root.level > logging.INFO:
             stack.enter_context(_level(root, logging.INFO))
             stack.enter_context(replaced(handler, "hides_info", True))
@@ -94,16 +94,19 @@ def server_logging(options: ServingOptions) -> Iterator[None]:
 
 
 class _Stderr(FallbackHandler):
-    """Holon's own log. `wanted` is the level of `--log-level`."""
+    """The handler that writes to stderr. `min_level` is the level of `--log-level`."""
 
-    def __init__(self, wanted: int, log_format: str) -> None:
+    def __init__(self, min_level: int, log_format: str) -> None:
         super().__init__()
-        self.wanted = wanted
-        self.hides_info = False  # the root logger's level is lower only for the logs of jobs
+        self.min_level = min_level
+        # This is true if the root logger's level was lowered only to capture the logs of jobs.
+        self.hides_info = False
         self.setFormatter(JsonLines() if log_format == "json" else TextLines())
 
     def filter(self, record: logging.LogRecord) -> bool:
-        return not self.hides_info or record.levelno >= self.wanted or _has_own_level(record.name)
+        return (
+            not self.hides_info or record.levelno >= self.min_level or _has_own_level(record.name)
+        )
 
 
 def _installed() -> _Stderr | None:
@@ -113,22 +116,28 @@ def _installed() -> _Stderr | None:
 
 @contextmanager
 def _logging(level: str, log_format: str) -> Iterator[_Stderr]:
+    """Install the handler during the block, unless it is installed already.
+
+    It is attached to a logger above the root logger, so the application's own setup of the root
+    logger neither sees nor removes it.
+    """
     if (handler := _installed()) is not None:
         yield handler
         return
-    from logging import config  # noqa: PLC0415  # not for --help
+    from logging import config  # noqa: PLC0415  # keeps startup fast
 
-    root, wanted = logging.root, logging.getLevelNamesMapping()[level.upper()]
-    handler = _Stderr(wanted, log_format)
-    top = root.parent or logging.Logger("above the root logger")  # noqa: LOG001  # not a child
+    root, min_level = logging.root, logging.getLevelNamesMapping()[level.upper()]
+    handler = _Stderr(min_level, log_format)
+    top = root.parent or logging.Logger("above the root logger")  # noqa: LOG001  # must be outside the tree
     with ExitStack() as stack:
         stack.enter_context(replaced(root, "parent", top))
         top.addHandler(handler)
         stack.callback(top.removeHandler, handler)
         if not root.handlers:
-            stack.enter_context(_level(root, wanted))
-        if wanted < logging.WARNING:  # also if the application sets the root logger's level
-            stack.enter_context(_level(logging.getLogger(_LIBRARY), wanted))
+            stack.enter_context(_level(root, min_level))
+        # Holon's logger gets the level too, in case the application sets that of the root logger.
+        if min_level < logging.WARNING:
+            stack.enter_context(_level(logging.getLogger(_LIBRARY), min_level))
         basic = partial(configure_if_asked, logging.basicConfig)
         stack.enter_context(replaced(logging, "basicConfig", basic))
         for name in ("dictConfig", "fileConfig"):
@@ -140,12 +149,12 @@ def _logging(level: str, log_format: str) -> Iterator[_Stderr]:
 
 @contextmanager
 def _level(logger: logging.Logger, level: int) -> Iterator[None]:
-    before = logger.level
+    previous_level = logger.level
     logger.setLevel(level)
     try:
         yield
     finally:
-        logger.setLevel(before)
+        logger.setLevel(previous_level)
 
 
 def _has_own_level(name: str) -> bool:
@@ -159,6 +168,8 @@ def _has_own_level(name: str) -> bool:
 
 
 def _keeping_loggers(configure: Callable[..., None]) -> Callable[..., None]:
+    """Wrap `dictConfig` or `fileConfig`, which would disable Holon's existing loggers."""
+
     @wraps(configure)
     def configured(*args: Any, **settings: Any) -> None:
         try:
@@ -171,7 +182,10 @@ def _keeping_loggers(configure: Callable[..., None]) -> Callable[..., None]:
 
 @contextmanager
 def _readable_errors() -> Iterator[None]:
-    """Change the exceptions of records where these are made, so that any handler gets them so."""
+    """Remove secrets and Holon's own frames from the exceptions of log records.
+
+    This is done in the record factory, so that it applies to every handler.
+    """
     inner = logging.getLogRecordFactory()
 
     def make(*args: Any, **fields: Any) -> logging.LogRecord:

@@ -2,6 +2,9 @@
 
 These are the systems of this process, the processes of `holon serve --processes`, and the workers
 of a coordinator that can be attached to.
+
+The dashboard reads a system through a *source*, an object with an `ask` method for admin requests.
+Processes and workers come and go, so a task keeps the dictionary of sources up to date.
 """
 
 from __future__ import annotations
@@ -29,7 +32,7 @@ from holon_actors.storage.addresses import store_at
 from holon_actors.viz.dashboard import Dashboard
 from holon_actors.viz.dashboard.routes import OwnSystem, RequestRefused, Source
 
-_LOOK_S = 0.5
+_UPDATE_S = 0.5
 _TIMEOUT_S = 5.0
 _WORKERS_MAX = 128
 
@@ -37,9 +40,9 @@ _WORKERS_MAX = 128
 @asynccontextmanager
 async def own_dashboard(server: Server, options: DashboardOptions) -> AsyncIterator[str]:
     """Serve the dashboard of a server that has started, during the block. Yields its URL."""
-    own = sources_of(server.systems)
-    sources = dict(own)
-    _update(sources, own, server)
+    local_sources = sources_of(server.systems)
+    sources = dict(local_sources)
+    _update(sources, local_sources, server)
     async with AsyncExitStack() as stack:
         store = None if options.store is None else store_at(options.store)
         if store is not None and store is not options.store:
@@ -47,7 +50,7 @@ async def own_dashboard(server: Server, options: DashboardOptions) -> AsyncItera
         dashboard = Dashboard(sources, store=store, port=options.port, tokens=options.tokens)
         await stack.enter_async_context(dashboard)
         if isinstance(server, ProcessGroup | Coordinator):
-            following = asyncio.create_task(_follow(sources, own, server))
+            following = asyncio.create_task(_follow(sources, local_sources, server))
             stack.push_async_callback(asyncio.wait, [following])
             stack.callback(following.cancel)
         yield dashboard.address
@@ -55,45 +58,49 @@ async def own_dashboard(server: Server, options: DashboardOptions) -> AsyncItera
 
 def sources_of(systems: Iterable[ActorSystem]) -> dict[str, Source]:
     """Return the systems of this process that can be attached to, each under its own name."""
-    found: dict[str, Source] = {}
+    by_name: dict[str, Source] = {}
     for number, system in enumerate(systems, 1):
         if system.attach is not False:
-            name = f"{system.name} ({number})" if system.name in found else system.name
-            found[name] = OwnSystem(system)
-    return found
+            name = f"{system.name} ({number})" if system.name in by_name else system.name
+            by_name[name] = OwnSystem(system)
+    return by_name
 
 
-async def _follow(sources: dict[str, Source], own: dict[str, Source], server: Server) -> None:
+async def _follow(
+    sources: dict[str, Source], local_sources: dict[str, Source], server: Server
+) -> None:
     while True:
-        await asyncio.sleep(_LOOK_S)
-        _update(sources, own, server)
+        await asyncio.sleep(_UPDATE_S)
+        _update(sources, local_sources, server)
 
 
-def _update(sources: dict[str, Source], own: dict[str, Source], server: Server) -> None:
+def _update(sources: dict[str, Source], local_sources: dict[str, Source], server: Server) -> None:
     """Add and remove the sources of other processes. One that has not changed stays the same
     object.
     """
-    wanted = dict(own)
+    current = dict(local_sources)
     if isinstance(server, ProcessGroup):
-        wanted |= _of_processes(server)
+        current |= _of_processes(server)
     elif isinstance(server, Coordinator):
         for name, worker in islice(server._attachable_workers().items(), _WORKERS_MAX):
-            wanted[f"{name} (worker)" if name in own else name] = _Worker(server.system, worker)
-    kept = {
-        name: sources[name] if sources.get(name) == new else new for name, new in wanted.items()
+            current[f"{name} (worker)" if name in local_sources else name] = _Worker(
+                server.system, worker
+            )
+    updated = {
+        name: sources[name] if sources.get(name) == new else new for name, new in current.items()
     }
-    if kept != sources:
+    if updated != sources:
         sources.clear()
-        sources.update(kept)
+        sources.update(updated)
 
 
 def _of_processes(group: ProcessGroup) -> dict[str, Source]:
-    found: dict[str, Source] = {}
+    by_name: dict[str, Source] = {}
     for number, (link, systems) in group.links.items():
         for system in systems:
             name = f"process {number}" if len(systems) == 1 else f"process {number}: {system}"
-            found[name] = _Process(name, link, system)
-    return found
+            by_name[name] = _Process(name, link, system)
+    return by_name
 
 
 @dataclass(frozen=True)

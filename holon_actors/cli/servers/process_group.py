@@ -1,7 +1,12 @@
 """`--processes N`: starts, replaces and reloads the processes of `holon serve` or `holon worker`.
 
-This process loads no flow. It has what the others share: the ports, the idempotency keys and the
-sums of the metrics. Each of them runs the same command line (see `served_process.py`).
+This process, the *supervisor*, loads no flow. It holds what the others share: the ports, the
+idempotency keys and the sums of the metrics. Each of them, a *member*, runs the same command line
+(see `served_process.py`).
+
+There are N *slots*, and the member in a slot takes calls. A reload starts a new member for one slot
+after another. Each member has two sockets to the supervisor: a *link* for requests, and a *channel*
+over which it gets HTTP connections. Closing the channel tells the member to retire.
 """
 
 from __future__ import annotations
@@ -46,41 +51,46 @@ Address = tuple[str, int]
 _BACKLOG = 2048
 _ACCEPTS_MAX = 128  # in one turn of the event loop
 _RETRY_S = 0.05
-_BLOCKED_S = 0.5
+_BLOCKED_S = 0.5  # a process that leaves a connection unread for this long counts as blocked
 
 _HOLON = sys.executable, "-m", "holon_actors.cli"
 _METRICS_WAIT_S = 0.5  # a process that is busy for longer counts with its last readings
-_METRICS_EVERY_S = 5.0  # so much of its counts is lost if a process is killed
+_METRICS_EVERY_S = 5.0  # a killed process loses at most this much of its counts
 _RESTART_S, _RESTART_MAX_S = 0.1, 10.0
 _STABLE_S = 10.0  # a process that dies later is replaced without a delay
 
 _log = logging.getLogger("holon_actors")
 
 
-# The ports of `holon serve --processes`, which stay open while processes come and go.
+# --- the ports, which stay open while processes come and go ---
 
 
 def bound(address: Address, *, shared: bool = False) -> socket.socket:
-    """Return a socket with an address. Raises `EndpointInUse`."""
+    """Return a socket that is bound to `address`. Raises `EndpointInUse`."""
     host, port = address
-    made = None
+    sock = None
     try:
-        found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
-        family, kind, *_, where = min(found, key=lambda each: each[0])  # IPv4 first
-        made = socket.socket(family, kind)
-        made.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        candidates = socket.getaddrinfo(
+            host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
+        )
+        family, kind, *_, socket_address = min(
+            candidates, key=lambda candidate: candidate[0]
+        )  # prefers IPv4
+        sock = socket.socket(family, kind)
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         if shared:
-            made.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
-        made.bind(where)
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
+        sock.bind(socket_address)
     except OSError as error:
-        if made is not None:
-            made.close()
+        if sock is not None:
+            sock.close()
         raise EndpointInUse(f"{host}:{port}", str(error.strerror)) from error
-    return made
+    return sock
 
 
 def reserved(address: Address) -> socket.socket:
     """Return a socket that keeps a free port for gRPC servers, which each listen by themselves."""
+    # Binding without SO_REUSEPORT first proves that no other server has the port.
     with bound(address) as alone:
         port = alone.getsockname()[1]
     return bound((address[0], port), shared=True)
@@ -99,8 +109,10 @@ class Distributor:
         self._listener = listener
         self._loop = asyncio.get_running_loop()
         self._channels: deque[socket.socket] = deque()
-        self._empty_at: dict[socket.socket, float] = {}  # when each had last been read to its end
-        self._held: socket.socket | None = None  # no process has had capacity for it
+        # For each channel, the last time at which it had no unread connections.
+        self._empty_at: dict[socket.socket, float] = {}
+        # An accepted connection that no process could take yet.
+        self._held: socket.socket | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._loop.add_reader(listener, self._accept)
 
@@ -110,7 +122,7 @@ class Distributor:
         self._channels.append(channel)
 
     def remove(self, channel: socket.socket) -> None:
-        """Pass it no more."""
+        """Stop passing connections to a channel."""
         if channel in self._channels:
             self._channels.remove(channel)
             self._empty_at.pop(channel, None)
@@ -133,7 +145,7 @@ class Distributor:
                 if error.errno in (errno.EMFILE, errno.ENFILE):
                     _log.warning("no connection can be accepted: %s", error.strerror)
             if self._held is None or not self._pass_on(self._held):
-                # The others wait in the backlog meanwhile.
+                # Pause accepting. Further connections wait in the listener's backlog meanwhile.
                 self._loop.remove_reader(self._listener)
                 self._timer = self._loop.call_later(_RETRY_S, self._resume)
                 return
@@ -145,6 +157,10 @@ class Distributor:
         self._accept()
 
     def _pass_on(self, connection: socket.socket) -> bool:
+        """Send a connection to the next process, preferably one that is not blocked.
+
+        Returns False if no process could take it.
+        """
         for even_if_blocked in (False, True):
             for _ in range(len(self._channels)):
                 self._channels.rotate(-1)
@@ -167,14 +183,15 @@ class Distributor:
         return now - self._empty_at.setdefault(channel, now) > _BLOCKED_S
 
 
-# The directory in which `holon serve --processes` starts its processes.
-#
-# A deploy may switch a link, such as `/srv/current`, to the directory of a new release. The kernel
-# knows only the directory that the link has led to, but a shell leaves the link in `PWD`.
+# --- the working directory of new processes ---
 
 
 def linked_directory() -> str | None:
-    """Return the path of the working directory, if it was reached through a link."""
+    """Return the path of the working directory, if it was reached through a symbolic link.
+
+    A deploy may switch a link, such as `/srv/current`, to a new release, in which new processes
+    should start. The kernel knows only the old target, but a shell leaves the link in `PWD`.
+    """
     path = Path(os.environ.get("PWD", ""))
     with suppress(OSError):
         if path.is_absolute() and path != Path.cwd() and path.samefile("."):
@@ -198,8 +215,8 @@ class GroupSettings:
     count: int
     http: Address | None = None
     grpc: Address | None = None
-    drain_s: float  # that a process needs to drain
-    watchdog_s: float  # for which a process may be blocked
+    drain_s: float  # the time that a process needs to drain
+    watchdog_s: float  # how long a process may be blocked
     store: str | None = field(default=None, repr=False)
     has_dashboard: bool = False
 
@@ -213,12 +230,15 @@ class _Member:
         self.watchdog = watch.watchdog
         self.channel = channel  # for HTTP connections
         self.link: ProcessLink
+        # The names of its flows once the process is ready, or None if it has ended before that.
         self.flows: asyncio.Future[list[str] | None] = asyncio.get_running_loop().create_future()
-        self.systems: list[str] = []  # their names, if there is a dashboard
+        self.systems: list[str] = []  # the names of its actor systems, if there is a dashboard
         self.ready_at = 0.0
         self.unavailable_reason: str | None = None  # such as an outage of its store
-        self.is_ending = False  # a signal may then find it without its handler
-        self.is_retiring = False  # after its last job; the end of its channel stops it
+        # An ending process gets no further signal, as it may have removed its handler already.
+        self.is_ending = False
+        # A retiring process has run its last job, and is stopped by closing its channel.
+        self.is_retiring = False
 
     @property
     def why_blocked(self) -> str | None:
@@ -243,11 +263,12 @@ class ProcessGroup(Startable):
     def __init__(self, settings: GroupSettings) -> None:
         count = settings.count
         self._settings = settings
-        self._wanted = {"http": settings.http, "grpc": settings.grpc}
+        self._addresses = {"http": settings.http, "grpc": settings.grpc}
         self._directory = linked_directory()
         self._arguments, self._environment = self._command_line()
-        self._slots: list[_Member | None] = [None] * count  # those that take calls
-        self._members: dict[_Member, asyncio.Task[None]] = {}  # all, with what waits for their end
+        self._slots: list[_Member | None] = [None] * count
+        # All members, including those without a slot, each with the task that waits for its end.
+        self._members: dict[_Member, asyncio.Task[None]] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self._reloading: asyncio.Task[None] | None = None
         self._sockets = ExitStack()
@@ -256,11 +277,11 @@ class ProcessGroup(Startable):
         self._store = MemoryStore(asyncio.get_running_loop().time)
         self._has_started = False
         self._is_leaving = False
-        self._failures = [0] * count  # in a row, by slot
+        self._failures = [0] * count  # the number of failures in a row, for each slot
         self.ports = {"http": 0, "grpc": 0}
         self.flows: list[str] = []
         self.entities: list[str] = []
-        self.announcement = Announcement("", {})  # of the last worker that has started
+        self.announcement = Announcement("", {})  # as sent by the last worker that has started
 
     def _command_line(self) -> tuple[list[str], dict[str, str]]:
         arguments = sys.argv[1:]
@@ -285,7 +306,7 @@ class ProcessGroup(Startable):
         if not self._has_started:
             return STARTING
         reasons = [
-            each.why_blocked or each.unavailable_reason for each in filter(None, self._slots)
+            member.why_blocked or member.unavailable_reason for member in filter(None, self._slots)
         ]
         if None in reasons:
             return None
@@ -307,7 +328,9 @@ class ProcessGroup(Startable):
         the number of the one that it has replaced.
         """
         slots = enumerate(self._slots, 1)
-        return {number: (each.link, each.systems) for number, each in slots if each is not None}
+        return {
+            number: (member.link, member.systems) for number, member in slots if member is not None
+        }
 
     # --- start and end ---
 
@@ -316,7 +339,9 @@ class ProcessGroup(Startable):
         try:
             self._listen()
             signal.signal(signal.SIGHUP, signal.SIG_IGN)  # until there is something to reload
-            await self._start_slot(0)  # alone, so that an error is printed once
+            # The first process starts alone, so that an error in the user's code is printed only
+            # once.
+            await self._start_slot(0)
             await asyncio.gather(*map(self._start_slot, range(1, len(self._slots))))
         except BaseException as error:
             if isinstance(error, asyncio.CancelledError) and self.pids and self._settings.store:
@@ -333,7 +358,7 @@ class ProcessGroup(Startable):
 
     def _listen(self) -> None:
         for protocol, open_port in (("http", bound), ("grpc", reserved)):
-            address = self._wanted[protocol]
+            address = self._addresses[protocol]
             if address is not None:
                 port = self._sockets.enter_context(open_port(address))
                 self.ports[protocol] = port.getsockname()[1]
@@ -342,7 +367,7 @@ class ProcessGroup(Startable):
                     self._sockets.callback(self._distributor.close)
 
     async def _start_slot(self, slot: int) -> None:
-        member = await self._started()
+        member = await self._start_member()
         if member.process.returncode is not None:
             if member.process.returncode < 0:
                 _log.error("a process ended with %s before it was ready", _ending_of(member))
@@ -368,7 +393,8 @@ class ProcessGroup(Startable):
             member.terminate(self._settings.drain_s)
         await asyncio.gather(*self._members.values())
         for member in serving:
-            if member.process.returncode not in (0, ExitCode.FAILED):  # else it has logged why
+            # A process that exits with `FAILED` has logged the reason itself.
+            if member.process.returncode not in (0, ExitCode.FAILED):
                 _log.error("process %d ended with %s", member.process.pid, _ending_of(member))
         return sum(member.process.returncode != 0 for member in serving)
 
@@ -387,9 +413,9 @@ class ProcessGroup(Startable):
 
     # --- one process ---
 
-    async def _started(self) -> _Member:
+    async def _start_member(self) -> _Member:
         """Start a process. Returns when it is ready, or has ended."""
-        member = await whole(self._launched())
+        member = await whole(self._launch())
         try:
             if await quiet_shield(member.flows) is None:
                 await member.process.wait()
@@ -403,14 +429,15 @@ class ProcessGroup(Startable):
             raise
         return member
 
-    async def _launched(self) -> _Member:
+    async def _launch(self) -> _Member:
         with ExitStack() as ours, ExitStack() as theirs:
             (link, their_link), (channel, their_channel) = (_pair(ours, theirs) for _ in range(2))
             watch = ProcessWatch(self._settings.watchdog_s)
             ours.callback(watch.close)
             shared = their_link.fileno(), their_channel.fileno()
             setting = ",".join(map(str, (*shared, self.ports["http"], self.ports["grpc"])))
-            # In a group of its own: Ctrl-C reaches this process, which ends the others once.
+            # The process gets its own process group, so that Ctrl-C reaches only the supervisor.
+            # Otherwise it would get two signals.
             process = await asyncio.create_subprocess_exec(
                 *_HOLON,
                 *self._arguments,
@@ -428,6 +455,8 @@ class ProcessGroup(Startable):
         return member
 
     def _handlers_for(self, member: _Member) -> dict[str, Any]:
+        """Return the handlers for the requests that a member sends over its link."""
+
         async def ready(flows: list[str], *entities: str) -> None:
             self.entities = list(entities)
             if not member.flows.done():
@@ -456,7 +485,7 @@ class ProcessGroup(Startable):
             "announce": announce,
             "unable": unable,
             "retiring": retiring,
-            "counted": partial(self._note, member),
+            "counted": partial(self._note_readings, member),
             "metrics": self.metrics,
             "begin": begin,
             "renew": store.renew,
@@ -466,15 +495,16 @@ class ProcessGroup(Startable):
 
     def _place(self, member: _Member, slot: int) -> None:
         """Let a process take the calls of a slot, in place of the one that has it."""
-        before, self._slots[slot] = self._slots[slot], member
+        replaced, self._slots[slot] = self._slots[slot], member
         member.ready_at = asyncio.get_running_loop().time()
         self.flows = member.flows.result() or []
-        if self._has_started:  # else `/readyz` would succeed while other processes still load
+        # During the start all channels open together, or `/readyz` would succeed too early.
+        if self._has_started:
             self._open_channel(member)
-        if before is not None:
-            before.is_ending = True
-            before.watchdog.expect_exit(self._settings.drain_s)
-            self._close_channel(before)
+        if replaced is not None:
+            replaced.is_ending = True
+            replaced.watchdog.expect_exit(self._settings.drain_s)
+            self._close_channel(replaced)
 
     def _open_channel(self, member: _Member) -> None:
         if self._distributor is not None:
@@ -487,6 +517,7 @@ class ProcessGroup(Startable):
         member.channel.close()
 
     async def _watch(self, member: _Member) -> None:
+        """Wait until a member has exited, clean up after it, and replace it if it had a slot."""
         await member.watch.run(member.process)
         member.watch.close()
         self._close_channel(member)
@@ -508,12 +539,12 @@ class ProcessGroup(Startable):
                 self._spawn(self._replace(slot))
 
     async def _replace(self, slot: int) -> None:
-        while self._slots[slot] is None:  # a reload may fill it, too
+        while self._slots[slot] is None:  # a reload may fill the slot meanwhile
             if self._failures[slot]:
                 delay_s = backoff_s(self._failures[slot], _RESTART_S, _RESTART_MAX_S, "exponential")
                 await asyncio.sleep(delay_s)
             try:
-                member = await self._started()
+                member = await self._start_member()
             except OSError as error:
                 _log.error("a process could not be started: %s", error)
             else:
@@ -528,14 +559,15 @@ class ProcessGroup(Startable):
         if self._is_leaving:
             return
         if self._reloading is not None:
-            self._reloading.cancel()  # its code is out of date, and may never become ready
+            # The code of a reload in progress is out of date now, and may never become ready.
+            self._reloading.cancel()
         self._reloading = self._spawn(self._reload())
 
     async def _reload(self) -> None:
         notice("reloading")
         for slot in range(len(self._slots)):
             try:
-                member = await self._started()
+                member = await self._start_member()
                 reason = None if member.process.returncode is None else _ending_of(member)
             except OSError as error:
                 reason = str(error)
@@ -543,25 +575,28 @@ class ProcessGroup(Startable):
                 text = "the new code failed to start (%s): %d of the old processes go on"
                 _log.error(text, reason, len(self._slots) - slot)
                 return
-            before = self._slots[slot]
+            replaced = self._slots[slot]
             self._place(member, slot)
-            if before is not None and slot + 1 < len(self._slots):
-                await before.watch.exited_or_spared.wait()  # to have only one extra process
+            if replaced is not None and slot + 1 < len(self._slots):
+                # Wait for the old process, so that there is never more than one extra process.
+                await replaced.watch.exited_or_spared.wait()
         notice(f"reloaded: serving {', '.join(self.flows)}")
 
     # --- metrics ---
 
     async def metrics(self) -> str:
         """Return the metrics of all processes together, as Prometheus text."""
-        await asyncio.gather(*(self._read(each) for each in self._members if each.flows.done()))
+        await asyncio.gather(
+            *(self._read_metrics(member) for member in self._members if member.flows.done())
+        )
         return self._metrics.text(len(self.pids))
 
-    async def _read(self, member: _Member) -> None:
+    async def _read_metrics(self, member: _Member) -> None:
         with suppress(ConnectionError, TimeoutError):
             async with asyncio.timeout(_METRICS_WAIT_S):
-                await self._note(member, await member.link.request("readings"))
+                await self._note_readings(member, await member.link.request("readings"))
 
-    async def _note(self, member: _Member, readings: list[Any]) -> None:
+    async def _note_readings(self, member: _Member, readings: list[Any]) -> None:
         if member in self._members:
             self._metrics.note(member, readings)
 

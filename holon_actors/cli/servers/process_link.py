@@ -1,6 +1,8 @@
 """Requests in both directions between `holon serve --processes` and one of its processes.
 
 They share a socket pair that no other process has, and send plain values as msgpack.
+
+A request is `[number, name, arguments]`, and its response is `[number, None, result]`.
 """
 
 from __future__ import annotations
@@ -20,7 +22,7 @@ from holon_actors.serving import Record
 VARIABLE = "HOLON_SERVED_PROCESS"
 
 Handlers = Mapping[str, Callable[..., Awaitable[Any]]]
-_ANY_TEXT = "surrogatepass"
+_ANY_TEXT = "surrogatepass"  # lets any Python string pass, even with lone surrogates
 
 
 class ProcessLink(asyncio.Protocol):
@@ -92,8 +94,8 @@ class LinkedStore:
 
     async def begin(self, key: str, fingerprint: str, hold: float, *, again: bool) -> Record | None:
         """See `IdempotencyStore`."""
-        found = await self._link.request("begin", key, fingerprint, hold, again)
-        return None if found is None else Record(*found)
+        fields = await self._link.request("begin", key, fingerprint, hold, again)
+        return None if fields is None else Record(*fields)
 
     async def renew(self, key: str, hold: float) -> None:
         """See `IdempotencyStore`."""

@@ -1,4 +1,8 @@
-"""The metrics of several processes as those of one server. Does no I/O."""
+"""Adds up the metrics of several processes, so that they look like those of one server.
+
+A process sends its readings *packed*: as a list of `[metric, values]`, where `metric` has the
+fields of a `Metric` as plain values. This module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -16,14 +20,15 @@ RESTARTS = Metric(
 )
 METRICS = (PROCESSES, RESTARTS)
 
-# A metric without values, whose labels are a process id and the application's metrics as text. In
-# this form, a supervisor of 0.2.0 can reload into a later version.
+# The application's own metrics travel as a pseudo-metric of this name. It has no values, and its
+# label names are the process id and the metrics as text. A supervisor of 0.2.0 accepts that form,
+# so it can reload into a later version.
 _APPLICATION = "holon_application"
 
 
 def packed(readings: Readings) -> list[Any]:
     """Return readings as plain values."""
-    own = [
+    entries = [
         [
             astuple(metric),
             [
@@ -34,9 +39,9 @@ def packed(readings: Readings) -> list[Any]:
         for metric, values in readings
     ]
     if not readings.texts:
-        return own
+        return entries
     application = (_APPLICATION, "gauge", "", [str(os.getpid()), *readings.texts.values()], False)
-    return [*own, [application, []]]
+    return [*entries, [application, []]]
 
 
 class ProcessMetrics:
@@ -53,7 +58,7 @@ class ProcessMetrics:
         self._latest[process] = readings
 
     def end(self, process: Hashable) -> None:
-        """Keep only the counts of a process."""
+        """Forget the gauges of a process that has ended, and keep its counts in the totals."""
         readings = self._latest.pop(process, [])
         _add(self._of_ended, [each for each in readings if each[0][1] != "gauge"])
         for _, *texts in _application_in(readings):
@@ -76,6 +81,7 @@ class ProcessMetrics:
 
 
 def _application_in(readings: list[Any]) -> list[list[str]]:
+    """Return the process id and the texts of the application's metrics, if there are any."""
     return [metric[3] for metric, _ in readings if metric[0] == _APPLICATION]
 
 

@@ -1,4 +1,8 @@
-"""Watches a process of `holon serve --processes` or `--reload`, and kills it if it is blocked."""
+"""Watches a process of `holon serve --processes` or `--reload`, and kills it if it is blocked.
+
+This is the I/O around `heartbeat.ProcessWatchdog`: it reads the process's reports, carries out the
+verdict, and logs the stacks of a blocked process.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +19,7 @@ from holon_actors.cli.servers import heartbeat
 from holon_actors.cli.servers.heartbeat import CHECK_S, ProcessWatchdog, Verdict
 
 _PIPE_BYTES = 1 << 20  # more than a pipe holds, so that no line is read in parts
-_STACKS_MAX = 10  # different ones, of other threads
+_STACKS_MAX = 10  # how many different stacks of other threads are logged
 
 _log = logging.getLogger("holon_actors")
 
@@ -34,13 +38,13 @@ class ProcessWatch:
 
     def __init__(self, timeout_s: float) -> None:
         self.watchdog = ProcessWatchdog(timeout_s=timeout_s)
-        # Spared: the process is blocked, and is kept only for its lease.
+        # A process is spared if it is blocked, but is not killed because it holds a lease.
         self.exited_or_spared = asyncio.Event()
         self._reports, write_end = os.pipe()
         os.set_blocking(self._reports, False)
         os.set_blocking(write_end, False)
         self._stacks = StackDumps(asyncio.get_running_loop())
-        self.write_ends = write_end, self._stacks.write_end  # for the process
+        self.write_ends = write_end, self._stacks.write_end  # the process inherits these
 
     @property
     def environment(self) -> dict[str, str]:
@@ -97,8 +101,9 @@ class ProcessWatch:
     async def _kill(self, process: Process, verdict: Verdict) -> None:
         stacks = await self._loop_stack(process)
         if self._check() is not verdict or process.returncode is not None:
-            return  # it has continued meanwhile
-        # Only now, as reading the stacks of threads that run may crash a process.
+            return  # the process has recovered or exited meanwhile
+        # All stacks are read only now that the process will be killed, because reading the stack of
+        # a running thread may crash it.
         threads = await self._stacks.dump(partial(send_signal, process, heartbeat.ALL_STACKS))
         stacks = "\n".join([stacks, *_other_stacks(threads)])
         if verdict is Verdict.KILL_BLOCKED:
@@ -108,7 +113,8 @@ class ProcessWatch:
             _log.error("process %d did not end in time, and is killed\n%s", process.pid, stacks)
         if process.returncode is None:
             with suppress(ProcessLookupError, PermissionError):
-                os.killpg(process.pid, signal.SIGKILL)  # also a program that it waits for
+                # Kill the whole group, including any program that the process is waiting for.
+                os.killpg(process.pid, signal.SIGKILL)
         await process.wait()
 
     async def _loop_stack(self, process: Process) -> str:

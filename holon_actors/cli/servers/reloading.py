@@ -23,12 +23,13 @@ from holon_actors.cli.servers.logs import notice
 from holon_actors.cli.servers.process_watch import ProcessWatch, send_signal
 from holon_actors.serving.shield import whole
 
-LOOK_S = 0.3
+POLL_S = 0.3
 BRIEF_DRAIN_S = 3.0
-_BLOCKED_S = 2.0  # beyond the drain timeout, after which a blocked server is killed
+# A server is killed if it is blocked for this much longer than its drain timeout.
+_BLOCKED_S = 2.0
 HOLON = sys.executable, "-m", "holon_actors.cli"
 _CHECK_VARIABLE = "HOLON_LOAD_CHECK"
-Times = frozenset[tuple[Path, int, int]]
+FileVersions = frozenset[tuple[Path, int, int]]  # the path, time of change and inode of each file
 
 
 def serve_again(
@@ -44,14 +45,16 @@ def serve_again(
     server gets the port `dashboard`, so that an open page reconnects. `drain_s` is the drain
     timeout, if the user has set one.
     """
-    arguments = _once(command, sys.argv[1:])
-    if dashboard is not None:  # the last value counts
+    arguments = _without_reload(command, sys.argv[1:])
+    # The option is added last, so that it overrides the user's own `--dashboard`.
+    if dashboard is not None:
         end = arguments.index("--") if "--" in arguments else len(arguments)
         arguments.insert(end, f"--dashboard={dashboard}")
-    if drain_s is None:  # else an open stream would delay each restart by half a minute
+    # With the usual drain timeout, an open stream would delay each restart by half a minute.
+    if drain_s is None:
         drain_s = BRIEF_DRAIN_S
         os.environ["HOLON_DRAIN_TIMEOUT"] = f"{drain_s:g}s"
-    # A terminal that closes does not reach the server, which would keep its ports.
+    # The server gets no SIGHUP when the terminal closes, and would keep its ports. So stop it.
     if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # not under `nohup`
         signal.signal(signal.SIGHUP, lambda *_: signal.raise_signal(signal.SIGTERM))
     try:
@@ -68,30 +71,30 @@ def is_load_check() -> bool:
 def directories_of(target: str | None, packages: Sequence[str] = ()) -> list[Path]:
     """Return the directories to watch: that of `FILE[:FLOW]`, and the current one for a module."""
     files = [] if target is None else [Path(target.partition(":")[0])]
-    found = [file.parent if file.suffix == ".py" else Path() for file in files]
-    return [*found, Path()] if packages else found
+    directories = [file.parent if file.suffix == ".py" else Path() for file in files]
+    return [*directories, Path()] if packages else directories
 
 
 async def _serve_again(
     arguments: list[str], directories: Sequence[Path], check: Sequence[str], drain_s: float
 ) -> None:
-    seen = _times(directories)
+    last_versions = _file_versions(directories)
     while True:
         async with _server(arguments, drain_s):
             changed: list[str] = []
             while not (changed and await _can_load(check)):
-                await asyncio.sleep(LOOK_S)
-                times = _times(directories)
-                changed = sorted({path.name for path, *_ in times ^ seen})
-                seen = times
+                await asyncio.sleep(POLL_S)
+                versions = _file_versions(directories)
+                changed = sorted({path.name for path, *_ in versions ^ last_versions})
+                last_versions = versions
             notice(f"{', '.join(changed)} changed: restarting")
 
 
-def _once(command: str, arguments: list[str]) -> list[str]:
+def _without_reload(command: str, arguments: list[str]) -> list[str]:
     """Return the arguments of a server that does not reload, even if `--config` enables it."""
-    at = arguments.index(command) + 1
-    rest = [each for each in arguments[at:] if each != "--reload"]
-    return [*arguments[:at], "--no-reload", *rest]
+    options_start = arguments.index(command) + 1
+    rest = [argument for argument in arguments[options_start:] if argument != "--reload"]
+    return [*arguments[:options_start], "--no-reload", *rest]
 
 
 @asynccontextmanager
@@ -99,12 +102,13 @@ async def _server(arguments: list[str], drain_s: float) -> AsyncIterator[None]:
     """Run a server during the block. It is watched only while it stops: until then, it may be
     waiting in a debugger.
     """
-    shown, environment = hide_store(arguments)
+    safe_arguments, environment = hide_store(arguments)
     with closing(ProcessWatch(drain_s + _BLOCKED_S)) as watch:
-        # In a group of its own: Ctrl-C reaches this process, which ends the child once.
+        # The server gets its own process group, so that Ctrl-C reaches only this process. Otherwise
+        # the server would get two signals.
         child = await asyncio.create_subprocess_exec(
             *HOLON,
-            *shown,
+            *safe_arguments,
             env=environment | watch.environment,
             pass_fds=watch.write_ends,
             process_group=0,
@@ -119,9 +123,11 @@ async def _server(arguments: list[str], drain_s: float) -> AsyncIterator[None]:
 
 async def _can_load(check: Sequence[str]) -> bool:
     """Load the flows in a process of their own. It writes an error to stderr."""
-    shown, environment = hide_store(check)
+    safe_arguments, environment = hide_store(check)
     environment[_CHECK_VARIABLE] = "1"
-    process = await asyncio.create_subprocess_exec(*HOLON, *shown, env=environment, stdout=DEVNULL)
+    process = await asyncio.create_subprocess_exec(
+        *HOLON, *safe_arguments, env=environment, stdout=DEVNULL
+    )
     try:
         return await process.wait() == 0
     finally:
@@ -130,20 +136,20 @@ async def _can_load(check: Sequence[str]) -> bool:
             await process.wait()
 
 
-def _times(roots: Sequence[Path]) -> Times:
+def _file_versions(roots: Sequence[Path]) -> FileVersions:
     """Return the Python files in and below directories, with the times of their last change.
     Leaves out virtual environments.
     """
-    found = set()
-    for above, directories, names in chain.from_iterable(map(os.walk, roots)):
+    versions = set()
+    for parent, directories, names in chain.from_iterable(map(os.walk, roots)):
         directories[:] = [name for name in directories if name != "__pycache__" and name[0] != "."]
         if "pyvenv.cfg" in names:
             directories.clear()
             continue
-        for path in (Path(above, name) for name in names if name.endswith(".py")):
+        for path in (Path(parent, name) for name in names if name.endswith(".py")):
             try:
                 state = path.stat()
             except OSError:
                 continue  # editors remove a file, and put another one in its place
-            found.add((path, state.st_mtime_ns, state.st_ino))
-    return frozenset(found)
+            versions.add((path, state.st_mtime_ns, state.st_ino))
+    return frozenset(versions)

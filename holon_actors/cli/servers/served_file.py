@@ -1,4 +1,8 @@
-"""Serves the flows of a file in this process, for `holon node` and `holon serve`."""
+"""Serves the flows of a file in this process, for `holon node` and `holon serve`.
+
+`holon node` runs a single mesh node, which also hosts actors. `holon serve` runs a `ServerGroup`
+with one server for each protocol. In both cases all servers share one engine.
+"""
 
 from __future__ import annotations
 
@@ -80,7 +84,7 @@ def _durable_engine(
     if settings is None:
         warn_without_store(target)
         return None
-    from holon_actors.cli.servers.durable_file import DurableFile  # noqa: PLC0415  # only then
+    from holon_actors.cli.servers.durable_file import DurableFile  # noqa: PLC0415  # keeps startup fast
 
     return DurableFile.of(target, flows).engine(**settings)
 
@@ -121,10 +125,10 @@ class _ServedFile:
         drain_s: float,
     ) -> AsyncIterator[ServerGroup]:
         from holon_actors.cli.servers.served_process import SupervisedGroup  # noqa: PLC0415
-        from holon_actors.cli.servers.server_group import ServerGroup  # noqa: PLC0415  # not for --help
+        from holon_actors.cli.servers.server_group import ServerGroup  # noqa: PLC0415  # keeps startup fast
 
         async with self._engine_and_store() as (engine, store):
-            found = protocols.servers(
+            servers = protocols.servers(
                 process,
                 self.options.name,
                 flows=self.flows,
@@ -135,10 +139,12 @@ class _ServedFile:
                 drain_delay=self.options.drain_delay,
             )
             if self.options.has_mesh:
-                found["mesh"] = self._node(engine, store)
-            group = ServerGroup(engine, found)
+                servers["mesh"] = self._node(engine, store)
+            group = ServerGroup(engine, servers)
             if process is not None:
-                group = SupervisedGroup(engine, found, process, self.names, drain_s, self.entities)
+                group = SupervisedGroup(
+                    engine, servers, process, self.names, drain_s, self.entities
+                )
             async with group:
                 yield group
 
@@ -146,11 +152,11 @@ class _ServedFile:
         node = host.node
         fields = {"node": node.describe()["node"], "instance": node.instance}
         lists = {"entities": self.entities, "actors": actors, "labels": sorted(node.system.labels)}
-        hosted = {kind: each for kind, each in lists.items() if each}
-        also = "".join(f"; {kind}: {', '.join(each)}" for kind, each in hosted.items())
+        hosted = {kind: names for kind, names in lists.items() if names}
+        hosted_text = "".join(f"; {kind}: {', '.join(names)}" for kind, names in hosted.items())
         served = ", ".join(self.names) or "no flows"
         return Announcement(
-            f"{self.options.name} serves {served} at {node.endpoint}{also}",
+            f"{self.options.name} serves {served} at {node.endpoint}{hosted_text}",
             {**fields, "address": node.endpoint, "flows": self.names, **hosted},
         )
 
@@ -246,5 +252,5 @@ def rejections_of_node() -> Iterator[None]:
     try:
         with naming_key_options():
             yield
-    except InvalidAddress as error:  # of --name
+    except InvalidAddress as error:  # `--name` is not valid in an address
         raise click.UsageError(str(error)) from error

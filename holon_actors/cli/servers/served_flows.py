@@ -1,4 +1,8 @@
-"""The flows of a file under the names that callers use."""
+"""Finds the flows, schedules, entities and actors that a server gets from files and packages.
+
+Callers address a flow by name. That is the name which the user has set with `name=`, or else the
+name of its variable in the file. Servers and clients both use this module, so they agree on it.
+"""
 
 from __future__ import annotations
 
@@ -34,8 +38,8 @@ def flows_to_serve(target: str) -> list[Flow[Any, Any]]:
     A flow keeps a name that it was given, so that a file can have several versions of it. Others go
     by their names in the file. Raises FlowLoadError.
     """
-    found = loading.load_all(target)
-    return [flow if _was_named(flow) else flow.with_meta(name=name) for name, flow in found.items()]
+    flows = loading.load_all(target)
+    return [flow if _was_named(flow) else flow.with_meta(name=name) for name, flow in flows.items()]
 
 
 def flows_or_none(target: str, *, has_store: bool) -> list[Flow[Any, Any]]:
@@ -56,10 +60,12 @@ def flows_and_actors(target: str, *, has_store: bool) -> tuple[list[Flow[Any, An
     """Return `flows_or_none`, and the names of the `@remotable` classes that the file defines or
     imports. With such classes it needs no flow. Raises as `flows_or_none`.
     """
-    before = set(remotable_classes())
-    public = {id(value) for value in loading.load_public(target).values()}
-    found = (cls for cls in remotable_classes() if cls not in before or id(cls) in public)
-    actors = sorted({cls.__name__ for cls in found})
+    already_registered = set(remotable_classes())
+    public_ids = {id(value) for value in loading.load_public(target).values()}
+    classes = (
+        cls for cls in remotable_classes() if cls not in already_registered or id(cls) in public_ids
+    )
+    actors = sorted({cls.__name__ for cls in classes})
     if not actors:
         return flows_or_none(target, has_store=has_store), []
     try:
@@ -86,7 +92,8 @@ def loaded_schedules(target: str) -> list[Schedule]:
     those of that flow. Raises FlowLoadError.
     """
     public = loading.load_public(target).values()
-    module = sys.modules.get("holon_actors.durable.schedules.schedule")  # slow to import
+    # The module is slow to import. If the file has not imported it, the file has no schedules.
+    module = sys.modules.get("holon_actors.durable.schedules.schedule")
     found = [each for each in public if module is not None and isinstance(each, module.Schedule)]
     if found and loading.names_flow(target):
         found = [each for each in found if _is_schedule_of(each, flow_to_call(target))]
@@ -94,8 +101,10 @@ def loaded_schedules(target: str) -> list[Schedule]:
 
 
 def _is_schedule_of(schedule: Schedule, flow: Flow[Any, Any]) -> bool:
-    own = schedule.flow
-    return own == flow.meta.name if isinstance(own, str) else own.body is flow.body
+    scheduled = schedule.flow
+    return (
+        scheduled == flow.meta.name if isinstance(scheduled, str) else scheduled.body is flow.body
+    )
 
 
 def loaded_entities(target: str | None, packages: Iterable[str] = ()) -> list[type[Entity[Any]]]:
@@ -103,7 +112,8 @@ def loaded_entities(target: str | None, packages: Iterable[str] = ()) -> list[ty
     packages. A base class without a state class is none. Raises FlowLoadError.
     """
     public = loading.public_values(target, packages)
-    module = sys.modules.get("holon_actors.durable.entities.entity")  # slow to import
+    # The module is slow to import. If the file has not imported it, the file has no entities.
+    module = sys.modules.get("holon_actors.durable.entities.entity")
     if module is None:
         return []
     found = (each for each in public if isinstance(each, type) and issubclass(each, module.Entity))
@@ -111,6 +121,7 @@ def loaded_entities(target: str | None, packages: Iterable[str] = ()) -> list[ty
 
 
 def _is_base(cls: Any) -> bool:
+    """Return whether an entity class is only a base class, as it has no concrete state class."""
     state = cls._state_class
     return isinstance(state, TypeVar) or (state is None and bool(cls.__subclasses__()))
 
@@ -147,8 +158,10 @@ def flow_to_call(target: str) -> Flow[Any, Any]:
 def flows_of_worker(
     target: str | None, packages: Sequence[str], *, has_store: bool
 ) -> list[Flow[Any, Any]]:
-    """Return the flows of a file and of packages. The file is loaded first, and beside packages it
-    may only set them up. With a store, it is enough to import flows. Raises FlowLoadError.
+    """Return the flows of a file and of packages. Raises FlowLoadError.
+
+    The file is loaded first. If there are packages, it needs no flows, as it may only set them up.
+    With a store, a file or package needs no flows of its own if it imports some.
     """
     flows: list[Flow[Any, Any]] = []
     if target is not None:
@@ -156,7 +169,7 @@ def flows_of_worker(
             suppress(NoFlows) if packages or (has_store and bound_flows(target)) else nullcontext()
         ):
             flows = flows_or_none(target, has_store=True) if has_store else flows_to_serve(target)
-    for package in packages:  # the file may be one of their modules
+    for package in packages:
         try:
             flows += _flows_in(package)
         except NoFlows:
@@ -195,19 +208,19 @@ def flows_of_packages(names: Iterable[str]) -> list[Flow[Any, Any]]:
 
 
 def _flows_in(package: str) -> list[Flow[Any, Any]]:
-    found, empty = list[Flow[Any, Any]](), None
+    flows, first_error = list[Flow[Any, Any]](), None
     for name in loading.modules_in(package):
         try:
-            found += flows_to_serve(name)
+            flows += flows_to_serve(name)
         except NoFlows as error:
-            empty = empty or error
-    if not found and empty is not None and not loaded_entities(None, [package]):
-        raise empty
-    return found
+            first_error = first_error or error
+    if not flows and first_error is not None and not loaded_entities(None, [package]):
+        raise first_error
+    return flows
 
 
 def _was_named(flow: Flow[Any, Any]) -> bool:
-    """True if the user chose the name. Functions and compositions have one by themselves."""
+    """Return whether the user chose the flow's name, as opposed to its default name."""
     flow = attempt_of(flow)
     if isinstance(flow.body, FunctionBody):
         return flow.meta.name != getattr(flow.body.function, "__name__", flow.body.kind)

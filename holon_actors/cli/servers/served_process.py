@@ -57,19 +57,22 @@ class ServedProcess:
         link, channel, self.http_port, self.grpc_port = map(int, setting.split(","))
         self.link_socket = socket.socket(fileno=link)
         self.channel = socket.socket(fileno=channel)
-        for each in (self.link_socket, self.channel):
-            each.set_inheritable(False)
+        for connection in (self.link_socket, self.channel):
+            connection.set_inheritable(False)
         self.group: Observed | None = None
         self.link = ProcessLink(
             {"readings": self._readings, "systems": self._systems, "admin": self._admin}
         )
         self._sources: dict[str, Source] = {}
         self.store = LinkedStore(self.link)
-        signal.signal(signal.SIGHUP, lambda *_: None)  # it is for the supervising process
+        signal.signal(signal.SIGHUP, lambda *_: None)  # SIGHUP is meant for the supervisor
 
     @classmethod
     def of_environment(cls) -> ServedProcess | None:
-        """Return the facts if this is such a process. Programs that flows start are not."""
+        """Return the link to the supervisor, or None if this process has no supervisor.
+
+        The variable is removed, so that programs which flows start do not inherit it.
+        """
         setting = os.environ.pop(VARIABLE, None)
         return None if setting is None else cls(setting)
 
@@ -78,17 +81,17 @@ class ServedProcess:
 
     async def _systems(self) -> list[str]:
         """Return the names of the systems that the dashboard can show."""
-        from holon_actors.actors.admin import GetSystemLog  # noqa: PLC0415  # only then
-        from holon_actors.cli.servers.own_dashboard import sources_of  # noqa: PLC0415  # only then
+        from holon_actors.actors.admin import GetSystemLog  # noqa: PLC0415  # keeps startup fast
+        from holon_actors.cli.servers.own_dashboard import sources_of  # noqa: PLC0415  # keeps startup fast
 
         self._sources = sources_of(() if self.group is None else self.group.systems)
         for source in self._sources.values():
             with suppress(HolonError):
-                await source.ask(GetSystemLog())  # lines are kept from here on
+                await source.ask(GetSystemLog())  # the first request makes the system keep its log
         return list(self._sources)
 
     async def _admin(self, system: str, request: bytes, timeout_s: float) -> bytes | str:
-        from holon_actors.cli.servers.own_dashboard import answer_of  # noqa: PLC0415  # only then
+        from holon_actors.cli.servers.own_dashboard import answer_of  # noqa: PLC0415  # keeps startup fast
 
         return await answer_of(self._sources[system], request, timeout_s)
 
@@ -117,7 +120,7 @@ class ServedProcess:
 
 
 class SupervisedGroup(ServerGroup):
-    """The servers of the process."""
+    """The servers of a supervised process, which get their connections from the supervisor."""
 
     def __init__(
         self,
@@ -148,6 +151,7 @@ class SupervisedGroup(ServerGroup):
         asyncio.get_running_loop().add_reader(process.channel, self._receive)
 
     def _receive(self) -> None:
+        """Take one HTTP connection from the channel, or note that the channel has ended."""
         loop = asyncio.get_running_loop()
         try:
             data, descriptors, _, _ = socket.recv_fds(self._process.channel, 1, 1)
@@ -169,18 +173,19 @@ class SupervisedGroup(ServerGroup):
         """Ask for connections, and serve until this process is replaced, or the supervising one has
         died.
         """
-        # Not in `start`: once the other process has this request, a signal must lead to a drain.
+        # "ready" is not sent in `start`: once the supervisor has it, a signal must lead to a drain.
         with suppress(ConnectionError):  # the channel has ended too
             await self._process.link.request("ready", self._flows, *self._entities)
         if (jobs := self._jobs) is not None:
             await self._process.report_until(self._channel_ended, lambda: jobs.unavailable_reason)
         await self._channel_ended.wait()
         self._retired_at = asyncio.get_running_loop().time()
-        if self._jobs is not None:  # now, as retiring may leave steps none of the drain timeout
+        # Release the jobs now, because retiring may use up the drain timeout that their steps need.
+        if self._jobs is not None:
             self._jobs.release()
         if self._adopting:
             await asyncio.wait(self._adopting, timeout=self._drain_s)
-        await asyncio.gather(*(each.retire(self._drain_s) for each in self._retiring.values()))
+        await asyncio.gather(*(server.retire(self._drain_s) for server in self._retiring.values()))
         raise asyncio.CancelledError  # as after a signal, a drain follows
 
     async def drain(self, timeout: float = DRAIN_S) -> int:

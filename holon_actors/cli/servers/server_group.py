@@ -1,4 +1,8 @@
-"""Several servers of the same flows in one process, with one engine and one drain."""
+"""Runs the HTTP, gRPC and mesh servers of one process as a single server.
+
+They serve the same flows on one engine, start and drain together, and report one readiness and one
+set of metrics.
+"""
 
 from __future__ import annotations
 
@@ -39,9 +43,9 @@ class ServerGroup(Lifecycle):
         self._by_protocol = servers
         self._servers = tuple(servers.values())
         self._stack = AsyncExitStack()
-        node = next((each for each in self._servers if isinstance(each, MeshNode)), None)
+        node = next((member for member in self._servers if isinstance(member, MeshNode)), None)
         self._awaited_node = node
-        self._beside_node = tuple(each for each in self._servers if each is not node)
+        self._beside_node = tuple(member for member in self._servers if member is not node)
         for server in self._beside_node:
             if node is not None and isinstance(server, FlowServing):
                 server._waits_for = self._why_node_not_ready_yet
@@ -54,7 +58,9 @@ class ServerGroup(Lifecycle):
     @property
     def instance(self) -> str | None:
         """The name of this replica in the mesh, if it is in one."""
-        return next((each.instance for each in self._servers if isinstance(each, MeshNode)), None)
+        return next(
+            (server.instance for server in self._servers if isinstance(server, MeshNode)), None
+        )
 
     @property
     def why_not_ready(self) -> str | None:
@@ -63,8 +69,9 @@ class ServerGroup(Lifecycle):
         return next(filter(None, (server.why_not_ready for server in servers)), None)
 
     def _why_node_not_ready_yet(self) -> str | None:
-        """The other servers wait for the first registration of the mesh node only. Else an outage
-        of the discovery would take all replicas away from their load balancer.
+        """Return why the mesh node is not ready, but only until it has been ready once.
+
+        Otherwise an outage of the discovery would take all replicas away from their load balancer.
         """
         reason = None if self._awaited_node is None else self._awaited_node.why_not_ready
         if reason is None:
@@ -102,7 +109,9 @@ class ServerGroup(Lifecycle):
         async with AsyncExitStack() as stack:
             await stack.enter_async_context(self._engine)
             # A mesh node starts first and stops last, as the calls of the others may need it.
-            for server in sorted(self._servers, key=lambda each: not isinstance(each, MeshNode)):
+            for server in sorted(
+                self._servers, key=lambda member: not isinstance(member, MeshNode)
+            ):
                 await stack.enter_async_context(server)
             self._stack = stack.pop_all()
 

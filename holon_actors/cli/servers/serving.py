@@ -2,6 +2,9 @@
 
 The first SIGTERM or Ctrl-C starts a drain. After the drain the exit code is 0, or 1 if calls had to
 be cancelled. The second signal ends the process at once.
+
+To *drain* is to accept no new work, and to let the work in flight finish. `serve` runs any
+`Server`, and adds what all servers have: logging, traces, health endpoints and a dashboard.
 """
 
 from __future__ import annotations
@@ -49,11 +52,13 @@ if TYPE_CHECKING:
     from holon_actors.viz.tracing.otlp import OtlpExporter
 
 
-_SILENT_S = 1.0  # before the threads are named
-_GRACE_MIN_S = 5.0  # also if the drain has used up its timeout
+_SILENT_S = 1.0  # how long `ExitLimit` waits before it names the threads
+_GRACE_MIN_S = 5.0  # the least time that threads get, even if the drain has used up its timeout
 _CHECK_S = 0.1
 
-_SAMPLE = 0.01  # with `--traces`; a collector of the environment gets all traces, as is standard
+# The share of traces that `--traces` records by default. A collector that is set in the environment
+# gets all traces, as is standard in OpenTelemetry.
+_SAMPLE = 0.01
 
 TRACE_OPTIONS: tuple[Callable[[Any], Any], ...] = (
     option(
@@ -72,21 +77,20 @@ TRACE_OPTIONS: tuple[Callable[[Any], Any], ...] = (
 )
 
 F = TypeVar("F", bound=Callable[..., Any])
-LAST_GRACE_S = 1.0
-# The second is for macOS, which rejects more although it reports no hard limit.
+LAST_GRACE_S = 1.0  # how long cancelled tasks get to end, after the drain
+# The limits for open files to try, in order. macOS rejects the first, although it reports no hard
+# limit.
 _OPEN_FILES = (1_048_576, 10_240)
 
 _logger = logging.getLogger("holon_actors")
 
 
-# Limits how long threads keep a server's process alive after the server has stopped.
-#
-# Python waits without a limit for threads that are not daemons, and asyncio for those of
-# `asyncio.to_thread`.
-
-
 class ExitLimit:
-    """Exits the process if threads still run at the `exit_deadline` of the settings."""
+    """Exits the process if threads still run at the `exit_deadline` of the settings.
+
+    Without this, a thread could keep a stopped server alive forever: Python waits for all threads
+    that are not daemons, and asyncio for those of `asyncio.to_thread`.
+    """
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
@@ -126,18 +130,18 @@ class ExitLimit:
 
 
 def _awaited_threads() -> str:
-    others = (each for each in threading.enumerate() if each is not threading.main_thread())
-    return ", ".join(repr(each.name) for each in others if not each.daemon)
+    threads = (thread for thread in threading.enumerate() if thread is not threading.main_thread())
+    return ", ".join(repr(thread.name) for thread in threads if not thread.daemon)
 
 
 @asynccontextmanager
 async def exported_traces(
     options: ServingOptions,
 ) -> AsyncIterator[Callable[[Sequence[ActorSystem]], None]]:
-    """Send the traces of a server to a collector during the block, if they are wanted.
+    """Send the traces of a server to a collector during the block, if one is configured.
 
-    Start the server within the block, and then pass its systems to the function that this yields.
-    Those of its engines are recorded from their start.
+    Start the server within the block, and then pass its actor systems to the function that this
+    yields. The systems of its engines are recorded from the moment they start.
     """
     if options.traces is None and not any(name.startswith("OTEL_") for name in os.environ):
         yield lambda systems: None
@@ -159,10 +163,11 @@ class _ServerTraces:
     def __init__(self, options: ServingOptions) -> None:
         self._options = options
         self._systems: list[ActorSystem] = []
-        self._is_complete = False  # engines that flows start are no part of the server
+        # Once the server has started, no system is added: engines that flows start are not its own.
+        self._is_complete = False
 
     def add(self, system: ActorSystem) -> None:
-        from holon_actors.viz.tracing.recording import record  # noqa: PLC0415  # rarely wanted
+        from holon_actors.viz.tracing.recording import record  # noqa: PLC0415  # keeps startup fast
 
         if not self._is_complete and system._tracer is None and self._exporter is not None:
             record(system, self._sampler, self._exporter.export)
@@ -174,7 +179,7 @@ class _ServerTraces:
         self._is_complete = True
 
     async def close(self) -> None:
-        from holon_actors.actors.tracing import untrace_actors  # noqa: PLC0415  # rarely wanted
+        from holon_actors.actors.tracing import untrace_actors  # noqa: PLC0415  # keeps startup fast
 
         self._is_complete = True
         for system in self._systems:
@@ -184,7 +189,7 @@ class _ServerTraces:
 
     @cached_property
     def _exporter(self) -> OtlpExporter | None:
-        from holon_actors.viz.tracing import otlp  # noqa: PLC0415  # rarely wanted
+        from holon_actors.viz.tracing import otlp  # noqa: PLC0415  # keeps startup fast
 
         default_service = self._options.service
         service = default_service if _has_name_option() else None
@@ -194,7 +199,7 @@ class _ServerTraces:
 
     @cached_property
     def _sampler(self) -> Sampler:
-        from holon_actors.viz.tracing import environment  # noqa: PLC0415  # rarely wanted
+        from holon_actors.viz.tracing import environment  # noqa: PLC0415  # keeps startup fast
 
         if self._options.trace_sample is not None:
             return environment.Sampler(self._options.trace_sample)
@@ -218,8 +223,8 @@ class ServingOptions:
     traces: str | None = None  # the URL of a collector
     trace_sample: float | None = None
     as_json: bool = False
-    service: str | None = None  # the name in traces, in place of those of the actor systems
-    captures_info: bool = False  # records from INFO up are made, also if stderr does not get them
+    service: str | None = None  # replaces the names of the actor systems in traces
+    captures_info: bool = False  # create INFO records, even if stderr does not show them
     dashboard: DashboardOptions | None = None
 
     @classmethod
@@ -229,8 +234,10 @@ class ServingOptions:
         return cls(**values, dashboard=options.get("dashboard"))
 
 
-_NO_OPTIONS = ("service", "captures_info", "dashboard")
-SERVING = tuple(field.name for field in fields(ServingOptions) if field.name not in _NO_OPTIONS)
+_NOT_FROM_OPTIONS = ("service", "captures_info", "dashboard")
+SERVING = tuple(
+    field.name for field in fields(ServingOptions) if field.name not in _NOT_FROM_OPTIONS
+)
 
 
 def serving_options(function: F) -> F:
@@ -282,10 +289,10 @@ def _settings() -> Settings:
 
 
 def _raise_open_files_limit() -> None:
-    """Each connection takes a descriptor, and the usual soft limit is 1,024."""
+    """Raise the soft limit, as each connection takes a descriptor and 1,024 is the usual limit."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    for wanted in _OPEN_FILES:
-        limit = wanted if hard == resource.RLIM_INFINITY else min(wanted, hard)
+    for target in _OPEN_FILES:
+        limit = target if hard == resource.RLIM_INFINITY else min(target, hard)
         with suppress(ValueError, OSError):
             if soft != resource.RLIM_INFINITY and soft < limit:
                 resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
@@ -299,9 +306,11 @@ def serve(
     *,
     uvloop: bool = False,
 ) -> str | None:
-    """Run a server until a signal comes, and exit with the right code. `describe(server)`
-    returns what to print once the server has started; a supervised process has none. With
-    `uvloop`, that is used if it is installed. Returns the URL that its health endpoints had.
+    """Run the server that `make` returns until a signal comes, and exit with the right code.
+
+    `describe(server)` returns what to print once the server has started. It is None in a supervised
+    process, which prints nothing. `uvloop` selects that event loop, if it is installed. Returns the
+    URL that the health endpoints had, or None.
     """
     if options.dashboard is not None:
         options.dashboard.check()
@@ -311,7 +320,8 @@ def serve(
     async def run() -> tuple[int, str | None]:
         try:
             return await _serve(make, options, describe, settings)
-        finally:  # the event loop waits for its threads when it closes
+        finally:
+            # Start the limit now, because the event loop waits for its threads when it closes.
             limit.start()
 
     with server_logging(options), keeping_sources():
@@ -332,23 +342,23 @@ def serve(
 
 def _uvloop() -> Callable[[], asyncio.AbstractEventLoop] | None:
     try:
-        import uvloop  # noqa: PLC0415  # an extra
+        import uvloop  # noqa: PLC0415  # an optional dependency
     except ImportError:
         return None
     return uvloop.new_event_loop
 
 
-class _Probed:
+class _HealthState:
     """What the health endpoints report. They also respond while the server starts."""
 
-    def __init__(self, made: object) -> None:
-        self._made = made  # the server itself, or a context manager that will create it
-        self.server: Server | None = None  # once it has started
+    def __init__(self, starting: object) -> None:
+        self._starting = starting  # the server itself, or a context manager that will create it
+        self.server: Server | None = None  # set once the server has started
 
     def why_not_ready(self) -> str | None:
         if self.server is not None:
             return self.server.why_not_ready
-        return getattr(self._made, "why_not_ready", None) or STARTING
+        return getattr(self._starting, "why_not_ready", None) or STARTING
 
     def why_not_alive(self) -> str | None:
         return getattr(self.server, "why_not_alive", None)  # only a supervisor has it
@@ -363,19 +373,19 @@ async def _serve(
     describe: Callable[[Any], Announcement | None] | None,
     settings: Settings,
 ) -> tuple[int, str | None]:
-    made = make()
-    probed = _Probed(made)
+    starting = make()
+    health_state = _HealthState(starting)
     async with (
-        _health(probed, options.health) as health,
+        _health(health_state, options.health) as health,
         exported_traces(options) as record_traces,
-        made as server,
+        starting as server,
         AsyncExitStack() as stack,
     ):
         try:  # the server accepts work from here on
             stack.enter_context(heartbeats())
             record_traces(server.systems)
             dashboard = await stack.enter_async_context(_dashboard(server, options.dashboard))
-            probed.server = server
+            health_state.server = server
             if describe is not None and (started := describe(server)) is not None:
                 if dashboard is not None:
                     text = f"{started.text}\ndashboard at {dashboard}"
@@ -388,7 +398,8 @@ async def _serve(
             task.uncancel()  # the signal asks for a drain
         settings.exit_deadline = time.monotonic() + options.drain_timeout
         abandoned = await server.drain(options.drain_timeout)
-        if abandoned and server.systems:  # else its processes have logged it
+        # A supervisor has no systems, and its processes have logged their own cancelled calls.
+        if abandoned and server.systems:
             _logger.warning("calls cancelled at the drain timeout: %d", abandoned)
     await _end_tasks()
     return abandoned, health
@@ -406,8 +417,9 @@ def announce(started: Announcement, health: str | None, *, as_json: bool) -> Non
 
 
 async def _end_tasks() -> None:
-    """Exit if there are flows that ignore their cancellation: the event loop would wait for them
-    without end.
+    """Cancel the remaining tasks, and kill the process if one ignores its cancellation.
+
+    The event loop would otherwise wait for that task forever.
     """
     left = asyncio.all_tasks() - {asyncio.current_task()}
     for task in left:
@@ -422,13 +434,15 @@ def _dashboard(
 ) -> AbstractAsyncContextManager[str | None]:
     if options is None:
         return nullcontext()
-    from holon_actors.cli.servers.own_dashboard import own_dashboard  # noqa: PLC0415  # only then
+    from holon_actors.cli.servers.own_dashboard import own_dashboard  # noqa: PLC0415  # keeps startup fast
 
     return own_dashboard(server, options)
 
 
 @asynccontextmanager
-async def _health(probed: _Probed, address: tuple[str, int] | None) -> AsyncIterator[str | None]:
+async def _health(
+    health_state: _HealthState, address: tuple[str, int] | None
+) -> AsyncIterator[str | None]:
     """Serve the health pages during the block. Yields their URL."""
     if address is None:
         yield None
@@ -439,9 +453,9 @@ async def _health(probed: _Probed, address: tuple[str, int] | None) -> AsyncIter
     health = HealthServer(
         port,
         host=host,
-        why_not_ready=probed.why_not_ready,
-        why_not_alive=probed.why_not_alive,
-        metrics=probed.metrics,
+        why_not_ready=health_state.why_not_ready,
+        why_not_alive=health_state.why_not_alive,
+        metrics=health_state.metrics,
     )
     health.start()
     try:

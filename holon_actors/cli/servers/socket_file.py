@@ -1,4 +1,8 @@
-"""The socket file on which a host of entities listens if it has no `--bind`."""
+"""The socket file on which a host of entities listens if it has no `--bind`.
+
+The file is in the user's runtime directory, and its name starts with the process id. A new host
+removes the files that killed processes have left there.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +15,8 @@ from pathlib import Path
 from holon_actors.actors.admin.runtime_folder import runtime_folder
 
 _SUFFIX = ".entities"
-_DIRECTORY_MAX = 75  # bytes, which leaves space for the name in the path of a socket
+# The path of a socket is limited to about 100 bytes, and the file's name needs the rest.
+_DIRECTORY_MAX = 75
 
 
 def socket_endpoint() -> str:
@@ -29,8 +34,10 @@ def socket_endpoint() -> str:
 
 
 def _is_stale(path: Path) -> bool:
-    """Return whether a killed process has left the file. One in another container has no process
-    id here, but accepts connections.
+    """Return whether a killed process has left the socket file behind.
+
+    The process id alone does not tell: a host in another container has no id here, but accepts
+    connections.
     """
     with suppress(ProcessLookupError):
         os.kill(int(path.name.partition("-")[0]), 0)

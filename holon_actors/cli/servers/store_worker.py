@@ -1,4 +1,8 @@
-"""The server of `holon worker --store`: a `DurableEngine` on an actor system of its own."""
+"""The server of `holon worker --store`: a `DurableEngine` on an actor system of its own.
+
+`StoreWorker` runs alone. `SupervisedWorker` is one of several `--processes`: it reports to its
+supervisor, and asks to be replaced after `--max-tasks` jobs.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +24,8 @@ if TYPE_CHECKING:
 
 
 _CHECK_S = 0.1
-_LAST_JOBS_S = 5.0  # after which the last jobs of a process leave their further steps to the next
+# The last jobs of a process get this long to finish. The next process runs their further steps.
+_LAST_JOBS_S = 5.0
 
 
 class StoreWorker(Lifecycle):
@@ -31,7 +36,7 @@ class StoreWorker(Lifecycle):
         self.engine._prepares = True
         self._system = system
         self._connection = self.engine._jobs.connection
-        self._schedules = sorted(each.name for each in file.schedules)
+        self._schedules = sorted(schedule.name for schedule in file.schedules)
         self._stack = AsyncExitStack()
 
     @property
@@ -64,18 +69,18 @@ class StoreWorker(Lifecycle):
             await self.engine.start()
             stack.push_async_callback(self.engine.shutdown, 0.0)
             self._stack = stack.pop_all()
-        gc.freeze()  # or each full collection would examine all imported modules
+        gc.freeze()  # otherwise each full collection would examine all imported modules
 
     async def drain(self, timeout: float = DRAIN_S) -> int:
         """Release all jobs. Returns the number whose steps did not finish within `timeout`."""
         runner, unfinished = self.engine._runner, list[str]()
-        count = asyncio.get_running_loop().call_later(
+        timer = asyncio.get_running_loop().call_later(
             timeout, lambda: unfinished.extend(runner.runs if runner else ())
         )
         try:
             await self.engine.shutdown(timeout)
         finally:
-            count.cancel()
+            timer.cancel()
         return len(unfinished)
 
     async def stop(self) -> None:
@@ -137,7 +142,7 @@ class SupervisedWorker(StoreWorker):
         self._last_readings = self.readings()
 
     def readings(self) -> Readings:
-        """Return the metrics, also once the engine has stopped and has taken its own away."""
+        """Return the metrics. After the engine has stopped, return its last readings."""
         return super().readings() if self._last_readings is None else self._last_readings
 
     async def serve_forever(self) -> NoReturn:
@@ -159,7 +164,10 @@ class SupervisedWorker(StoreWorker):
         raise asyncio.CancelledError  # as after a signal, a drain follows
 
     async def _retire_after_last_job(self, ended: asyncio.Event) -> None:
-        """No step is interrupted. One that waits for another job does not delay the replacement."""
+        """Once `--max-tasks` jobs have run, ask the supervisor for a new process, and set `ended`.
+
+        No step is interrupted. A step that waits for another job does not delay the new process.
+        """
         runner = self.engine._runner
         if runner is None or self.engine._max_jobs is None:
             return
@@ -169,7 +177,7 @@ class SupervisedWorker(StoreWorker):
             await asyncio.sleep(_CHECK_S)
         async with asyncio.TaskGroup() as draining:
             draining.create_task(runner.drain(None))
-            while capacity.load:  # noqa: ASYNC110  # it has no event
+            while capacity.load:  # noqa: ASYNC110  # no event reports the load
                 await asyncio.sleep(_CHECK_S)
             with suppress(ConnectionError):
                 await self._process.link.request("retiring")

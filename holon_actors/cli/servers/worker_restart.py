@@ -30,8 +30,8 @@ from holon_actors.distributed.packed import Packed
 from holon_actors.flows.resources import Resource
 from holon_actors.interprocess.processes import flush_output
 
-_VARIABLE = "HOLON_WORKER_HANDOVER"  # a file descriptor
-_SLOW_DRAIN_S = 30.0
+_VARIABLE = "HOLON_WORKER_HANDOVER"  # holds the descriptor of the file with the handover
+_SLOW_DRAIN_S = 30.0  # a drain that takes longer is logged
 _READ_S = 1.0  # a client that waits for a kept result asks for it within this time
 _READS_MAX_S = 30.0
 
@@ -43,10 +43,12 @@ class Handover:
     """What a worker passes to its next process."""
 
     sources: dict[str, bytes] = field(default_factory=dict)  # see `pinned_sources`
-    bind: str | None = None  # with the port that the first process has got
-    health: tuple[str, int] | None = None  # as above
+    bind: str | None = None  # with the port that the first process got
+    health: tuple[str, int] | None = None  # the host and port that the first process got
     dashboard: int | None = None  # the port
-    kept: dict[str, Packed] = field(default_factory=dict)
+    kept: dict[str, Packed] = field(
+        default_factory=dict
+    )  # results that clients have not fetched yet
 
     @classmethod
     def receive(cls) -> Handover | None:
@@ -55,11 +57,11 @@ class Handover:
         if descriptor is None:
             return None
         with os.fdopen(int(descriptor), "rb") as file:
-            return cls(**pickle.load(file))  # noqa: S301  # this process has written it
+            return cls(**pickle.load(file))  # noqa: S301  # written by this process before `exec`
 
 
 class Launch:
-    """How this process was started. Made before the flows are loaded, which may change it."""
+    """How this process was started. Create it before loading flows, which may change that."""
 
     def __init__(self) -> None:
         self._environment = dict(os.environ)
@@ -150,13 +152,16 @@ class CommandWorker(Worker):
         raise asyncio.CancelledError  # the command stops the worker, as after a signal
 
     async def _wait_for_reads(self) -> None:
-        """A result that is asked for during the restart counts as lost, and its tasks run again."""
-        until = time.monotonic() + _READS_MAX_S
-        while time.monotonic() < min(self._watched.used_at + _READ_S, until):  # noqa: ASYNC110
+        """Wait until clients have stopped fetching kept results.
+
+        A result that is asked for during the restart counts as lost, and its tasks run again.
+        """
+        deadline = time.monotonic() + _READS_MAX_S
+        while time.monotonic() < min(self._watched.used_at + _READ_S, deadline):  # noqa: ASYNC110
             await asyncio.sleep(_READ_S / 10)
 
     def _stay_stopped_after_signal(self) -> None:
-        """A signal may come too late to cancel anything, and must still prevent the restart."""
+        """Make a signal prevent the restart, even if it comes too late to cancel anything."""
         handlers: dict[int, Any] = {number: signal.getsignal(number) for number in SIGNALS}
 
         def on_signal(number: int, frame: Any) -> None:

@@ -1,9 +1,10 @@
-"""The adapter: an actor of Holon that runs a Thespian actor.
+"""The adapter: a Holon actor that runs a Thespian actor.
 
-The adapter has the mailbox, the children, the timers and the names. The instance of the Thespian
-actor is an object of the adapter, or lives in a process of its own (`_worker`). In the second case
-the adapter forwards each message to the process, and carries out the orders of the process:
-messages to send, children to create, timers to start. They arrive in the order of the calls.
+The adapter has the mailbox, the children, the timers and the names. The *instance*, which is the
+user's Thespian actor, is held by the adapter or lives in a process of its own (`_worker`). In the
+second case the adapter forwards each message to the process, and carries out the *orders* that come
+back: to send a message, create a child or start a timer. An order is the name of one of the
+adapter's methods, with its arguments. Orders arrive in the sequence in which they were made.
 """
 
 from __future__ import annotations
@@ -60,17 +61,18 @@ class Adapter(actors.Actor):
         self.alarms: list[float] = []  # when wake-ups are due, on the system's clock
         self.shared = SharedState.of(self.system)
         self._instance: Actor | None = None
-        self._process: ActorRef[Any] | None = None  # where the instance is, if not here
-        self._known_names: dict[str, ActorRef[Any]] = {}  # the global names that it has been sent
+        self._process: ActorRef[Any] | None = None  # the `Worker`, if the instance is in a process
+        # The global names that were last sent to the process.
+        self._known_names: dict[str, ActorRef[Any]] = {}
         self._has_started = False
         self._started: asyncio.Future[None] | None = None  # for the caller of `wait_started`
         # The living children, and whether each is an adapter.
         self._living_children: dict[ActorRef[Any], bool] = {}
-        # An instance in a process gets to the request only after the messages before it, so
+        # An instance in a process reaches an `ActorExitRequest` only after the earlier messages, so
         # these three become true one after the other.
         self._exit_requested = False  # the instance gets no more messages of the program
-        self._exiting = False  # it has got to the request, and gets no more children
-        self._exited = False  # it has handled the request
+        self._exiting = False  # the instance has reached the request, and gets no more children
+        self._exited = False  # the instance has handled the request
         self._reported = False  # the parent has been notified of the exit
         if begin:
             self.begin()
@@ -102,7 +104,7 @@ class Adapter(actors.Actor):
                 await self._started
 
     def ready(self) -> None:
-        """The instance in the process exists."""
+        """Note that the instance in the process has been created."""
         self._has_started = True
         if self._started is not None and not self._started.done():
             self._started.set_result(None)
@@ -125,13 +127,14 @@ class Adapter(actors.Actor):
                 self.ref.tell(ChildActorExited(address_of(message.ref)), message.ref)
         elif isinstance(message, ChildFailed):
             if sender != self.ref:
-                self.ref.tell(message, self.ref)  # as above: the last orders come first
+                # Queue the signal as a message, so that the process's last orders come first.
+                self.ref.tell(message, self.ref)
             elif message.ref == self._process:
                 self._process_died(message.error)
         elif isinstance(message, ChildActorExited):
-            known = self._living_children.pop(message.childAddress, None) is not None
+            was_living = self._living_children.pop(message.childAddress, None) is not None
             # The end of a child may be reported twice: by the child, and because of `Terminated`.
-            if known or sender != message.childAddress:
+            if was_living or sender != message.childAddress:
                 self._hand_over(message, sender)
             self._stop_if_alone()
         elif self._exit_requested:
@@ -205,7 +208,7 @@ class Adapter(actors.Actor):
         self.ref.tell(ActorExitRequest(), self.ref)
 
     def exiting(self) -> None:
-        """The instance is about to handle the request to exit."""
+        """Note that the instance is about to handle the request to exit."""
         self._exiting = True
 
     def leave(self, recursive: bool) -> None:
@@ -229,7 +232,7 @@ class Adapter(actors.Actor):
 
     def _stop_if_alone(self) -> None:
         if self._exited and not self._living_children:
-            self._tell_parent()  # now, as the process may take a while to end
+            self._tell_parent()  # do not wait for the process, which may be slow to end
             self.stop()
 
     def _tell_parent(self) -> None:
@@ -239,7 +242,7 @@ class Adapter(actors.Actor):
         self._reported = True
 
     def stopped(self) -> None:
-        """Let the instance clean up, if it was not asked to exit before: `ref.stop()`."""
+        """Let the instance clean up if it got no exit request, as after `ref.stop()`."""
         if self._instance is not None and not self._exit_requested:
             attempt(self._instance, ActorExitRequest(), self.my_address)
         self.shared.forget(self.ref)
@@ -266,7 +269,7 @@ class Adapter(actors.Actor):
         if not self._exiting:
             try:
                 return self.bring_up(kind, requirements, global_name, address)
-            except Exception as error:  # of the child's constructor
+            except Exception as error:  # raised by the child's constructor
                 self.log.warning("createActor(%s) failed", kind, exc_info=error)
         child = address_of(self.system.ref(address or self._unused_address()))
         if not self._exiting:
@@ -275,7 +278,7 @@ class Adapter(actors.Actor):
         return child
 
     def _unused_address(self) -> Address:
-        """Return the address for a child that there never was."""
+        """Return an address for a child that could not be created."""
         system = self.system
         system._uid += 1
         path = f"{self.ref.path}/none~{system._uid}"
@@ -288,13 +291,15 @@ class Adapter(actors.Actor):
         global_name: str | None,
         address: Address | None = None,
     ) -> ActorAddress:
-        """Create a child, or return the actor called `global_name`. `address` is the one that the
-        instance uses already, if it is in a process. Raises what prevents the child.
+        """Create a child, or return the actor called `global_name`. Raises if creating fails.
+
+        An instance in a process has chosen the child's `address` already. If the named actor has
+        another address, a `Forwarder` takes the chosen one.
         """
         named = self.shared.names.get(global_name or "")
         if named is not None:
             if address is not None and named.address != address:
-                _number(self.spawn(Forwarder, named, name=address.name), address)
+                _assign_uid(self.spawn(Forwarder, named, name=address.name), address)
             return address_of(named)
         cls: Any = actor_class(kind)
         is_adapter = issubclass(cls, Actor)
@@ -305,7 +310,7 @@ class Adapter(actors.Actor):
             self.shared.mixed = True
             child = self.spawn(cls, name=name)
         if address is not None:
-            _number(child, address)
+            _assign_uid(child, address)
         if is_adapter:
             try:
                 child.instance.begin()  # type: ignore[attr-defined]
@@ -321,8 +326,8 @@ class Adapter(actors.Actor):
         self.alarms.append(self.system.clock() + max(0.0, seconds))
         self.schedule(max(0.0, seconds), WakeupMessage(delay, payload))
 
-    def handle_dead_letters(self, wanted: bool) -> None:
-        self.shared.handle_dead_letters(self.ref, wanted)
+    def handle_dead_letters(self, enabled: bool) -> None:
+        self.shared.handle_dead_letters(self.ref, enabled)
 
     def update_capability(self, name: str, value: Any) -> None:
         self.shared.update_capability(name, value)
@@ -331,7 +336,7 @@ class Adapter(actors.Actor):
         self.shared.shut_down()
 
 
-def _number(child: ActorRef[Any], address: Address) -> None:
+def _assign_uid(child: ActorRef[Any], address: Address) -> None:
     """Give a new actor the uid with which its creator, in another process, has addressed it."""
     child.renumber(address.uid)  # type: ignore[attr-defined]
 
@@ -344,7 +349,7 @@ def adapted(kind: type[Actor]) -> type[actors.Actor]:
     """
     if not issubclass(kind, Actor):
         raise TypeError(f"adapted({kind.__name__}): not a Thespian actor class")
-    return _adapted(kind)  # type: ignore[arg-type]  # mypy takes no class for hashable
+    return _adapted(kind)  # type: ignore[arg-type]  # mypy does not see classes as hashable
 
 
 @cache

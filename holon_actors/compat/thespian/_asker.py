@@ -1,4 +1,8 @@
-"""Small actors of Holon that pass messages of Thespian actors on."""
+"""Small Holon actors that stand in for an address to which Thespian actors send messages.
+
+Thespian actors only ever send to addresses. So the caller of an `ask`, and the program outside the
+actors, each need an actor that receives for them.
+"""
 
 from __future__ import annotations
 

@@ -37,8 +37,8 @@ BASES = {
     "multiprocUDPBase": True,
 }
 
-_START_S = 50.0  # for the process of a new top-level actor, as in Thespian
-_END_S = 10.0  # for all actors to exit at a shutdown, as in Thespian
+_START_S = 50.0  # the time for a new top-level actor's process to start, as in Thespian
+_END_S = 10.0  # the time for all actors to exit at a shutdown, as in Thespian
 
 # Systems of one process have different names, so that an address belongs to one of them.
 _numbers = count(1)
@@ -64,8 +64,10 @@ class Running:
             processes = False
         else:
             if base not in BASES:
-                known = ", ".join(BASES)
-                raise ActorSystemStartupFailure(f"unknown system base {base!r}; use one of {known}")
+                valid_bases = ", ".join(BASES)
+                raise ActorSystemStartupFailure(
+                    f"unknown system base {base!r}; use one of {valid_bases}"
+                )
             processes = BASES[base]
             _reject_convention(capabilities)
             # Actors that block the event loop are the rule in such programs.
@@ -73,7 +75,7 @@ class Running:
             name = "thespian" if number == 1 else f"thespian-{number}"
             self.holon = blocking.ActorSystem(name, slow_handler=math.inf)
         self.system: ActorSystem = self.holon._system
-        self._waits = not processes
+        self._is_simple_base = not processes
         self.root: Adapter = self.holon._loop.call(self._begin, base, processes, capabilities)
         self.endpoint = self.new_endpoint()
         self.closed = False
@@ -98,7 +100,7 @@ class Running:
         raises.
         """
 
-        if self._waits and self.system._dispatcher.on_loop:
+        if self._is_simple_base and self.system._dispatcher.on_loop:
             return self.root.bring_up(
                 kind, requirements, global_name
             )  # for the handler of an actor
@@ -127,7 +129,8 @@ class Running:
         if self.closed:
             return
         if self.system._dispatcher.on_loop:
-            self.root.request_exit()  # in the handler of an actor, which has to end first
+            # The caller is an actor's handler, which has to return before the actors can exit.
+            self.root.request_exit()
             return
         self.closed = True
         self.root.request_exit()
@@ -143,7 +146,7 @@ class Running:
 
     def settle(self, inbox: queue.SimpleQueue[Any]) -> None:
         """Wait until the actors have nothing to do, or a message has come."""
-        if self._waits and not self.system._dispatcher.on_loop:
+        if self._is_simple_base and not self.system._dispatcher.on_loop:
             self.holon._loop.run(self._settled(inbox))
 
     async def _settled(self, inbox: queue.SimpleQueue[Any]) -> None:
@@ -156,10 +159,11 @@ class Running:
             await asyncio.sleep(0)
 
     def patience(self, left_s: float) -> float:
-        """Return for how long a message may still come, at most `left_s`. For the simple base, when
-        the actors are idle.
+        """Return how long to wait for a message, at most `left_s`.
+
+        Once the actors of the simple base are idle, only a wakeup can lead to another message.
         """
-        if not self._waits or self.shared.mixed:
+        if not self._is_simple_base or self.shared.mixed:
             return left_s
         alarm = self.holon._loop.call(self.shared.next_alarm)
         if alarm is None or left_s == math.inf:
@@ -215,6 +219,8 @@ def _reject_convention(capabilities: dict[str, Any]) -> None:
     if place is None:
         return
     host, port = place if isinstance(place, tuple) else (str(place).partition(":")[::2])
-    here = {"", "localhost", "127.0.0.1", socket.gethostname()}
-    if host not in here or int(port or _ADMIN_PORT) != capabilities.get("Admin Port", _ADMIN_PORT):
+    local_hosts = {"", "localhost", "127.0.0.1", socket.gethostname()}
+    if host not in local_hosts or int(port or _ADMIN_PORT) != capabilities.get(
+        "Admin Port", _ADMIN_PORT
+    ):
         raise UnsupportedByHolon(f"a convention with the system at {place}", INSTEAD_OF_CONVENTIONS)

@@ -32,8 +32,9 @@ class SharedState:
             "Thespian Watch Supported": False,
             "AllowRemoteActorSources": "No",
         }
-        self.processes = False  # each Thespian actor has a process of its own
-        self.mixed = False  # there may be actors of Holon too, about whose work nothing is known
+        self.processes = False  # true if each Thespian actor has a process of its own
+        # This is true if there may be Holon actors too. The layer cannot tell when those are idle.
+        self.mixed = False
         self.names: dict[str, ActorRef[Any]] = {}
         self.adapters: dict[ActorRef[Any], Adapter] = {}
         self.shut_down: Callable[[], None] = lambda: None
@@ -70,9 +71,9 @@ class SharedState:
             except NoCompatibleSystemForActor:
                 adapter.request_exit()
 
-    def handle_dead_letters(self, handler: ActorRef[Any], wanted: bool) -> None:
-        """Make an actor the handler of dead letters, or have there be none if it is."""
-        if wanted:
+    def handle_dead_letters(self, handler: ActorRef[Any], enabled: bool) -> None:
+        """Make `handler` the handler of dead letters, or remove it if it is the current one."""
+        if enabled:
             self._dead_letters = handler
             if not self._subscribed:
                 self._subscribed = True
@@ -94,7 +95,7 @@ class SharedState:
             handler.tell(messages.DeadEnvelope(address_of(recipient), message), sender)
 
     def forget(self, ref: ActorRef[Any]) -> None:
-        """Free the name and the offices of an actor that is ending."""
+        """Remove an actor that is ending, with its global name and its role for dead letters."""
         self.adapters.pop(ref, None)
         self.handle_dead_letters(ref, False)
         for name in [name for name, named in self.names.items() if named == ref]:

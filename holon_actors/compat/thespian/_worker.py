@@ -1,4 +1,9 @@
-"""The instance of a Thespian actor, and the process in which it may run."""
+"""Creates and runs the *instance*, which is the user's Thespian actor.
+
+`build` and `attempt` run wherever the instance lives. With a multiprocess base that is a `Worker`,
+a Holon actor in its own process. It gets each message from its adapter in a `Parcel`, and sends the
+instance's calls back as orders (see `_adapter`).
+"""
 
 from __future__ import annotations
 
@@ -24,25 +29,25 @@ from holon_actors.util.annotations import signature_of
 _logger = logging.getLogger("holon_actors.compat.thespian")
 
 
-# Makes the instance of a Thespian actor, and gives it messages. Runs where the instance lives.
+# --- creating the instance and passing it messages ---
 
 
 def actor_class(specification: Any) -> type[Any]:
     """Return the class that `createActor` was given, or the one of this name. Raises
     `InvalidActorSpecification`, or the error of importing its module.
     """
-    found = specification
+    cls = specification
     if isinstance(specification, str):
         module, _, name = specification.rpartition(".")
         if not module:
             reason = "a name has to include its module, such as 'shop.actors.Account'"
             raise InvalidActorSpecification(specification, reason)
-        found = getattr(import_module(module), name, None)
-        if found is None:
+        cls = getattr(import_module(module), name, None)
+        if cls is None:
             raise InvalidActorSpecification(specification, f"{module} has no {name}")
-    if not isinstance(found, type) or not issubclass(found, Actor | actors.Actor):
+    if not isinstance(cls, type) or not issubclass(cls, Actor | actors.Actor):
         raise InvalidActorSpecification(specification, "not an actor class")
-    return found
+    return cls
 
 
 def build(
@@ -53,10 +58,10 @@ def build(
 ) -> Actor:
     """Make the instance. Raises what its constructor raises."""
     offered = {"capabilities": capabilities, "requirements": requirements}
-    wanted = signature_of(kind.__init__).parameters
+    parameters = signature_of(kind.__init__).parameters
     actor = kind.__new__(kind)
     actor._holon = context  # before __init__, which may use it
-    actor.__init__(**{name: offered[name] for name in wanted if name in offered})  # type: ignore[misc]
+    actor.__init__(**{name: offered[name] for name in parameters if name in offered})  # type: ignore[misc]
     return actor
 
 
@@ -83,14 +88,14 @@ def _handle(actor: Actor, message: Any, sender: ActorAddress) -> Exception | Non
                 "watching file descriptors",
                 "use a Holon actor, whose `async` handlers can wait for sockets and pipes",
             )
-    except Exception as error:  # noqa: BLE001  # the handler's
+    except Exception as error:  # noqa: BLE001  # the user's handler may raise anything
         trace = error.__traceback__
-        # Without this function, so that the traceback starts in the program.
+        # Drop this function's frame, so that the traceback starts in the user's code.
         return error if trace is None else error.with_traceback(trace.tb_next)
     return None
 
 
-# Pickles what goes between an adapter and the instance in its process.
+# --- an instance in a process of its own ---
 
 
 @message(name="holon_actors.compat.thespian._parcel.Parcel")
@@ -112,7 +117,7 @@ def packed(*values: Any) -> bytes:
 
 def unpacked(data: bytes) -> tuple[Any, ...]:
     """Return the values that were packed."""
-    values: tuple[Any, ...] = pickle.loads(data)  # noqa: S301  # of the program's own other process
+    values: tuple[Any, ...] = pickle.loads(data)  # noqa: S301  # sent by this program's other process
     return values
 
 
@@ -124,7 +129,7 @@ class Worker(HolonActor):
         requirements, self.global_name, capabilities = unpacked(arguments)
         self._names: dict[str, ActorAddress] = {}
         self._numbers = count(1)
-        self._told = False  # the instance knows that it has to exit
+        self._knows_of_exit = False
         self._instance = build(kind, self, capabilities, requirements)
         self._order("ready")
 
@@ -138,13 +143,13 @@ class Worker(HolonActor):
             self._order_with_error("unreadable", message.content, source, error=unknown)
             return
         exits = isinstance(value, ActorExitRequest)
-        self._told = self._told or exits
+        self._knows_of_exit = self._knows_of_exit or exits
         if exits:
             self._order("exiting")
         try:
             error = attempt(self._instance, value, source)
         except SystemExit:
-            self._told = True
+            self._knows_of_exit = True
             self._order("leave", True)
             self.stop()  # no message reaches the instance any more
             return
@@ -155,7 +160,7 @@ class Worker(HolonActor):
 
     def stopped(self) -> None:
         """Let the instance clean up, if it was not asked to exit before."""
-        if not self._told:
+        if not self._knows_of_exit:
             attempt(self._instance, ActorExitRequest(), self.my_address)
 
     def _order(self, name: str, *arguments: Any) -> None:
@@ -201,8 +206,8 @@ class Worker(HolonActor):
     def wake(self, delay: timedelta | float, payload: Any) -> None:
         self._order("wake", delay, payload)
 
-    def handle_dead_letters(self, wanted: bool) -> None:
-        self._order("handle_dead_letters", wanted)
+    def handle_dead_letters(self, enabled: bool) -> None:
+        self._order("handle_dead_letters", enabled)
 
     def update_capability(self, name: str, value: Any) -> None:
         self._order("update_capability", name, value)

@@ -1,4 +1,8 @@
-"""The address of an actor, as Thespian programs know it: a reference of Holon with another text."""
+"""`ActorAddress`, the address of an actor as Thespian programs know it.
+
+It wraps a Holon reference and forwards all of that reference's methods. It only adds Thespian's
+attributes, and prints differently.
+"""
 
 from __future__ import annotations
 
@@ -46,14 +50,14 @@ class ActorAddress(ActorRef[Any], metaclass=_AnyReference):
         return self.ref == (other.ref if type(other) is ActorAddress else other)
 
     def __str__(self) -> str:
-        # Without the uid: the generated names differ anyway.
+        # The uid is left out, because generated names are unique without it.
         return str(replace(self.ref.address, uid=None))
 
     def __reduce__(self) -> tuple[Any, ...]:
         return (address_of, (self.ref,))
 
 
-def _passed_on(name: str, member: Any) -> Any:
+def _forwarding(name: str, member: Any) -> Any:
     """Return a method or property that uses the one of the reference behind an address."""
     if isinstance(member, property):
         return property(lambda self: getattr(self.ref, name), doc=member.__doc__)
@@ -65,10 +69,10 @@ def _passed_on(name: str, member: Any) -> Any:
     return method
 
 
-# All that a reference can do, and what references will learn.
+# Forward every method and property of `ActorRef`, including those that are added later.
 for _name, _member in vars(ActorRef).items():
     if not _name.startswith("__") and (callable(_member) or isinstance(_member, property)):
-        setattr(ActorAddress, _name, _passed_on(_name, _member))
+        setattr(ActorAddress, _name, _forwarding(_name, _member))
 
 
 def address_of(ref: ActorRef[Any]) -> ActorAddress:

@@ -1,4 +1,8 @@
-"""Actors that need several messages before they can start their work."""
+"""Actors that need several messages before they can start their work.
+
+`initializing_messages` wraps the class's `receiveMessage`. The wrapper stores the initializing
+messages in attributes, and holds back the other messages until all of them have arrived.
+"""
 
 from __future__ import annotations
 
@@ -35,7 +39,7 @@ def initializing_messages(
         def receiveMessage(self: Any, msg: Any, sender: ActorAddress) -> Any:
             if vars(self).get("_initialized"):
                 return handle(self, msg, sender)
-            kept = vars(self).setdefault("_before_init", [])
+            held_back = vars(self).setdefault("_before_init", [])
             if "_init_missing" not in vars(self):
                 self._init_missing = {name for name, *_ in initset if vars(self).get(name) is None}
             arrived = _store(self, initset, msg, sender)
@@ -48,13 +52,13 @@ def initializing_messages(
                     if initdone is not None:
                         getattr(self, initdone)()
                 except Exception:
-                    self._initialized = False  # it still waits for such a message
+                    self._initialized = False  # the actor still waits for an initializing message
                     raise
             self._init_missing -= arrived
             if not (is_handled or arrived):
-                kept.append((msg, sender))
-            while kept and not self._init_missing:
-                _handle_kept(self, handle, *kept.pop(0))
+                held_back.append((msg, sender))
+            while held_back and not self._init_missing:
+                _handle_held_back(self, handle, *held_back.pop(0))
             return None
 
         cls.receiveMessage = receiveMessage  # type: ignore[method-assign]
@@ -63,12 +67,14 @@ def initializing_messages(
     return decorate
 
 
-def _handle_kept(actor: Actor, handle: Callable[..., Any], msg: Any, sender: ActorAddress) -> None:
+def _handle_held_back(
+    actor: Actor, handle: Callable[..., Any], msg: Any, sender: ActorAddress
+) -> None:
     """Attempt a message twice, like any other. Its failure is not that of the current message."""
     for is_retry in (False, True):
         try:
             handle(actor, msg, sender)
-        except Exception as error:  # noqa: BLE001  # the handler's
+        except Exception as error:  # noqa: BLE001  # the user's handler may raise anything
             if is_retry:
                 actor._holon.failed(msg, sender, traceback.format_exc(), error)
         else:
@@ -78,10 +84,10 @@ def _handle_kept(actor: Actor, handle: Callable[..., Any], msg: Any, sender: Act
 def _store(actor: Any, initset: Sequence[Wanted], message: Any, sender: ActorAddress) -> set[str]:
     """Set the attributes for a message, and return their names."""
     names = set()
-    for name, kind, *more in initset:
+    for name, kind, *wants_sender in initset:
         if isinstance(message, kind):
             names.add(name)
             setattr(actor, name, message)
-            if more and more[0]:
+            if wants_sender and wants_sender[0]:
                 setattr(actor, f"{name}_sender", sender)
     return names

@@ -31,7 +31,7 @@ class ActorExitRequest(ActorSystemMessage):
     def __eq__(self, other: object) -> bool:
         return isinstance(other, ActorExitRequest)
 
-    __hash__ = None  # type: ignore[assignment]  # can change
+    __hash__ = None  # type: ignore[assignment]  # the request is mutable
 
     def __repr__(self) -> str:
         return f"ActorExitRequest(recursive={self._recursive})"

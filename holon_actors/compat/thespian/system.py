@@ -1,4 +1,8 @@
-"""`ActorSystem`: how a program outside of the actors creates them and talks to them."""
+"""`ActorSystem`: how a program outside of the actors creates them and talks to them.
+
+An `ActorSystem` object is only a handle. The system itself is a `Running`, which all handles share
+unless they are `transientUnique`.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +36,7 @@ class ActorSystem:
     """
 
     _shared: ClassVar[Running | None] = None
-    _inside_actor: ClassVar[bool] = False  # this is the process of an actor
+    _inside_actor: ClassVar[bool] = False  # true in the process of an actor
 
     def __init__(
         self,
@@ -49,7 +53,7 @@ class ActorSystem:
         from holon_actors.compat.thespian._running import Running  # noqa: PLC0415
 
         if isinstance(logDefs, dict):
-            import logging.config  # noqa: PLC0415  # as above
+            import logging.config  # noqa: PLC0415
 
             logging.config.dictConfig(logDefs)
         shared = None if transientUnique else ActorSystem._shared
@@ -58,8 +62,8 @@ class ActorSystem:
             if not transientUnique:
                 ActorSystem._shared = shared
         self._running = shared
-        # One for all objects of a system: `ActorSystem().listen()` gets the reply to
-        # `ActorSystem().tell(...)`.
+        # All handles of a system share one endpoint, so that `ActorSystem().listen()` gets the
+        # reply to `ActorSystem().tell(...)`.
         self._endpoint = shared.endpoint
 
     @property

@@ -16,6 +16,7 @@ __all__ = ["transient", "transient_idle"]
 C = TypeVar("C", bound=type[Actor])
 
 _DELAY = timedelta(seconds=10)
+# The payloads that tell these decorators' wakeups from those of the actor itself.
 _LIFE = "holon_actors.compat.thespian.transient"
 _IDLE = "holon_actors.compat.thespian.transient_idle"
 

@@ -30,7 +30,8 @@ C = TypeVar("C", bound=type[Actor])
 
 _DISMISS_AFTER = timedelta(seconds=2)
 _DISMISS = "holon_actors.compat.thespian.troupe"
-_TRIES_MAX = 2  # work that has ended so many members goes back to its sender
+# A message goes back to its sender once this many members have exited while handling it.
+_TRIES_MAX = 2
 
 
 class UpdateTroupeSettings:
@@ -68,13 +69,13 @@ class _Manager:
         self._waiting: deque[_Work] = deque()
         self._idle: list[ActorAddress] = []
         self._busy: dict[ActorAddress, _Work] = {}
-        self._dismisses = False  # a WakeupMessage will come
+        self._is_dismissal_scheduled = False
 
     def receive(self, message: Any, sender: ActorAddress) -> None:
         if isinstance(message, _Done):
             self._free(sender)
         elif isinstance(message, _Leaving):
-            if sender in self._busy:  # with work that it will never see
+            if sender in self._busy:  # the member will never handle the work that it was just sent
                 self._waiting.appendleft(self._busy.pop(sender))
             self._lose(sender)
         elif isinstance(message, PoisonMessage) and isinstance(message.poisonMessage, _Work):
@@ -113,13 +114,13 @@ class _Manager:
         if self._busy.pop(member, None) is None:
             return
         self._idle.append(member)
-        if len(self._idle) > (self._limits.idle_count or 1) and not self._dismisses:
-            self._dismisses = True
+        if len(self._idle) > (self._limits.idle_count or 1) and not self._is_dismissal_scheduled:
+            self._is_dismissal_scheduled = True
             self._actor.wakeupAfter(_DISMISS_AFTER, _DISMISS)
 
     def _dismiss(self) -> None:
         """End the members that are idle beyond the limit."""
-        self._dismisses = False
+        self._is_dismissal_scheduled = False
         while len(self._idle) > (self._limits.idle_count or 1):
             self._actor.send(self._idle.pop(0), ActorExitRequest())
 
@@ -136,9 +137,10 @@ class _Manager:
             reason = f"{work.tries} members of the troupe have exited while handling this message"
             self._actor.send(work.sender, PoisonMessage(work.message, reason))
 
-    def _update(self, wanted: UpdateTroupeSettings) -> None:
+    def _update(self, settings: UpdateTroupeSettings) -> None:
         self._limits = UpdateTroupeSettings(
-            wanted.max_count or self._limits.max_count, wanted.idle_count or self._limits.idle_count
+            settings.max_count or self._limits.max_count,
+            settings.idle_count or self._limits.idle_count,
         )
 
     def _command(self, text: str) -> str:
@@ -165,30 +167,33 @@ def troupe(max_count: int = 10, idle_count: int = 2) -> Callable[[C], C]:
         handle = cls.receiveMessage
 
         def receiveMessage(self: Any, msg: Any, sender: ActorAddress) -> Any:
-            own = vars(self)
+            state = vars(self)
+            # The actor is a member if it has had work, and else becomes the manager at its first
+            # message.
             if isinstance(msg, _Work):
-                own["_troupe_manager"] = sender
-                own["_troupe_working"] = True
+                state["_troupe_manager"] = sender
+                state["_troupe_working"] = True
                 try:
                     result = handle(self, msg.message, msg.sender)
-                except Exception:  # it is attempted again, or the manager frees this member
-                    own["_troupe_working"] = own["troupe_work_in_progress"] = False
+                except Exception:
+                    # The message is attempted again, or else the manager frees this member.
+                    state["_troupe_working"] = state["troupe_work_in_progress"] = False
                     raise
-            elif "_troupe_manager" in own:
-                if isinstance(msg, ActorExitRequest) and not own["_troupe_working"]:
-                    self.send(own["_troupe_manager"], _Leaving())
+            elif "_troupe_manager" in state:
+                if isinstance(msg, ActorExitRequest) and not state["_troupe_working"]:
+                    self.send(state["_troupe_manager"], _Leaving())
                 result = handle(self, msg, sender)
-            elif "_troupe" in own or not (
+            elif "_troupe" in state or not (
                 isinstance(msg, ActorSystemMessage) or sender == self.myAddress
             ):
-                if "_troupe" not in own:
-                    own["_troupe"] = _Manager(self, max_count, idle_count)
-                return own["_troupe"].receive(msg, sender)
+                if "_troupe" not in state:
+                    state["_troupe"] = _Manager(self, max_count, idle_count)
+                return state["_troupe"].receive(msg, sender)
             else:
                 return handle(self, msg, sender)
-            if own["_troupe_working"] and not getattr(self, "troupe_work_in_progress", False):
-                own["_troupe_working"] = False
-                self.send(own["_troupe_manager"], _Done())
+            if state["_troupe_working"] and not getattr(self, "troupe_work_in_progress", False):
+                state["_troupe_working"] = False
+                self.send(state["_troupe_manager"], _Done())
             return result
 
         cls.receiveMessage = receiveMessage  # type: ignore[method-assign]

@@ -195,7 +195,7 @@ def test_a_listen_without_a_time_limit_ends_when_another_thread_shuts_down() -> 
         system = ActorSystem(holon, transientUnique=True)
         listener = threading.Thread(target=lambda: heard.append(system.listen()), daemon=True)
         listener.start()
-        while not any("receive" in each.__qualname__ for each in holon._loop._at_end.copy()):
+        while not any("receive" in each.__qualname__ for each in holon._loop._end_callbacks.copy()):
             holon.is_busy(holon.ref("holon://holon/nobody"))  # gives the listener a turn
     listener.join(30)
     assert heard == [None]
