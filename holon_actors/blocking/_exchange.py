@@ -33,7 +33,8 @@ Mapped = Callable[[AsyncIterator[Any]], AsyncGenerator[Any, None]]
 def exchanged(loop: Loop, begin: Mapped, items: Iterable[Any]) -> Iterator[Any]:
     """Yield the results of `begin(source)`, which runs on the loop. `source` yields `items`."""
     exchange = _Exchange(begin)
-    source, failure = iter(items), None
+    source = iter(items)
+    failure = None
     loop.call(exchange.start)
     try:
         while (event := exchange.next_event(loop)) is not exchange.ended:
@@ -66,7 +67,9 @@ def _read_into(items: list[Any], source: Iterator[Any]) -> None:
 class _Exchange:
     """The loop's side of a map. `events` tells the caller's thread what to do next."""
 
-    input_wanted, results_ready, ended = object(), object(), object()
+    input_wanted = object()
+    results_ready = object()
+    ended = object()
 
     def __init__(self, begin: Mapped) -> None:
         self.events: queue.SimpleQueue[object] = queue.SimpleQueue()
@@ -120,7 +123,8 @@ class _Exchange:
 
     def take(self) -> list[Any]:
         """Remove and return the unread results, and let a paused map continue."""
-        results, self._results = self._results, []
+        results = self._results
+        self._results = []
         self._results_taken.set()
         return results
 

@@ -145,8 +145,10 @@ class DurableEngine:
     @property
     def _loop(self) -> Loop:
         """The loop for the next call: the engine's while it is usable, or else the clients'."""
-        own = self._own_loop or self._given_loop
-        return client_loop() if own is None or own.forked or own.closed else own
+        loop = self._own_loop or self._given_loop
+        if loop is None or loop.forked or loop.closed:
+            return client_loop()
+        return loop
 
     def _read(self, call: Callable[[], Coroutine[Any, Any, T]]) -> T:
         """Make a read-only call. If the engine's loop ends meanwhile, repeat it as a client."""
@@ -202,8 +204,10 @@ class DurableEngine:
         `holon_actors.durable.DurableEngine.submit` for arguments and errors.
         """
         connection = options.pop("connection", None)
-        engine, data = self._engine, without_django_values(data)
+        engine = self._engine
+        data = without_django_values(data)
         if connection is None and engine._own_loop is None and engine._driver is None:
+            # The engine is a plain client, so it can submit from the calling thread.
             loop = self._loop
             loop.check_may_block()
             return DurableJob(self, engine._submit_here(flow_or_name, data, options, loop.run))
@@ -368,4 +372,6 @@ class DurableEngine:
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        self.shutdown(DRAIN_S if kind is None or issubclass(kind, Exception) else 0.0)
+        # Steps in flight may finish after an ordinary error, but not after Ctrl-C or `SystemExit`.
+        may_drain = kind is None or issubclass(kind, Exception)
+        self.shutdown(DRAIN_S if may_drain else 0.0)

@@ -24,14 +24,16 @@ T = TypeVar("T")
 
 
 def _time_limit(timeout: Duration | None) -> asyncio.Timeout:
-    return asyncio.timeout(None if timeout is None else to_seconds("timeout", timeout))
+    if timeout is None:
+        return asyncio.timeout(None)
+    return asyncio.timeout(to_seconds("timeout", timeout))
 
 
 class _Callback(NamedTuple):
     """A function for `add_done_callback`, and the one that the event loop calls for it."""
 
     function: Callable[..., object]
-    added: Callable[..., object]
+    wrapper: Callable[..., object]
 
 
 class Execution(Generic[T]):
@@ -108,15 +110,15 @@ class Execution(Generic[T]):
             return
         callback = _Callback(fn, lambda _: fn(self))
         self._callbacks.append(callback)
-        self._loop.call(self._execution.add_done_callback, callback.added)
+        self._loop.call(self._execution.add_done_callback, callback.wrapper)
 
     def remove_done_callback(self, fn: Callable[[Execution[T]], object], /) -> int:
         """Remove a callback that has not been called. Returns how often it had been added."""
         if self.done():
             return 0
         remove = self._execution.remove_done_callback
-        found = [each.added for each in self._callbacks if each.function == fn]
-        return sum(self._loop.call(remove, added) for added in found)
+        wrappers = [callback.wrapper for callback in self._callbacks if callback.function == fn]
+        return sum(self._loop.call(remove, wrapper) for wrapper in wrappers)
 
 
 class Engine(EndedByBlock):

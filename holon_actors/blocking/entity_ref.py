@@ -154,7 +154,8 @@ def _client_system() -> ActorSystem | None:
     if loop._loop is not asyncio.get_running_loop():
         return None
     if loop not in _systems:
-        system = _systems[loop] = Context().run(durable.client_system)  # not in this context
+        # An empty context keeps the shared system from inheriting this caller's context variables.
+        system = _systems[loop] = Context().run(durable.client_system)
         atexit.register(_close_links, loop, system)
     return _systems[loop]
 

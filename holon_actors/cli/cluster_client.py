@@ -94,6 +94,7 @@ async def run_on(
     reduce = reducer(target.reduce)
     loop = asyncio.get_running_loop()
     name = flow.meta.name
+    job_flow = with_failures(flow) if keep_going else flow
     async with cluster_at(target.where, target.access, keeps_jobs=False) as cluster:
         started = loop.time()
         with progress_bar(name) as bar:
@@ -103,7 +104,7 @@ async def run_on(
 
             try:
                 result = await cluster.execute(
-                    with_failures(flow) if keep_going else flow,
+                    job_flow,
                     value,
                     each=each,
                     wait_for_workers=target.wait_for_workers,

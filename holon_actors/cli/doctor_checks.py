@@ -288,7 +288,8 @@ def _memory() -> str:
 
     memory = psutil.virtual_memory()
     quota = memory_quota() or memory.total
-    free, total = min(memory.available, quota), min(memory.total, quota)
+    free = min(memory.available, quota)
+    total = min(memory.total, quota)
     return f"{free / 2**30:.1f} GiB free of {total / 2**30:.1f} GiB"
 
 

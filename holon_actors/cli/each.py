@@ -51,7 +51,8 @@ async def run_each(
     that fails.
     """
     loop = asyncio.get_running_loop()
-    started, item_plan = loop.time(), replace(plan, timeout_s=None)
+    started = loop.time()
+    item_plan = replace(plan, timeout_s=None)
 
     async def run(index: int, item: Any) -> Any:
         try:
@@ -70,11 +71,13 @@ async def run_each(
 
     def cancel_from(index: int) -> None:
         unstarted.close()
-        for task in reversed([*islice(in_flight, index - len(results), None)]):
-            task.cancel()  # the queued ones first, or they would start
+        later_tasks = list(islice(in_flight, index - len(results), None))
+        # Cancel the queued tasks first, or they would start as the running ones end.
+        for task in reversed(later_tasks):
+            task.cancel()
 
     results: list[Any] = []
-    unstarted = (loop.create_task(run(*each)) for each in enumerate(items))
+    unstarted = (loop.create_task(run(index, item)) for index, item in enumerate(items))
     in_flight = deque(islice(unstarted, IN_FLIGHT))
     try:
         async with time_limit(f"flow {flow.meta.name!r}", plan.timeout_s):
@@ -95,8 +98,13 @@ def split_outcomes(
     if others failed.
     """
     results = [outcome["value"] for outcome in outcomes if "value" in outcome]
-    failed = [{"index": at, **each} for at, each in enumerate(outcomes) if "value" not in each]
-    return results, ItemsFailed(flow, failed, len(outcomes)) if failed else None
+    failed = [
+        {"index": index, **outcome}
+        for index, outcome in enumerate(outcomes)
+        if "value" not in outcome
+    ]
+    error = ItemsFailed(flow, failed, len(outcomes)) if failed else None
+    return results, error
 
 
 def _place(flow: Flow[Any, Any], index: int, item: Any) -> str:

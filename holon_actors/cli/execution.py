@@ -109,10 +109,13 @@ def error_from(
     """Return the error to raise: `error`, with the flow's node and the line of user code it came
     from.
     """
-    name, error = flow.meta.name, without_secrets(error)
+    name = flow.meta.name
+    error = without_secrets(error)
     if outcome_of_error(error) is CallOutcome.TIMED_OUT and plan.timeout_s is not None:
         return FlowTimedOut(f"flow {name!r}", plan.timeout_s, spans)
-    raised = (error.__cause__ if isinstance(error, FlowExited) else None) or error
+    raised = error
+    if isinstance(error, FlowExited):
+        raised = error.__cause__ or error
     places = [failure_path(raised) or "", _line_of(raised)]
     return FlowFailed(name, error, ", ".join(place for place in places if place), spans)
 
@@ -136,10 +139,10 @@ def _line_of(error: BaseException) -> str:
 
 
 def _is_user_code(filename: str) -> bool:
-    return not (
-        filename.startswith(("<", LIBRARY, str(Path(asyncio.__file__).parents[1])))
-        or "site-packages" in filename
-    )
+    standard_library = str(Path(asyncio.__file__).parent.parent)
+    if filename.startswith(("<", LIBRARY, standard_library)):
+        return False
+    return "site-packages" not in filename
 
 
 def _without_none(options: dict[str, Any]) -> dict[str, Any]:

@@ -71,7 +71,10 @@ class _Interrupts(ParentHandler):
 
     def __exit__(self, *_: object) -> None:
         for number, handler in self._previous.items():
-            signal.signal(number, signal.SIG_IGN if self._is_supervised else handler)
+            if self._is_supervised:
+                signal.signal(number, signal.SIG_IGN)
+            else:
+                signal.signal(number, handler)
 
     async def guard(self, body: Coroutine[Any, Any, T]) -> T:
         """Await `body` in the task that the first signal cancels."""
@@ -111,6 +114,7 @@ def _write_stderr(text: str) -> None:
     # Written to the descriptor directly: a signal may arrive during a buffered write, and the
     # buffer cannot be entered twice.
     try:
-        os.write(sys.__stderr__.fileno() if sys.__stderr__ else 2, f"{text}\n".encode())
+        descriptor = sys.__stderr__.fileno() if sys.__stderr__ else 2
+        os.write(descriptor, f"{text}\n".encode())
     except OSError:
         pass  # stderr is closed

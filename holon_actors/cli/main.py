@@ -70,7 +70,8 @@ class HolonGroup(click.Group):
         """Run a command line and exit with its exit code, whatever `standalone_mode` is."""
         name = prog_name or "holon"
         variable = complete_var or COMPLETION_VARIABLE
-        if instruction := os.environ.get(variable):
+        instruction = os.environ.get(variable)
+        if instruction:
             from click.shell_completion import shell_complete  # noqa: PLC0415 - rarely needed
 
             sys.exit(shell_complete(self, {}, name, variable, instruction))
@@ -103,9 +104,12 @@ def _asks_for_json_log(args: list[str]) -> bool:
     """Return whether a server has `--log-format json`, for errors before that option is read."""
     if not args or args[0] not in _SERVERS:
         return False
-    words = [word for each in args for word in each.split("=", 1)]
-    given = [value for flag, value in pairwise(words) if flag == "--log-format"]
-    return (given[-1] if given else os.environ.get("HOLON_LOG_FORMAT")) == "json"
+    words: list[str] = []
+    for argument in args:
+        words += argument.split("=", 1)
+    formats = [value for flag, value in pairwise(words) if flag == "--log-format"]
+    log_format = formats[-1] if formats else os.environ.get("HOLON_LOG_FORMAT")
+    return log_format == "json"
 
 
 def _suggestion(name: str) -> str:

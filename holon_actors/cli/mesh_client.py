@@ -61,11 +61,11 @@ async def stream_flow(endpoint: str, call: CallFlow, access: Access) -> AsyncGen
     address = description["address"]
     if access.key is not None:
         address = with_peer(address, named_peer(endpoint) or description["node"])
-    others = [
-        each["address"] for service in description["services"] for each in service["endpoints"]
-    ]
+    addresses = [address]
+    for service in description["services"]:
+        addresses += [replica["address"] for replica in service["endpoints"]]
     router = Router(
-        discovery=StaticDiscovery([address, *others]),
+        discovery=StaticDiscovery(addresses),
         name=client_name(access),
         security=security_of(access),
         insecure=access.insecure,

@@ -46,7 +46,8 @@ async def stored_dead_letters(
         connection = engine._jobs.connection
         letters = [] if ids else await dead_letters.list_dead_letters(connection, limit)
         for letter_id in dict.fromkeys(ids):
-            if (letter := await dead_letters.find_dead_letter(connection, letter_id)) is None:
+            letter = await dead_letters.find_dead_letter(connection, letter_id)
+            if letter is None:
                 raise LetterNotFound(f"dead letter {letter_id!r} was not found in this store")
             letters.append(letter)
         letters = letters[:limit]
@@ -70,7 +71,7 @@ def _described(letter: DeadLetterInfo) -> dict[str, Any]:
         "kind": letter.kind,
         "error": letter.error,
         "attempts": letter.attempts,
-        "sender": letter.sender and letter.sender._asdict(),
+        "sender": None if letter.sender is None else letter.sender._asdict(),
         "job": letter.job,
         "flow": letter.flow,
         "value": letter.message.json,
@@ -85,16 +86,22 @@ class StoredEntities:
 
     def __init__(self, engine: DurableEngine, access: Access, as_json: bool) -> None:
         self.exit_code = ExitCode.OK
-        self._engine, self._connection = engine, engine._jobs.connection
-        self._access, self._as_json = access, as_json
+        self._engine = engine
+        self._connection = engine._jobs.connection
+        self._access = access
+        self._as_json = as_json
 
     def _print(self, data: Any, text: Callable[[], str]) -> None:
-        click.echo(json_line(data) if self._as_json else text())
+        if self._as_json:
+            click.echo(json_line(data))
+        else:
+            click.echo(text())
 
     async def _check_type(self, entity_type: str) -> None:
-        known = [each.type for each in await entity_queries.entity_types(self._connection, limit=1)]
-        if entity_type not in known:
-            raise EntityTypeNotFound(entity_type, known)
+        types = await entity_queries.entity_types(self._connection, limit=1)
+        names = [info.type for info in types]
+        if entity_type not in names:
+            raise EntityTypeNotFound(entity_type, names)
 
     async def types(self) -> None:
         """List the types."""
@@ -129,7 +136,8 @@ class StoredEntities:
     async def history(self, entity_type: str, key: str, after: int, most: int | None) -> None:
         """Print the events that exist now, a page at a time."""
         check_id("KEY", key)
-        connection, printed = self._connection, 0
+        connection = self._connection
+        printed = 0
         async with responding(self._engine, self._access.timeout_s):
             newest = (await entity_queries.describe_entity(connection, entity_type, key, 1)).events
             if not newest:
@@ -141,13 +149,17 @@ class StoredEntities:
                 connection, entity_type, key, after, size
             ):
                 if self._as_json:
-                    click.echo(f"{', ' if printed else '['}{json_line(event)}", nl=False)
+                    separator = ", " if printed else "["
+                    click.echo(f"{separator}{json_line(event)}", nl=False)
                 else:
                     click.echo(entity_views.event_line(event))
                 printed += 1
             after += size
         if self._as_json:
-            click.echo("]" if printed else "[]")
+            if printed:
+                click.echo("]")
+            else:
+                click.echo("[]")
         elif not printed:
             click.echo("(no events)")
 
@@ -156,7 +168,8 @@ class StoredEntities:
     ) -> None:
         """Ask an entity, and print its reply. Raises as `EntityRef.ask` does."""
         async with client_system(self._access) as system:
-            self._engine._given_system, system._only_asks = system, True
+            self._engine._given_system = system
+            system._only_asks = True
             # Each attempt to reach a host would log a warning. The ask's error names the cause.
             with only_errors("holon_actors.remote", "holon_transports"):
                 ref = self._engine.ref(entity_type, key)

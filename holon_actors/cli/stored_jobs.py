@@ -58,10 +58,10 @@ async def print_output(jobs: JobStore, job_id: str, after: int, *, as_json: bool
     """Print a line of JSON for each value, until the job has finished or paused. With `as_json` the
     line has the whole `Output`. Raises `JobNotFound`, and `BrokenPipeError`.
     """
-    announced_attempts = set[tuple[str | None, int]]()
+    announced_attempts: set[tuple[str | None, int]] = set()
     async with until_stdout_closes():
         async for update in jobs.streams.follow(job_id, after, plain_value):
-            lines = list[str]()
+            lines: list[str] = []
             for output in update.outputs:
                 if (
                     not as_json
@@ -75,7 +75,8 @@ async def print_output(jobs: JobStore, job_id: str, after: int, *, as_json: bool
                 lines.append(json_line(asdict(output) if as_json else output.value) + "\n")
             await write_stdout("".join(lines))
             if update.status not in (None, "done") and not as_json:
-                note(f"job {job_id} {'has' if update.status == 'failed' else 'is'} {update.status}")
+                verb = "has" if update.status == "failed" else "is"
+                note(f"job {job_id} {verb} {update.status}")
 
 
 @dataclass
@@ -94,15 +95,19 @@ class StoredJobs:
 
     def print(self, data: Any, text: str) -> None:
         """Print the data with `--json`, and otherwise the text."""
-        click.echo(json_line(data) if self.as_json else visible(text))
+        if self.as_json:
+            click.echo(json_line(data))
+        else:
+            click.echo(visible(text))
 
     async def list_jobs(self, limit: int, selected: JobFilter) -> None:
         """List the newest jobs."""
         jobs = await self._newest(limit, selected)
-        progress = list[Any]()
-        for at in range(0, len(jobs), _PAGE):
+        progress: list[Any] = []
+        for start in range(0, len(jobs), _PAGE):
+            ids = [job.id for job in jobs[start : start + _PAGE]]
             async with responding(self.engine, self.timeout_s):
-                progress += await plain_progress(self.store, [j.id for j in jobs[at : at + _PAGE]])
+                progress += await plain_progress(self.store, ids)
         async with responding(self.engine, self.timeout_s):
             suspended = await self.engine.suspended()
         if self.as_json:
@@ -139,7 +144,9 @@ class StoredJobs:
             result = await shown_result(self.engine, job_id) if is_done else None
         if self.as_json:
             data = fields_of(details) | {"suspended": is_suspended}
-            click.echo(json_line(data | ({"result": result} if is_done else {})))
+            if is_done:
+                data["result"] = result
+            click.echo(json_line(data))
         else:
             click.echo(details_text(details, result, terminal_width(), is_suspended=is_suspended))
 
@@ -154,8 +161,11 @@ class StoredJobs:
                 return
             if head.flow in await self.engine.suspended():
                 note(f"warning: flow {head.flow!r} is suspended, so the job does not start yet")
-            if is_by_name and (reason := (await self.store.peers()).why_queued(head)):
-                note(f"warning: the job is waiting for a worker: {reason}")
+            if is_by_name:
+                peers = await self.store.peers()
+                reason = peers.why_queued(head)
+                if reason:
+                    note(f"warning: the job is waiting for a worker: {reason}")
 
     async def result(self, job_id: str, wait_timeout_s: float | None) -> None:
         """Wait for a job and print its result. Raises its error, or `JobPaused`."""
@@ -223,7 +233,8 @@ class StoredJobs:
         if dry_run:
             self._print_dry_run("resume", details.info, data, applies=applies)
         else:
-            self.print(data, f"resumed {job_id}" if applies else f"{job_id} is already {status}")
+            text = f"resumed {job_id}" if applies else f"{job_id} is already {status}"
+            self.print(data, text)
 
     async def fork(self, job_id: str, before: str, new_id: str | None, *, force: bool) -> None:
         """Fork a job, and print the new id. Digits are the position of a step."""
@@ -249,9 +260,8 @@ class StoredJobs:
         """Suspend a flow. Warn if the store knows no such flow, as the name may be misspelled."""
         async with responding(self.engine, self.timeout_s):
             is_changed = await self.engine.suspend(flow)
-            is_known = (await self.store.peers()).can_run(flow) or await self.engine.jobs(
-                1, flow=flow
-            )
+            peers = await self.store.peers()
+            is_known = peers.can_run(flow) or await self.engine.jobs(1, flow=flow)
         text = f"suspended {flow}" if is_changed else f"{flow} is already suspended"
         self.print({"suspended": flow, "changed": is_changed}, text)
         if not is_known and not self.as_json:
@@ -269,13 +279,19 @@ class StoredJobs:
         async with responding(self.engine, self.timeout_s):
             flows = await self.engine.suspended()
         lines = "\n".join(map(visible, flows)) or "(no suspended flows)"
-        click.echo(json_line(flows) if self.as_json else lines)
+        if self.as_json:
+            click.echo(json_line(flows))
+        else:
+            click.echo(lines)
 
     async def check(self, file: DurableFile) -> None:
         """List the jobs that would not continue on the code of a file."""
         with data_only_stdout():
             report = await admin.check_jobs(self.engine._store, file.flows, file.schedules)
-        click.echo(json_line(report) if self.as_json else check_text(report))
+        if self.as_json:
+            click.echo(json_line(report))
+        else:
+            click.echo(check_text(report))
         self.exit_code = ExitCode.FAILED if report.problems else ExitCode.OK
 
     async def export(self, job_id: str, path: str) -> None:
@@ -323,8 +339,9 @@ class Selection:
             report = await resume_selected(
                 jobs.store, self.selected, force=force, dry_run=self.dry_run
             )
-        for each in () if jobs.as_json else report.refused:
-            note(f"not resumed: {each['message']}")
+        if not jobs.as_json:
+            for refusal in report.refused:
+                note(f"not resumed: {refusal['message']}")
         verb = "would resume" if self.dry_run else "resumed"
         self._print(jobs, verb, len(report.resumed), asdict(report))
         jobs.exit_code = ExitCode.FAILED if report.refused else ExitCode.OK

@@ -28,11 +28,11 @@ async def list_schedules(
 ) -> None:
     """List the schedules. The time limit is for each page."""
     schedules: list[ScheduleInfo] = []
-    while size := _PAGE if limit is None else min(_PAGE, limit - len(schedules)):
+    while limit is None or len(schedules) < limit:
+        size = _PAGE if limit is None else min(_PAGE, limit - len(schedules))
+        cursor = schedules[-1] if schedules else after
         async with responding(engine, timeout_s):
-            page = await engine.schedules(
-                size, prefix=prefix, after=schedules[-1] if schedules else after
-            )
+            page = await engine.schedules(size, prefix=prefix, after=cursor)
         schedules += page
         if len(page) < size:
             break

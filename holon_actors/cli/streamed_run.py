@@ -59,7 +59,8 @@ class StreamedRun:
         reader = _reader_of(streamed)
         placement = engine._isolations.placement_of(streamed, "process", True).of_wrapper(reader)
         reader_input = address, coerce_input(streamed, value)
-        timeout, trace = options.get("timeout"), options["trace"]
+        timeout = options.get("timeout")
+        trace = options["trace"]
         execution = make_execution(
             engine, reader, reader_input, timeout, trace=trace, placement=placement
         )
@@ -76,7 +77,8 @@ class StreamedRun:
     async def _put(self, item: Any) -> None:
         attempt = self._execution.attempts
         if attempt != self._attempt:
-            self._attempt, self._items = attempt, []
+            self._attempt = attempt
+            self._items = []
         # A list can start again, but an item that was shown cannot be taken back.
         self._execution.may_retry = self._may_retry and self._show is None
         try:

@@ -120,12 +120,13 @@ def check_complete(page: ActorPage, advice: str, *, is_limit_chosen: bool = Fals
 
 def _blocker_text(blocked: LoopBlocked) -> str:
     """Describe the actor that blocks the loop, and its current line."""
-    who = f" by {blocked.path} handling {blocked.message}" if blocked.path else ""
-    frames = blocked.stack.frames
-    where = f", now at {frames[-1].file}:{frames[-1].line} in {frames[-1].function}"
-    return (
-        f"its event loop has been blocked for {blocked.seconds:.1f}s{who}{where if frames else ''}"
-    )
+    text = f"its event loop has been blocked for {blocked.seconds:.1f}s"
+    if blocked.path:
+        text += f" by {blocked.path} handling {blocked.message}"
+    if blocked.stack.frames:
+        frame = blocked.stack.frames[-1]
+        text += f", now at {frame.file}:{frame.line} in {frame.function}"
+    return text
 
 
 @asynccontextmanager
@@ -199,7 +200,8 @@ class _LocalLink:
         """Close the connection."""
         if self._stream is None:
             return
-        (_, writer), self._stream = self._stream, None
+        _, writer = self._stream
+        self._stream = None
         writer.close()
         try:
             await writer.wait_closed()

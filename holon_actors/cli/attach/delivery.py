@@ -73,8 +73,13 @@ def message_text(word: str, form: Format | None, limit: int) -> str:
     if word != "-" and not word.startswith("@"):
         return _checked(word, "message")
     path = word.removeprefix("@")
-    where = "message on stdin" if path == "-" else f"message file {path!r}"
-    text = text_of(read_bytes(path, where.split(" on ", maxsplit=1)[0], limit), where, limit)
+    if path == "-":
+        where = "message on stdin"
+        content = read_bytes(path, "message", limit)
+    else:
+        where = f"message file {path!r}"
+        content = read_bytes(path, where.split(" on ", maxsplit=1)[0], limit)
+    text = text_of(content, where, limit)
     form = form or format_of(path) or "json"
     if form == "json":
         return _checked(text, where)

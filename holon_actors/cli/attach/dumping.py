@@ -97,10 +97,14 @@ def _gaps(section: str, answer: Any) -> list[str]:
         return []
     is_cut = answer.total > len(answer.rows)
     if section == "busy":
-        is_full = is_cut and answer.rows[-1].current_message is not None
-        return [f"it has the {len(answer.rows)} actors that are busy longest"] if is_full else []
+        # The list is sorted, so it lacks busy actors only if its last actor is still a busy one.
+        if is_cut and answer.rows[-1].current_message is not None:
+            return [f"it has the {len(answer.rows)} actors that are busy longest"]
+        return []
     gaps = [f"the children of {path} are left out" for path in answer.unlisted]
-    return [*gaps, f"it has {len(answer.rows)} of {answer.total} actors"] if is_cut else gaps
+    if is_cut:
+        gaps.append(f"it has {len(answer.rows)} of {answer.total} actors")
+    return gaps
 
 
 async def _details(dump: Dump, system: Attached, page: admin.ActorPage) -> list[Any]:
@@ -126,7 +130,8 @@ async def _add_member(
     dump: Dump, member: dict[str, Any], facts: dict[str, Any], access: Access
 ) -> None:
     """Add another member of the cluster, unless it is the node that listed it."""
-    name, address = member["name"], member["address"]
+    name = member["name"]
+    address = member["address"]
     is_gone = address is None or member["state"] in ("left", "down")
     if is_gone or endpoint_text(address) == facts["endpoint"]:
         return

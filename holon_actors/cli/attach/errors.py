@@ -60,7 +60,8 @@ class Declined(HolonError):
     """
 
     def __init__(self, kind: str, error: str, text: str) -> None:
-        named = kind == "failed" and error and not text.startswith(error)
-        super().__init__(f"{error}: {text}" if named else text)
+        if kind == "failed" and error and not text.startswith(error):
+            text = f"{error}: {text}"
+        super().__init__(text)
         self.kind = kind
         self.error = error

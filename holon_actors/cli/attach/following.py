@@ -63,7 +63,8 @@ class FollowedSystem:
             return await system.ask(request, timeout_s)
         except NodeNotReached as error:
             if system is self._system:
-                self._system, self._last_error = None, error
+                self._system = None
+                self._last_error = error
                 self._lost.set()
             raise
 
@@ -111,7 +112,9 @@ async def followed(
     system = FollowedSystem(find_target(endpoint), access)
     # One task both opens and closes the connection, because the connection has tasks of its own.
     keeping = asyncio.create_task(system.keep())
-    tasks = [keeping, asyncio.create_task(system.check_regularly())] if checks else [keeping]
+    tasks = [keeping]
+    if checks:
+        tasks.append(asyncio.create_task(system.check_regularly()))
     try:
         await system.wait_connected(keeping)
         yield system

@@ -59,11 +59,13 @@ def split_line(line: str) -> list[str]:
     leading_words = shlex.split(head, comments=True) if head.count("'") % 2 == 0 else []
     if not brace or not leading_words or leading_words[0] not in _WITH_JSON:
         return shlex.split(line, comments=True)
+    json_and_rest = brace + rest
     try:
-        _, end = json.JSONDecoder().raw_decode(brace + rest)
+        _, json_end = json.JSONDecoder().raw_decode(json_and_rest)
     except ValueError:
         return shlex.split(line, comments=True)
-    return [*leading_words, (brace + rest)[:end], *shlex.split((brace + rest)[end:], comments=True)]
+    trailing_words = shlex.split(json_and_rest[json_end:], comments=True)
+    return [*leading_words, json_and_rest[:json_end], *trailing_words]
 
 
 @dataclass
@@ -78,8 +80,8 @@ class Prompt:
     def run(self) -> int:
         """Run lines until there are no more. Returns the exit code."""
         interactive = sys.stdin.isatty()
-        typed = typed_lines(lambda: self.label, self._completions)
-        for line in typed if interactive else sys.stdin:
+        lines = typed_lines(lambda: self.label, self._completions) if interactive else sys.stdin
+        for line in lines:
             code = self._run_line(line)
             if code is None:
                 break
@@ -131,4 +133,5 @@ def _verbs(text: str) -> list[str]:
 def _paths(text: str, complete: Complete) -> list[str]:
     if not text.startswith("/"):
         return []
-    return [path for path in complete(text.rpartition("/")[0] or "/") if path.startswith(text)]
+    parent = text.rpartition("/")[0] or "/"
+    return [path for path in complete(parent) if path.startswith(text)]

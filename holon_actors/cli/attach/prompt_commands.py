@@ -131,7 +131,10 @@ def _facts_command(name: str, help_text: str) -> click.Command:
         async def show(system: Attached) -> None:
             facts: dict[str, Any] = await system.ask(admin.GetFacts())
             part = facts[name]
-            click.echo(json_line(part) if as_json else table_text(rows_of(part), of=name))
+            if as_json:
+                click.echo(json_line(part))
+            else:
+                click.echo(table_text(rows_of(part), of=name))
 
         run_attached(parsed, access, show)
 

@@ -40,11 +40,12 @@ def confirmed(words: Words, order: str, *, yes: bool, as_json: bool) -> Words:
         return words
     target = find_target(None)
     assert target.local is not None
+    must_ask = not yes and sys.stdin.isatty() and sys.stderr.isatty()
     if as_json:
         click.echo(json_line({"system": target.local.name, "pid": target.local.pid}), err=True)
-    elif yes or not (sys.stdin.isatty() and sys.stderr.isatty()):
+    elif not must_ask:
         note(f"{order} in {target.label}")
-    if not yes and sys.stdin.isatty() and sys.stderr.isatty():
+    if must_ask:
         click.confirm(printable(f"{order} in {target.label}?"), abort=True, err=True)
     return replace(words, endpoint=f"unix://{target.local.socket}")
 

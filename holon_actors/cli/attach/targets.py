@@ -61,7 +61,9 @@ def split_words(words: Sequence[str], *, path: bool = True) -> Words:
     ENDPOINT, and no path is looked for.
     """
     remaining = list(words)
-    endpoint = remaining.pop(0) if remaining and (not path or _is_endpoint(remaining[0])) else None
+    endpoint = None
+    if remaining and (not path or _is_endpoint(remaining[0])):
+        endpoint = remaining.pop(0)
     actor_path: str | None = None
     if endpoint is not None and endpoint.startswith("holon://"):
         endpoint, actor_path = _split_address(endpoint)
@@ -95,7 +97,8 @@ def _split_address(text: str) -> tuple[str, str | None]:
     """Split `holon://name@host:port/user/ada#7` into `holon://name@host:port` and `/user/ada`."""
     rest = text.removeprefix("holon://").partition("#")[0]
     system, slash, path = rest.partition("/")
-    return f"holon://{system}", f"/{path}" if slash and path else None
+    actor_path = f"/{path}" if slash and path else None
+    return f"holon://{system}", actor_path
 
 
 def find_target(endpoint: str | None) -> AttachTarget:

@@ -63,14 +63,14 @@ def table_cells(rows: Sequence[admin.ActorRow]) -> list[dict[str, Any]]:
 def tree_text(rows: Iterable[admin.ActorRow]) -> str:
     """Draw rows as a tree. Parents have to come before their children."""
     children: dict[str, list[admin.ActorRow]] = {}
-    paths: dict[str, None] = {}
+    paths: set[str] = set()
     roots: list[str] = []
     for row in rows:
         parent = row.path.rpartition("/")[0]
         if parent not in paths and parent not in children:
             roots.append(parent)
         children.setdefault(parent, []).append(row)
-        paths[row.path] = None
+        paths.add(row.path)
     lines: list[str] = []
     for root in roots:
         lines.append(printable(root or "/"))
@@ -81,11 +81,11 @@ def tree_text(rows: Iterable[admin.ActorRow]) -> str:
 def _draw_children(lines: list[str], children: dict[str, list[admin.ActorRow]], root: str) -> None:
     pending = _children_to_draw(children.get(root, []), "")
     while pending:
-        row, prefix, last = pending.pop()
-        lines.append(printable_tree(prefix, "└─ " if last else "├─ ", row))
-        pending.extend(
-            _children_to_draw(children.get(row.path, []), prefix + ("   " if last else "│  "))
-        )
+        row, prefix, is_last = pending.pop()
+        joint = "└─ " if is_last else "├─ "
+        lines.append(printable_tree(prefix, joint, row))
+        indent = "   " if is_last else "│  "
+        pending.extend(_children_to_draw(children.get(row.path, []), prefix + indent))
 
 
 def _children_to_draw(
@@ -109,7 +109,7 @@ def printable_tree(prefix: str, joint: str, row: admin.ActorRow) -> str:
         facts.append(f"{row.mailbox_depth} unread")
     if row.current_message is not None:
         facts.append(f"handling {row.current_message} for {age_text(row.current_age)}")
-    name = row.path.rpartition("/")[2]
+    name = row.path.rsplit("/", 1)[-1]
     return f"{prefix}{joint}{visible(name)}  {visible(', '.join(facts))}"
 
 

@@ -45,7 +45,9 @@ class JobTrial:
 
     def __init__(self, steps: Engine, flow: Flow[Any, Any], commits: int | None) -> None:
         self.crash: Crash | None = None
-        self._steps, self._flow, self._commits = steps, flow, commits
+        self._steps = steps
+        self._flow = flow
+        self._commits = commits
 
     async def run(self, case: Case, value: Any) -> JobEnd:
         """Submit the job, send the events of the case, and run the job to its end."""
@@ -89,18 +91,23 @@ async def try_as_job(
     """
     notes: list[str] = []
     crash_count = 0
+    crash_points = count() if crashes else (0,)  # 0 is the trial without a crash
     with _without_expected_logs():
-        for commits in count() if crashes else (0,):
+        for commits in crash_points:
             trial = JobTrial(steps, flow, commits or None)
             end = await _end_of(trial, flow, case)
             reason, places = _finding(case, end)
-            if (crash := trial.crash) is not None:
+            crash = trial.crash
+            if crash is not None:
                 crash_count += 1
-                reason = reason and f"with a crash {crash.place}: {reason}"
                 if reason and crash.is_outcome_unknown and not end.stuck:
                     notes.append(f"a crash {crash.place} raises OutcomeUnknown in the flow")
-                    reason, places = "", []
-            if reason or (commits and crash is None):
+                    reason = ""
+                    places = []
+                elif reason:
+                    reason = f"with a crash {crash.place}: {reason}"
+            ended_before_crash = commits > 0 and crash is None
+            if reason or ended_before_crash:
                 break
     total = crash_count if crashes else None
     return replace(outcome, reason=reason, places=places, crashes=total, notes=tuple(notes))

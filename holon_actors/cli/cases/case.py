@@ -97,8 +97,9 @@ def judge_result(case: Case, result: Any) -> tuple[str, list[Difference]]:
     """
     if case.error is not None:
         return f"expected {_error_text(case.error)}, got the result {json_line(result)}", []
-    found = differences(_expected(case, result), result, case.tolerance)
-    return ("the result differs" if found else ""), found
+    places = differences(_expected(case, result), result, case.tolerance)
+    reason = "the result differs" if places else ""
+    return reason, places
 
 
 def _expected(case: Case, result: Any) -> Any:

@@ -81,9 +81,11 @@ def as_junit(outcomes: Sequence[CaseOutcome], suite: str) -> str:
 
 def _headline(outcome: CaseOutcome) -> str:
     word = {"passed": "ok", "failed": "FAILED", "skipped": "skipped"}[outcome.status]
-    count = outcome.crashes
-    crashes = "" if count is None else f", {count} crash{'' if count == 1 else 'es'}"
-    return f"{word:<7} {printable(outcome.name)} ({outcome.duration_s * 1000:.0f} ms{crashes})"
+    facts = f"{outcome.duration_s * 1000:.0f} ms"
+    if outcome.crashes is not None:
+        noun = "crash" if outcome.crashes == 1 else "crashes"
+        facts += f", {outcome.crashes} {noun}"
+    return f"{word:<7} {printable(outcome.name)} ({facts})"
 
 
 def _details(outcome: CaseOutcome) -> Iterator[str]:
@@ -98,7 +100,9 @@ def _details(outcome: CaseOutcome) -> Iterator[str]:
 
 
 def _value(value: Any) -> str:
-    return _cut("(missing)" if value is MISSING else json_line(value))
+    if value is MISSING:
+        return "(missing)"
+    return _cut(json_line(value))
 
 
 def _cut(text: str) -> str:
@@ -106,7 +110,7 @@ def _cut(text: str) -> str:
 
 
 def _case_data(outcome: CaseOutcome) -> dict[str, Any]:
-    return {
+    data: dict[str, Any] = {
         "name": outcome.name,
         "flow": outcome.flow,
         "status": outcome.status,
@@ -114,7 +118,10 @@ def _case_data(outcome: CaseOutcome) -> dict[str, Any]:
         "reason": outcome.reason,
         "differences": [_place_data(place) for place in outcome.places],
         "unknown_keys": [{"path": key.path, "meant": key.meant} for key in outcome.unknown_keys],
-    } | ({} if outcome.crashes is None else {"crashes": outcome.crashes, "notes": outcome.notes})
+    }
+    if outcome.crashes is not None:
+        data |= {"crashes": outcome.crashes, "notes": outcome.notes}
+    return data
 
 
 def _place_data(place: Difference) -> dict[str, Any]:

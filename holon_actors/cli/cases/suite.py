@@ -63,7 +63,8 @@ async def _run_case(engine: Engine, flow_input: FlowInput, case: Case, suite: Su
     started = loop.time()
     flow = flow_input.flow
     fitted = _fitted(flow_input, case.input)
-    case, outcome = replace(case, input=fitted.value), _outcome(flow, case, "passed")
+    outcome = _outcome(flow, case, "passed")
+    case = replace(case, input=fitted.value)
     if case.timeout_s is None:
         case = replace(case, timeout_s=suite.plan.timeout_s)
     if suite.crashes or case.events:

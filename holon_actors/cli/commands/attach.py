@@ -111,9 +111,10 @@ def command(
 
 def _split(words: tuple[str, ...]) -> tuple[str | None, tuple[str, ...]]:
     """Return the endpoint, if there is one, and the command to run."""
-    if words and words[0] in (*VERBS, *PROMPT_VERBS):
+    if not words or words[0] in (*VERBS, *PROMPT_VERBS):
         return None, words
-    return split_words(words[:1], path=False).endpoint or (words[0] if words else None), words[1:]
+    endpoint = split_words(words[:1], path=False).endpoint or words[0]
+    return endpoint, words[1:]
 
 
 def _endpoint_word(target: AttachTarget) -> str:

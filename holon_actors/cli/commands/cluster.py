@@ -163,7 +163,9 @@ def status(name: str, as_json: bool) -> None:
 
 
 def _state_of(member: ClusterProcess) -> str:
-    return "draining" if member.is_draining else "running" if member.lives else "ended"
+    if member.is_draining:
+        return "draining"
+    return "running" if member.lives else "ended"
 
 
 @command.command(name="down")

@@ -78,9 +78,10 @@ def command(
     if some had to be cancelled. Those are redelivered to another member of the group. By default
     the messages in flight get --flow-timeout plus 5 seconds, and at least 30 seconds.
     """
-    source, settings = source_of(options), settings_of(options)
+    source = source_of(options)
+    settings = settings_of(options)
     dashboard = dashboard_of(options)
-    options["dashboard"] = dashboard and dashboard.with_store(settings)
+    options["dashboard"] = None if dashboard is None else dashboard.with_store(settings)
     for name, stream in (("output", output), ("dlq", dlq)):
         if stream is None and options[f"{name}_maxlen"] is not None:
             raise click.UsageError(f"--{name}-maxlen requires --{name}")
@@ -96,7 +97,8 @@ def command(
         "format": content,
         "timeout": flow_timeout,
     }
-    if resources := autouse_resources(target):
+    resources = autouse_resources(target)
+    if resources:
         from holon_actors.runtime import Engine  # noqa: PLC0415  # keeps startup fast
 
         consumer_settings["engine"] = Engine(

@@ -98,7 +98,8 @@ def command(
         from holon_actors.viz.dashboard import Dashboard  # noqa: PLC0415
 
         async with AsyncExitStack() as stack:
-            system, checks = None, serving["health"] is not None
+            system = None
+            checks = serving["health"] is not None
             if has_system:
                 following = followed(parsed.endpoint, access, checks=checks)
                 system = await stack.enter_async_context(following)
@@ -108,11 +109,15 @@ def command(
 
     def describe(dashboard: Dashboard) -> Announcement:
         store = dashboard.store_name
-        names = " and ".join(filter(None, [system_field["system"], store and f"the store {store}"]))
-        return Announcement(
-            printable(f"dashboard for {names} at {dashboard.address}"),
-            {"address": dashboard.address, **system_field, **({"store": store} if store else {})},
-        )
+        subjects = []
+        if system_field["system"]:
+            subjects.append(system_field["system"])
+        fields = {"address": dashboard.address, **system_field}
+        if store:
+            subjects.append(f"the store {store}")
+            fields["store"] = store
+        text = f"dashboard for {' and '.join(subjects)} at {dashboard.address}"
+        return Announcement(printable(text), fields)
 
     serve(make, ServingOptions(**serving), describe)
 

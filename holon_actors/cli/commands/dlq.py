@@ -91,7 +91,8 @@ def command(
         async with source.broker.dead_letters(source, options["dlq"]) as letters:
             selected = await _selected_letters(letters, verb, ids, limit)
             if acts and selected:
-                await (letters.drop if verb == "drop" else letters.replay)(selected)
+                act = letters.drop if verb == "drop" else letters.replay
+                await act(selected)
             return [_described(letter) for letter in selected]
 
     async def ask(ids: Sequence[str], *, acts: bool) -> list[Letter]:
@@ -100,11 +101,13 @@ def command(
                 return await of_broker(ids, acts)
             from holon_actors.cli.stored_entities import stored_dead_letters  # noqa: PLC0415  # keeps startup fast
 
-            selected = await stored_dead_letters(store, verb if acts else None, ids, limit)
+            action = verb if acts else None
+            selected = await stored_dead_letters(store, action, ids, limit)
             return [letter | {"time": _time(letter["time"])} for letter in selected]
 
     acts = verb in _PAST_TENSE and not dry_run
-    must_confirm = acts and verb == "drop" and not (yes or as_json) and _is_terminal()
+    may_ask = acts and verb == "drop" and not yes and not as_json
+    must_confirm = may_ask and _is_terminal()
     selected = run_interruptible(ask(ids, acts=acts and not must_confirm))
     # The question comes between two runs of the event loop: within one, Ctrl-C would not end it.
     if must_confirm and selected:
@@ -115,12 +118,15 @@ def command(
 
 def _chosen_store(address: str | None, options: dict[str, Any]) -> str | None:
     """Return the address of the store, or None for a broker. Raises UsageError."""
-    of_brokers = (name for each in BROKERS for name in (each.server_option, each.source_option))
-    given = strongest(click.get_current_context(), "store_address", "group", "dlq", *of_brokers)
-    if "store_address" in given and address is not None:
-        is_typed = click.get_current_context().get_parameter_source("store_address")
-        if len(given) > 1 and is_typed is click.core.ParameterSource.COMMANDLINE:
-            raise click.UsageError(f"--store and --{given[1]} are mutually exclusive")
+    ctx = click.get_current_context()
+    broker_options: list[str] = []
+    for broker in BROKERS:
+        broker_options += [broker.server_option, broker.source_option]
+    chosen = strongest(ctx, "store_address", "group", "dlq", *broker_options)
+    if "store_address" in chosen and address is not None:
+        source = ctx.get_parameter_source("store_address")
+        if len(chosen) > 1 and source is click.core.ParameterSource.COMMANDLINE:
+            raise click.UsageError(f"--store and --{chosen[1]} are mutually exclusive")
         return address
     for name in ("group", "dlq"):
         if options[name] is None:
@@ -149,7 +155,8 @@ def _report(verb: str, letters: Sequence[Letter], *, as_json: bool, dry_run: boo
         ids = [letter["id"] for letter in letters]
         if as_json:
             return json_line({_PAST_TENSE[verb]: ids, "dry_run": dry_run})
-        return f"{'would be ' if dry_run else ''}{_PAST_TENSE[verb]}: {counted(len(ids), 'dead letter')}"
+        summary = f"{_PAST_TENSE[verb]}: {counted(len(ids), 'dead letter')}"
+        return f"would be {summary}" if dry_run else summary
     if as_json:
         return json_line(letters)
     if verb == "show":
@@ -160,6 +167,7 @@ def _report(verb: str, letters: Sequence[Letter], *, as_json: bool, dry_run: boo
 
 
 def _described(letter: DeadLetter) -> Letter:
+    key = None if letter.key is None else letter.key.decode("utf-8", "backslashreplace")
     return {
         "id": letter.id,
         "time": _time(letter.time),
@@ -169,7 +177,7 @@ def _described(letter: DeadLetter) -> Letter:
         "error": letter.error,
         "attempts": letter.attempts,
         "replayed": letter.replayed,
-        "key": None if letter.key is None else letter.key.decode("utf-8", "backslashreplace"),
+        "key": key,
         "value": letter.shown_content,
         "headers": dict(letter.headers),
         "stack": letter.stack,

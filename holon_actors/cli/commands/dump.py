@@ -39,8 +39,10 @@ def command(words: tuple[str, ...], alone: bool, access: Access, as_json: bool) 
     If a part is missing, the file is still written, and the exit code is 1.
     """
     endpoint, file = _words(words)
-    check_writable(None if file == "-" else file, "FILE")
-    parsed = split_words(() if endpoint is None else (endpoint,), path=False)
+    if file != "-":
+        check_writable(file, "FILE")
+    endpoint_words = () if endpoint is None else (endpoint,)
+    parsed = split_words(endpoint_words, path=False)
     dump = run_attached(parsed, access, lambda system: gather(system, access, cluster=not alone))
     for gap in dump.missing:
         note(f"{gap['node']} did not return {gap['what']} ({gap['after_s']:g}s): {gap['reason']}")
@@ -61,7 +63,8 @@ def _words(words: tuple[str, ...]) -> tuple[str | None, str]:
         raise click.UsageError(f"unexpected argument {words[2]!r}")
     if len(words) == 1 and "://" in words[0]:
         raise click.UsageError("missing FILE to write after the endpoint")
-    return (words[0] if len(words) == 2 else None), words[-1]
+    endpoint = words[0] if len(words) == 2 else None
+    return endpoint, words[-1]
 
 
 def _write(dump: Dump, file: str) -> None:

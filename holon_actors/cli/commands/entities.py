@@ -156,24 +156,32 @@ def _action(
     verb: str, rest: list[str], access: Access, options: dict[str, Any]
 ) -> Callable[[StoredEntities], Awaitable[None]]:
     """Read the files that a verb needs, and return what it does with the store."""
-    limit, after = options["limit"], options["after"]
+    limit = options["limit"]
+    after = options["after"]
     match verb:
         case "list":
-            prefix = rest[1] if rest[1:] else ""
-            return lambda store: store.list_keys(rest[0], prefix, after, limit or _DEFAULT_LIMIT)
+            entity_type, *optional = rest
+            prefix = optional[0] if optional else ""
+            return lambda store: store.list_keys(
+                entity_type, prefix, after, limit or _DEFAULT_LIMIT
+            )
         case "show":
             return lambda store: store.show(*rest)
         case "history":
             if not (after is None or after.isdecimal()):
                 raise click.UsageError(f"--after: expected the number of an event, not {after!r}")
-            return lambda store: store.history(rest[0], rest[1], int(after or 0), limit)
+            entity_type, key = rest
+            return lambda store: store.history(entity_type, key, int(after or 0), limit)
         case "ask":
-            message = _message_of(rest[0], rest[2], options)
-            is_given = strongest(click.get_current_context(), "timeout")
-            how = access.timeout_s if is_given else _ASK_S, options["message_id"]
-            return lambda store: store.ask(rest[0], rest[1], message, *how)
+            entity_type, key, word = rest
+            message = _message_of(entity_type, word, options)
+            has_timeout = strongest(click.get_current_context(), "timeout")
+            timeout_s = access.timeout_s if has_timeout else _ASK_S
+            message_id = options["message_id"]
+            return lambda store: store.ask(entity_type, key, message, timeout_s, message_id)
         case "drop":
-            return lambda store: store.drop(rest[0], rest[1], rest[2:], options["reminders"])
+            entity_type, key, *ids = rest
+            return lambda store: store.drop(entity_type, key, ids, options["reminders"])
         case "check":
             classes = loaded_entities(rest[0])
             return lambda store: store.check(classes)
@@ -182,10 +190,7 @@ def _action(
 
 def _message_of(entity_type: str, word: str, options: dict[str, Any]) -> object:
     """Return the message for `ask`: built from the classes of `--file`, or else left as JSON."""
-    from holon_actors.durable.admin import (  # noqa: PLC0415
-        JsonMessage,  # slow
-        allow_classes_of,  # as above
-    )
+    from holon_actors.durable.admin import JsonMessage, allow_classes_of  # noqa: PLC0415
 
     message = JsonMessage(message_text(word, options["input_format"], options["max_input"]))
     if options["file"] is None:

@@ -295,7 +295,8 @@ def _check_selection(
     verb: str, rest: list[str], options: dict[str, Any], *, has_store: bool
 ) -> None:
     has_filter = any(options[name] is not None for name in FILTERS)
-    if len(rest) != (0 if has_filter else 1):
+    id_count = 0 if has_filter else 1
+    if len(rest) != id_count:
         either = f"either a job ID or filters ({FILTER_FLAGS})" if has_store else "a job ID"
         both = ", but not both" if has_filter else ""
         raise click.UsageError(f"expected {verb}, followed by {either}{both}")
@@ -324,7 +325,8 @@ def _with_store(
 
     try:
         with readable_logs():
-            code = run_interruptible(run(), "" if verb == "stream" else "cancelling")
+            notice = "" if verb == "stream" else "cancelling"
+            code = run_interruptible(run(), notice)
     except Interrupted as interrupted:
         if verb != "stream":
             raise
@@ -339,7 +341,8 @@ def _action(verb: str, rest: list[str], timeout_s: float, options: dict[str, Any
     from holon_actors.cli.stored_jobs import Selection
 
     first = rest[0] if rest else ""
-    force, dry_run = options["force"], options["dry_run"]
+    force = options["force"]
+    dry_run = options["dry_run"]
     wait_timeout_s = wait_timeout_of(timeout_s)
     if verb == "check":
         from holon_actors.cli.servers.durable_file import load_durable
@@ -379,11 +382,13 @@ def _action(verb: str, rest: list[str], timeout_s: float, options: dict[str, Any
 async def _ask_coordinator(
     where: str, verb: str, rest: list[str], access: Access, options: dict[str, Any]
 ) -> str:
-    as_json, follow = options["as_json"], options["follow"]
+    as_json = options["as_json"]
+    follow = options["follow"]
     async with cluster_at(where, access) as cluster:
         if follow or verb == "result":
             async with time_limit(f"job {rest[0]!r}", wait_timeout_of(access.timeout_s)):
-                await (_follow if follow else print_result)(cluster, rest[0], as_json)
+                show = _follow if follow else print_result
+                await show(cluster, rest[0], as_json)
             return ""
         async with time_limit("the request to the coordinator", access.timeout_s):
             if not verb:
@@ -396,9 +401,13 @@ async def _ask_coordinator(
 async def _list(cluster: JobApi, options: dict[str, Any]) -> str:
     from holon_actors.distributed.client.api import LISTED_MAX
 
-    limit, status, flow = options["limit"], options["status"], options["flow"]
-    found = await cluster.jobs(limit if flow is None else max(limit, LISTED_MAX), status=status)
-    jobs = [job for job in found if flow in (None, job.flow)]
+    limit = options["limit"]
+    status = options["status"]
+    flow = options["flow"]
+    # The coordinator cannot filter by flow, so fetch more jobs and filter them here.
+    fetch_limit = limit if flow is None else max(limit, LISTED_MAX)
+    newest = await cluster.jobs(fetch_limit, status=status)
+    jobs = [job for job in newest if flow in (None, job.flow)]
     if options["as_json"]:
         return json_line(jobs[:limit])
     return table_text(list(job_rows(jobs[:limit])), of="jobs", width=terminal_width())
@@ -425,10 +434,14 @@ def _log_of(details: JobDetails) -> list[LogLine]:
 async def _follow(cluster: JobApi, job_id: str, as_json: bool) -> None:
     """Print the log until the job ends, and then the traceback if a task has failed."""
     async for line in cluster.logs(job_id, follow=True):
-        click.echo(json_line(line) if as_json else log_text(line))
+        if as_json:
+            click.echo(json_line(line))
+        else:
+            click.echo(log_text(line))
     with suppress(JobNotFound):  # only submitted jobs are kept
-        rest = replace(await cluster.describe(job_id), log=[])
-        for text in map(json_line, _log_of(rest)) if as_json else log_lines(rest):
+        without_log = replace(await cluster.describe(job_id), log=[])
+        lines = map(json_line, _log_of(without_log)) if as_json else log_lines(without_log)
+        for text in lines:
             click.echo(text)
 
 
@@ -436,7 +449,8 @@ async def print_result(cluster: JobApi, job_id: str, as_json: bool) -> None:
     """Print the result. Raises the job's error, or `ItemsFailed` after the other results."""
     from holon_actors.cli.each import split_outcomes
 
-    details, warned = await cluster.describe(job_id), set[str]()
+    details = await cluster.describe(job_id)
+    warned: set[str] = set()
     info = details.info
     _show_new_warnings(details, warned)
     job = cluster.job(job_id)
@@ -451,8 +465,11 @@ async def print_result(cluster: JobApi, job_id: str, as_json: bool) -> None:
     if info.status == "running":
         with suppress(JobError):  # the result is there, whatever has happened to the job since
             _show_new_warnings(await cluster.describe(job_id), warned)
-    name = name_within(info.flow)
-    result, failed = (result, None) if name is None else split_outcomes(name, result)
+    # With `--keep-going`, the job has run a wrapper that returns an outcome for each item.
+    wrapped_name = name_within(info.flow)
+    failed = None
+    if wrapped_name is not None:
+        result, failed = split_outcomes(wrapped_name, result)
     click.echo(value_text(result, as_json, terminal_width()))
     if failed is not None:
         raise failed

@@ -56,7 +56,10 @@ def command(words: tuple[str, ...], systems: bool, access: Access, as_json: bool
     no_more(parsed)
     if systems:
         rows = run_interruptible(_systems(access))
-        click.echo(json_line(rows) if as_json else table_text(rows, of="systems"))
+        if as_json:
+            click.echo(json_line(rows))
+        else:
+            click.echo(table_text(rows, of="systems"))
         return
 
     async def look(system: Attached) -> None:

@@ -78,7 +78,10 @@ async def _print_snapshots(
         if number:
             await asyncio.sleep(interval)
         description = await describe(endpoint, access, schemas=as_json)
-        click.echo(json_line(description) if as_json else _table(description))
+        if as_json:
+            click.echo(json_line(description))
+        else:
+            click.echo(_table(description))
 
 
 def _table(description: dict[str, Any], width: int | None = None) -> str:
@@ -101,8 +104,9 @@ def _rows(description: dict[str, Any]) -> Iterator[dict[str, Any]]:
                 versions = endpoint["versions"]
                 yield _row(service["name"], versions, endpoint, endpoint["health"]) | measured
                 measured = {}
-    for name, flow in {flow["name"]: flow for flow in description["flows"]}.items():
-        versions = [each["version"] for each in description["flows"] if each["name"] == name]
+    flows_by_name = {flow["name"]: flow for flow in description["flows"]}
+    for name, flow in flows_by_name.items():
+        versions = [entry["version"] for entry in description["flows"] if entry["name"] == name]
         health = "ok" if description["ready"] else "draining"
         yield _row(name, versions, description | flow, health) | _call_columns(flow)
 

@@ -34,7 +34,8 @@ JSON of `node`: as for `holon serve`, and `actors` and `labels` if it has any.
 
 
 def _seeds(_context: click.Context, _option: click.Parameter, values: Any) -> tuple[str, ...]:
-    seeds = tuple(seed.strip() for value in values for seed in value.split(",") if seed.strip())
+    parts = [part.strip() for part in ",".join(values).split(",")]
+    seeds = tuple(part for part in parts if part)
     if values and not seeds:
         raise click.BadParameter("give the address of a seed, such as tcp://10.0.0.1:7400")
     try:
@@ -80,11 +81,8 @@ def command(target: str, **options: Any) -> None:
     with naming_key_options():
         for seed in node.seeds:
             check_protected(seed, parse_endpoint(seed), protected=node.is_protected)
-    if (
-        not listen_options
-        and node.seeds
-        and all(parse_endpoint(seed).is_local for seed in node.seeds)
-    ):
+    joins_locally = node.seeds and all(parse_endpoint(seed).is_local for seed in node.seeds)
+    if not listen_options and joins_locally:
         node = replace(node, port=0)
     elif len(listen_options) != 1:
         raise click.UsageError("specify either --port or --bind")

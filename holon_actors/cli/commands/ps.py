@@ -77,10 +77,12 @@ async def _details(
     system: Attached, page: ActorPage, path: str | None, stacks: bool
 ) -> list[ActorDetail]:
     """Return the details of the actor at `path`, and with `stacks` those of the busy actors."""
-    wanted = [row.path for row in page.rows if stacks and row.current_message is not None]
-    if path is not None and any(row.path == path.rstrip("/") for row in page.rows):
-        wanted = [path.rstrip("/"), *(each for each in wanted if each != path.rstrip("/"))]
-    return [await system.ask(Inspect(each)) for each in wanted]
+    paths = [row.path for row in page.rows if stacks and row.current_message is not None]
+    if path is not None:
+        named_path = path.rstrip("/")
+        if any(row.path == named_path for row in page.rows):
+            paths = [named_path, *(busy for busy in paths if busy != named_path)]
+    return [await system.ask(Inspect(actor_path)) for actor_path in paths]
 
 
 def _show(

@@ -208,7 +208,10 @@ def _snapshot(words: Words, access: Access, as_json: bool) -> None:
     The member saves its state and discards the log entries that the snapshot covers.
     """
     _, index = run_at_leader(words, access, requests.TakeSnapshot)
-    click.echo(json_line({"index": index}) if as_json else f"snapshot at index {index}")
+    if as_json:
+        click.echo(json_line({"index": index}))
+    else:
+        click.echo(f"snapshot at index {index}")
 
 
 @command.command(name="force-new-group")

@@ -87,7 +87,8 @@ class MemberAddress:
     async def _ask_once(self, request: Any) -> Any:
         answers = await self.ask(request)
         rejection = _rejection(answers)
-        leader, url = answers["leader"], answers["members"].get(answers["leader"])
+        leader = answers["leader"]
+        url = answers["members"].get(leader)
         if rejection is None or rejection["reason"] != reasons.NOT_LEADER or url is None:
             return answers
         note(f"forwarding the request to the leader, {leader} at {url}")
@@ -99,9 +100,12 @@ class MemberAddress:
         text = str(ChangeRefused(self.group, reason, rejection["detail"]))
         if rejection["unknown"]:
             text += "; the change may still have been applied"
-        if reason == reasons.NOT_LEADER:
-            text += f"; the leader is {leader}" if leader else "; there is currently no leader"
-        return Declined("rejected" if reason in _PERMANENT else "failed", "ChangeRefused", text)
+        if reason == reasons.NOT_LEADER and leader:
+            text += f"; the leader is {leader}"
+        elif reason == reasons.NOT_LEADER:
+            text += "; there is currently no leader"
+        kind = "rejected" if reason in _PERMANENT else "failed"
+        return Declined(kind, "ChangeRefused", text)
 
 
 def _target(member: str, url: str) -> AttachTarget:

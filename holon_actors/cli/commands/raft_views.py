@@ -66,11 +66,15 @@ def log_rows(lines: list[dict[str, Any]]) -> list[dict[str, Any]]:
 
 def without_type(answer: dict[str, Any]) -> dict[str, Any]:
     """Return a response without the class names of Holon's own messages, recursively."""
-    return {
-        name: [without_type(each) for each in value] if _is_list_of_objects(value) else value
-        for name, value in answer.items()
-        if name != "type"
-    }
+    cleaned = {}
+    for name, value in answer.items():
+        if name == "type":
+            continue
+        if _is_list_of_objects(value):
+            cleaned[name] = [without_type(entry) for entry in value]
+        else:
+            cleaned[name] = value
+    return cleaned
 
 
 def _is_list_of_objects(value: Any) -> bool:

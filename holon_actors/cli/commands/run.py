@@ -200,9 +200,10 @@ def _write_result(
     keep_going: bool,
 ) -> None:
     """Write the result. With `keep_going`, raise `ItemsFailed` afterwards if any item failed."""
-    result, failed = (
-        split_outcomes(flow.meta.name, run.result) if keep_going else (run.result, None)
-    )
+    result = run.result
+    failed = None
+    if keep_going:
+        result, failed = split_outcomes(flow.meta.name, result)
     width = None if output else terminal_width()
     keep_bytes = output is not None
     emit(render(result, form, compact=compact, terminal_width=width, keep_bytes=keep_bytes), output)
@@ -274,6 +275,5 @@ def _show_times(spans: tuple[Span, ...], as_json: bool) -> None:
         return
     from holon_actors.cli.timing import timing_data, timing_table  # noqa: PLC0415  # keeps startup fast
 
-    click.echo(
-        json_line({"trace": timing_data(spans)}) if as_json else timing_table(spans), err=True
-    )
+    text = json_line({"trace": timing_data(spans)}) if as_json else timing_table(spans)
+    click.echo(text, err=True)

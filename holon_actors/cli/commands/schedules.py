@@ -88,9 +88,10 @@ def command(words: tuple[str, ...], store_address: str | None, **options: Any) -
     verb, rest = parse_verb("schedules", _VERBS, words)
     if store_address is None:
         raise click.UsageError("specify --store")
-    schedule = _schedule_of(rest[0], rest[1], options) if verb == "put" else None
+    name = rest[0] if rest else ""  # for `list`, this is the prefix
+    schedule = _schedule_of(name, rest[1], options) if verb == "put" else None
     with readable_logs():
-        code = run_interruptible(_run(store_address, verb, "".join(rest[:1]), schedule, options))
+        code = run_interruptible(_run(store_address, verb, name, schedule, options))
     click.get_current_context().exit(code)
 
 
@@ -123,7 +124,8 @@ async def _run(
     from holon_actors.cli import stored_schedules  # noqa: PLC0415  # keeps startup fast
     from holon_actors.cli.store_client import client_at  # noqa: PLC0415
 
-    timeout_s, as_json = options["timeout"], options["as_json"]
+    timeout_s = options["timeout"]
+    as_json = options["as_json"]
     async with client_at(address, timeout_s, create=schedule is not None) as engine:
         if schedule is not None:
             await stored_schedules.put_schedule(engine, timeout_s, schedule, as_json=as_json)

@@ -101,7 +101,8 @@ def command(
     settings = settings_of(options)
     check_shared_store(processes, settings)
     process = ServedProcess.of_environment()
-    node, serving = NodeOptions.of(target, options), ServingOptions.of(options)
+    node = NodeOptions.of(target, options)
+    serving = ServingOptions.of(options)
     if dashboard and not process:  # with --processes, the supervising process has the dashboard
         serving = replace(serving, dashboard=dashboard.with_store(settings))
     if reload and process is None:
@@ -134,11 +135,15 @@ def _supervise(
     )
 
     def describe(group: ProcessGroup) -> Announcement:
-        schemes = {"http": "http://" if protocols.tls_cert is None else "https://", "grpc": ""}
+        http_scheme = "http://" if protocols.tls_cert is None else "https://"
+        schemes = {"http": http_scheme, "grpc": ""}
         addresses = {}
         for protocol, scheme in schemes.items():
-            if (address := getattr(protocols, protocol)) is not None:
-                host = f"[{address[0]}]" if ":" in address[0] else address[0]
+            address = getattr(protocols, protocol)
+            if address is not None:
+                host, _ = address
+                if ":" in host:  # an IPv6 address
+                    host = f"[{host}]"
                 addresses[protocol] = f"{scheme}{host}:{group.ports[protocol]}"
         announcement = announcement_of(
             addresses, group.flows, group.entities, node.name, node.instance

@@ -55,19 +55,26 @@ def command(
         from holon_actors.storage.postgres_script import creation_script  # noqa: PLC0415  # keeps startup fast
 
         sql = creation_script(schema)
-        click.echo(json_line({"sql": sql}) if as_json else sql.rstrip())
+        if as_json:
+            click.echo(json_line({"sql": sql}))
+        else:
+            click.echo(sql.rstrip())
         return
     if schema is not None:
         raise click.UsageError("--schema is for `holon store schema`: add ?schema=NAME to the URL")
+    source_address, target_address = rest
     with ExitStack() as stack:
-        source = stack.enter_context(closing(_store_at(rest[0], "SOURCE")))
-        target = stack.enter_context(closing(_store_at(rest[1], "TARGET")))
+        source = stack.enter_context(closing(_store_at(source_address, "SOURCE")))
+        target = stack.enter_context(closing(_store_at(target_address, "TARGET")))
         report = _copy(source, target, timeout, restart=restart)
     text = (
         f"copied and verified {report.rows:,} rows ({report.bytes / 1e6:,.1f} MB)"
         f" from {report.source} to {report.target}"
     )
-    click.echo(json_line(report) if as_json else visible(text))
+    if as_json:
+        click.echo(json_line(report))
+    else:
+        click.echo(visible(text))
 
 
 def _store_at(address: str, role: str) -> CopyableStore:

@@ -144,7 +144,8 @@ def command(
 
 
 def _flow_and_items(target: str, options: dict[str, Any]) -> tuple[Flow[Any, Any], Any]:
-    each, keep_going = options["each"], options["keep_going"]
+    each = options["each"]
+    keep_going = options["keep_going"]
     check_each(each, keep_going, partition=options["partition"], reduce=options["reduce"])
     flow = flow_to_call(target)
     input_options = options["sources"], options["max_input"], options["input_format"]
@@ -225,7 +226,9 @@ def _submit_options(options: dict[str, Any]) -> SubmitOptions:
     """Return the checked options of the job. Raises `ConfigError` and UsageError."""
     from holon_actors.durable import client
 
-    job_id, key, if_queued = options["job_id"], options["job_key"], options["if_queued"]
+    job_id = options["job_id"]
+    key = options["job_key"]
+    if_queued = options["if_queued"]
     for flag, text in (("--id", job_id), ("--key", key)):
         if text is not None:
             client.check_id(flag, text)
@@ -243,7 +246,10 @@ def _submit_options(options: dict[str, Any]) -> SubmitOptions:
 
 
 def _print_id(job_id: str, options: dict[str, Any]) -> None:
-    click.echo(json_line({"id": job_id}) if options["as_json"] else visible(job_id))
+    if options["as_json"]:
+        click.echo(json_line({"id": job_id}))
+    else:
+        click.echo(visible(job_id))
 
 
 def _note_waiting(job_id: str, options: dict[str, Any]) -> None:

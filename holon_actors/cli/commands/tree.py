@@ -34,7 +34,10 @@ def command(
     async def look(system: Attached) -> None:
         page: ActorPage = await system.ask(ListActors(parsed.path or "/", "path", 0, limit, levels))
         rows = page.rows
-        click.echo(json_line([as_data(row) for row in rows]) if as_json else tree_text(rows))
+        if as_json:
+            click.echo(json_line([as_data(row) for row in rows]))
+        else:
+            click.echo(tree_text(rows))
         check_complete(page, "--limit shows more", is_limit_chosen=is_limit_chosen)
 
     run_attached(parsed, access, look)

@@ -70,7 +70,9 @@ def command(
     if group is not None and part != "raft":
         raise click.UsageError("--group requires --raft")
     check_writable(output)
-    chosen: Format = "json" if as_json else form or "dot"
+    chosen: Format = form or "dot"
+    if as_json:
+        chosen = "json"
     if part is None:
         emit(_flow(target, sources, chosen, timeout, as_json), output)
         return
@@ -83,7 +85,8 @@ def command(
     }
     access = access_of(timeout, key, authorized, insecure)
     words = (target,) if group is None else (target, group)
-    emit(render(*parts[part](words, access), chosen), output)
+    drawing, data = parts[part](words, access)
+    emit(render(drawing, data, chosen), output)
 
 
 def _flow(target: str, sources: Words, form: Format, timeout_s: float | None, as_json: bool) -> str:

@@ -129,7 +129,7 @@ def command(
     """
     store = settings_of(options, coordinator="join")
     dashboard = dashboard_of(options)
-    options["dashboard"] = dashboard and dashboard.with_store(store)
+    options["dashboard"] = None if dashboard is None else dashboard.with_store(store)
     if store is None:
         _reject_options_of_store(options)
     if bind is None and join is None and store is None:
@@ -144,7 +144,8 @@ def command(
     if store is not None:
         _run_jobs(target, packages, store, options | {"name": name or "worker", "bind": bind})
         return
-    launch, received = Launch(), Handover.receive()
+    launch = Launch()
+    received = Handover.receive()
     serving = replace(ServingOptions.of(options), captures_info=True)
     handover = received or Handover(bind=bind, health=serving.health)
     # Choose the dashboard's port now, so that it stays the same after each restart.
@@ -200,7 +201,9 @@ def _run_jobs(
 
     if options["max_tasks"] and (options["bind"] or options["reload"]):
         raise click.UsageError("with --store, --max-tasks does not work with --bind or --reload")
-    processes = options["processes"] or (1 if options["max_tasks"] else None)
+    processes = options["processes"]
+    if processes is None and options["max_tasks"]:
+        processes = 1  # a supervisor has to replace the process after its last job
     watchdog_s = watchdog_s_of(options["watchdog_timeout"], processes)
     check_shared_store(processes, store)
     if options["bind"] is None:
@@ -250,7 +253,9 @@ def _run_engine(
 
     def make() -> StoreWorker:
         peer = cluster.peer_arguments(options)
-        bind = options["bind"] or (socket_endpoint() if file.entities else None)
+        bind = options["bind"] or None
+        if bind is None and file.entities:
+            bind = socket_endpoint()
         system = ActorSystem(options["name"], bind=bind, attach=True, **peer)
         if process is None:
             return StoreWorker(file, system, **settings)

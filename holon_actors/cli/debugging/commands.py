@@ -98,9 +98,11 @@ class Commands:
     def run(self, line: str) -> Response:
         """Run a line. Raises UsageError, and the errors of the command."""
         word, _, rest = line.strip().partition(" ")
-        verb, rest = verb_of(word), rest.strip()
+        verb = verb_of(word)
+        rest = rest.strip()
         if verb == "step" and rest in ("into", "out", "over"):
-            verb, rest = verb_of(f"step_{rest}"), ""
+            verb = verb_of(f"step_{rest}")
+            rest = ""
         if verb in _MOVES:
             return stop_response(self._move(verb, rest))
         carry_out: Callable[[str], Response] = getattr(self, f"_{verb}")
@@ -119,15 +121,13 @@ class Commands:
 
     def _move(self, verb: str, node: str) -> Stop:
         if verb not in self._flow.moves:
-            raise click.UsageError(
-                f"{verb!r} is not available in a recording"
-                if verb == "pause"
-                else f"{verb!r} is only available in a recording"
-            )
-        if (verb == "to") != bool(node):
-            raise click.UsageError(
-                "usage: to NODE" if verb == "to" else f"{verb!r} takes no arguments"
-            )
+            if verb == "pause":
+                raise click.UsageError(f"{verb!r} is not available in a recording")
+            raise click.UsageError(f"{verb!r} is only available in a recording")
+        if verb == "to" and not node:
+            raise click.UsageError("usage: to NODE")
+        if verb != "to" and node:
+            raise click.UsageError(f"{verb!r} takes no arguments")
         return self._flow.move(verb, node)
 
     # --- inspection ---
@@ -167,8 +167,11 @@ class Commands:
         flow = self._running("clear")
         if rest and not rest.isdecimal():
             raise click.UsageError("usage: clear [NUMBER]")
-        for number in [int(rest)] if rest else [1] * len(flow.breakpoints):
-            flow.remove_breakpoint(number)
+        if rest:
+            flow.remove_breakpoint(int(rest))
+        else:
+            while flow.breakpoints:
+                flow.remove_breakpoint(1)
         return self._break("")
 
     def _edit(self, rest: str) -> Response:
@@ -218,7 +221,8 @@ def add_case(path: str, recording: Recording, name: str | None) -> str:
     if name is not None and name in taken:
         raise CaseFileError(f"test cases {path!r}", f"a case named {name!r} already exists")
     case = recording.test_case(name)
-    base_name, number = case["name"], 1
+    base_name = case["name"]
+    number = 1
     while case["name"] in taken:
         number += 1
         case["name"] = f"{base_name} {number}"

@@ -120,7 +120,8 @@ class LiveRun:
             raise FlowTimedOut(f"flow {self.flow.meta.name!r}", self._timeout_s) from error
 
     def _stop(self, state: DebugState) -> Stop:
-        return Stop.of(state, self._debugger.result if state.status == "done" else None)
+        result = self._debugger.result if state.status == "done" else None
+        return Stop.of(state, result)
 
     # --- breakpoints and edits ---
 
@@ -138,10 +139,13 @@ class LiveRun:
         """Set the breakpoint that `NODE`, `tag TAG` or `error [NODE]` describe, with `if CONDITION`
         behind it.
         """
-        where, condition, *_ = *_CONDITION.split(text, maxsplit=1), ""
+        where, *conditions = _CONDITION.split(text, maxsplit=1)
+        condition = conditions[0] if conditions else ""
         match where.split():
-            case ["error", *rest] if len(rest) < 2:
-                place: dict[str, Any] = {"on_error": True, "node": rest[0] if rest else None}
+            case ["error"]:
+                place: dict[str, Any] = {"on_error": True, "node": None}
+            case ["error", node]:
+                place = {"on_error": True, "node": node}
             case ["tag", tag]:
                 place = {"tag": tag}
             case [node]:
@@ -149,7 +153,8 @@ class LiveRun:
             case _:
                 raise click.UsageError("usage: break NODE, break tag TAG or break error [NODE]")
         if condition:
-            place["when"] = _condition(condition, "error" if "on_error" in place else "value")
+            variable = "error" if "on_error" in place else "value"
+            place["when"] = _condition(condition, variable)
         return self._debugger.set_breakpoint(**place)
 
     @property
@@ -159,10 +164,10 @@ class LiveRun:
 
     def remove_breakpoint(self, number: int) -> None:
         """Remove a breakpoint by its number in the list, from 1."""
-        found = self._debugger.breakpoints[number - 1 : number] if number > 0 else ()
-        if not found:
+        breakpoints = self._debugger.breakpoints
+        if not 1 <= number <= len(breakpoints):
             raise click.UsageError(f"there is no breakpoint {number}")
-        self._debugger.remove_breakpoint(found[0])
+        self._debugger.remove_breakpoint(breakpoints[number - 1])
 
 
 def _condition(text: str, name: str) -> Callable[[Any], object]:

@@ -60,7 +60,8 @@ class DebugPrompt:
 
     def _label(self) -> str:
         stop = self._flow.look()
-        return printable(stop.status if stop.current is None else stop.current.node)
+        label = stop.status if stop.current is None else stop.current.node
+        return printable(label)
 
     def _line(self, line: str, out: TextIO) -> int | None:
         """Run one line. Returns its exit code, or None for `quit`."""
@@ -88,14 +89,17 @@ class DebugPrompt:
 
     def _outcome(self) -> int:
         """Report the error of a flow that has failed, and return the exit code."""
-        error = self._flow.error if isinstance(self._flow, LiveRun) else None
-        if error is None or not isinstance(self._flow, LiveRun):
+        if not isinstance(self._flow, LiveRun):
+            return ExitCode.OK
+        error = self._flow.error
+        if error is None:
             return ExitCode.OK
         flow = self._flow.flow
         return report(error_from(flow, error_of_run(error, flow), RunOptions(), ()), self._settings)
 
     def _print(self, response: commands.Response, out: TextIO) -> None:
-        click.echo(json_line(response.data) if self._settings.json else response.text, file=out)
+        text = json_line(response.data) if self._settings.json else response.text
+        click.echo(text, file=out)
         out.flush()
 
 

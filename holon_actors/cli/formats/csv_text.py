@@ -30,10 +30,15 @@ def parse_csv(text: str, where: str) -> tuple[list[dict[str, str]], tuple[str, .
 
     Raises InputRejected that names `where`, and the line or the column of what is wrong.
     """
-    given = _SEP_LINE.match(text)
-    skipped = text[: given.end()].count("\n") if given else 0
-    body = text[given.end() :] if given else text
-    delimiter = given[1] if given else _delimiter_of(body, where)
+    sep_line = _SEP_LINE.match(text)
+    if sep_line:
+        skipped = sep_line.group().count("\n")
+        body = text[sep_line.end() :]
+        delimiter = sep_line.group(1)
+    else:
+        skipped = 0
+        body = text
+        delimiter = _delimiter_of(body, where)
 
     rows = _rows(body, delimiter, where, skipped)
     if _has_blanks_after_delimiters(body, rows):
@@ -59,12 +64,18 @@ def _has_blanks_after_delimiters(text: str, rows: list[Row]) -> bool:
 
     The signs are that all names in the header start with a blank, or that a quote follows one.
     """
-    names = rows[0][1][1:] if rows else []
-    if names and all(name[:1] == " " for name in names):
+    if not rows:
+        return False
+    _, header = rows[0]
+    later_names = header[1:]
+    if later_names and all(name.startswith(" ") for name in later_names):
         return True
-    return ' "' in text and any(
-        cell[:1] == " " and cell.lstrip()[:1] == '"' for _, row in rows for cell in row
-    )
+    if ' "' not in text:
+        return False
+    for _, cells in rows:
+        if any(cell.startswith(" ") and cell.lstrip().startswith('"') for cell in cells):
+            return True
+    return False
 
 
 def _rows(
@@ -101,23 +112,24 @@ def _with_lines(reader: Iterator[list[str]], skipped: int) -> Iterator[Row]:
 def _delimiter_of(text: str, where: str) -> str:
     """Return the delimiter that splits all rows of a sample into as many cells as the header."""
     widths = {delimiter: _widths(text, delimiter) for delimiter in _DELIMITERS}
-    found = [delimiter for delimiter, each in widths.items() if each[:1] > [1]]
-    if not found:
-        # Other rows with several cells: the first line is a title, or the header of one column.
-        others = [delimiter for delimiter, each in widths.items() if min(each[1:], default=1) > 1]
-        if others:
+    # A delimiter is a candidate if it splits the header.
+    candidates = [delimiter for delimiter, counts in widths.items() if counts and counts[0] > 1]
+    if not candidates:
+        # If all later rows have several cells, the first line is a title, or quotes are missing.
+        if any(min(counts[1:], default=1) > 1 for counts in widths.values()):
             raise InputRejected(
                 where,
                 "line 1 has one cell, later lines have more: is it a title, or are quotes missing?",
             )
         return ","
-    fitting = [delimiter for delimiter in found if len(set(widths[delimiter])) == 1]
-    if len(fitting or found) > 1:
-        names = " or ".join(_DELIMITERS[delimiter] for delimiter in fitting or found)
+    consistent = [delimiter for delimiter in candidates if len(set(widths[delimiter])) == 1]
+    best = consistent or candidates
+    if len(best) > 1:
+        names = " or ".join(_DELIMITERS[delimiter] for delimiter in best)
         raise InputRejected(
             where, f"the delimiter could be {names}: add a first line such as sep=, or sep=;"
         )
-    return (fitting or found)[0]
+    return best[0]
 
 
 def _widths(text: str, delimiter: str) -> list[int]:
@@ -153,7 +165,8 @@ def _header(row: Row, where: str) -> list[str]:
 def _record(header: list[str], row: Row, where: str) -> dict[str, str]:
     line, cells = row
     width = len(header)
-    if len(cells) != width and (len(cells) < width or any(cell.strip() for cell in cells[width:])):
+    is_too_long = len(cells) > width and any(cell.strip() for cell in cells[width:])
+    if len(cells) < width or is_too_long:
         raise InputRejected(
             where,
             f"line {line} has the wrong number of cells ({len(cells)}, the header has {width}): "

@@ -59,8 +59,9 @@ def number_reader(*, exact: bool) -> Callable[[str], float]:
         number = read(text)
         if math.isfinite(number):
             return number
-        named = text.strip("+-.").lower() in ("inf", "nan")
-        raise ValueError(f"{_shortened(text)} is {'not a number' if named else 'too large'}")
+        is_constant = text.strip("+-.").lower() in ("inf", "nan")
+        problem = "not a number" if is_constant else "too large"
+        raise ValueError(f"{_shortened(text)} is {problem}")
 
     return parse
 

@@ -53,15 +53,18 @@ class FlowInput:
 
     def fit(self, document: Document) -> tuple[FittedInput, tuple[str, ...]]:
         """Return the value of a document as input of the flow, and notes."""
-        value, notes = document, document.notes
+        reading = document
+        notes = document.notes
         if document.other is not None:
-            if (error := self.misfit(self._argument(document))) is not None:
-                value = document.other if self._fits_better(document.other, error) else document
+            error = self.misfit(self._argument(document))
+            if error is not None:
+                if self._fits_better(document.other, error):
+                    reading = document.other
             elif document.other_note and self._accepts(document.other):
                 notes = (*notes, document.other_note)
         if document.cells and any("" in row.values() for row in document.value):
-            value = self._with_empty_cells(value)
-        return self.types.fit(self._argument(value)), notes
+            reading = self._with_empty_cells(reading)
+        return self.types.fit(self._argument(reading)), notes
 
     def misfit(self, value: Any) -> FlowInputError | None:
         """Return the error with which the types of the flow reject a value, or None."""
@@ -93,8 +96,12 @@ class FlowInput:
         become null, then are left out so that the field's default applies, and last are empty text
         again.
         """
-        nulls, left_out, texts = set[Any](), set[Any](), set[Any]()  # columns, by their stage
-        filled, fields = document, self.types.field_names()
+        # The columns that have reached each stage.
+        nulls: set[Any] = set()
+        left_out: set[Any] = set()
+        texts: set[Any] = set()
+        filled = document
+        fields = self.types.field_names()
         # This takes several rounds, as a flow that runs for each row reports one column at a time.
         while error := self.misfit(self._argument(filled)):
             sizes_before = len(nulls), len(left_out), len(texts)
@@ -109,15 +116,9 @@ class FlowInput:
                     nulls.add(column)
             if sizes_before == (len(nulls), len(left_out), len(texts)):
                 break
-            as_null, dropped = nulls - left_out, left_out - texts
-            rows = [
-                {
-                    name: None if cell == "" and name in as_null else cell
-                    for name, cell in row.items()
-                    if cell != "" or name not in dropped
-                }
-                for row in document.value
-            ]
+            as_null = nulls - left_out
+            dropped = left_out - texts
+            rows = [_with_cells_replaced(row, as_null, dropped) for row in document.value]
             filled = replace(document, value=rows)
         return filled
 
@@ -205,6 +206,18 @@ class FlowInput:
         return not schema
 
 
+def _with_cells_replaced(
+    row: dict[str, str], as_null: set[Any], dropped: set[Any]
+) -> dict[str, str | None]:
+    """Return a row whose empty cells are None in some columns, and left out in others."""
+    cells: dict[str, str | None] = {}
+    for column, cell in row.items():
+        if cell == "" and column in dropped:
+            continue
+        cells[column] = None if cell == "" and column in as_null else cell
+    return cells
+
+
 def inline_document(text: str, where: str, *, exact: bool) -> Document | None:
     """Return the JSON value of a string on the command line, or None if it is plain text. A number
     or truth value has the text as its other reading.
@@ -247,9 +260,9 @@ def data_of(source: str | None, limit: int, form: Format | None) -> Any:
 def _names_list_item(error: FlowInputError) -> bool:
     """Return whether a flow takes a list, and has rejected one of its items."""
     details: list[Any] = getattr(error.__cause__, "errors", list)()
-    return ", in item " in error.reason or any(
-        type(step) is int for detail in details for step in detail["loc"]
-    )
+    if ", in item " in error.reason:
+        return True
+    return any(int in map(type, detail["loc"]) for detail in details)
 
 
 def _rejected_cells(error: FlowInputError) -> Iterator[tuple[Any, Any]]:

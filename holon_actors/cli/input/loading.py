@@ -55,7 +55,8 @@ def public_values(target: str | None, packages: Iterable[str] = ()) -> list[Any]
     """Return the values of `load_public` for a file, and for all modules of packages."""
     public = [] if target is None else [*load_public(target).values()]
     for package in packages:
-        public += (each for name in modules_in(package) for each in load_public(name).values())
+        for name in modules_in(package):
+            public += load_public(name).values()
     return public
 
 
@@ -89,7 +90,10 @@ def load_for(target: str, names: Sequence[str | None]) -> list[Flow[Any, Any]]:
     Raises FlowLoadError.
     """
     source = _source_of(target)
-    flows = {name: load_one(f"{source}:{name}" if name else target) for name in set(names)}
+    flows = {}
+    for name in set(names):
+        flow_target = f"{source}:{name}" if name else target
+        flows[name] = load_one(flow_target)
     return [flows[name] for name in names]
 
 

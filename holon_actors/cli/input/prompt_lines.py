@@ -41,4 +41,7 @@ def _prepare_readline(complete: Complete) -> None:
     readline.set_completer_delims(" ")
     readline.set_completer(completer)
     is_libedit = "libedit" in (readline.__doc__ or "")  # `readline.backend` needs Python 3.13
-    readline.parse_and_bind("bind ^I rl_complete" if is_libedit else "tab: complete")
+    if is_libedit:
+        readline.parse_and_bind("bind ^I rl_complete")
+    else:
+        readline.parse_and_bind("tab: complete")

@@ -44,7 +44,8 @@ def read_items(
     """
     if len(sources) != 1:
         raise InputRejected("--each", f"needs exactly one input: {_EXPECTED}")
-    item_input, list_input = FlowInput(flow, limit), FlowInput(flow.map(), limit)
+    item_input = FlowInput(flow, limit)
+    list_input = FlowInput(flow.map(), limit)
     document = _document(sources[0], limit, form, exact=item_input.types.exact)
     document = _reading(document, item_input)
     if type(document.value) is not list:
@@ -69,7 +70,8 @@ def _document(source: str, limit: int, form: Format | None, *, exact: bool) -> D
 
 def _of_stdin(limit: int, form: Format | None, *, exact: bool) -> Document:
     """Return a JSON list, or else JSON Lines, unless the format is given."""
-    content, where = read_bytes("-", "input", limit), "input on stdin"
+    content = read_bytes("-", "input", limit)
+    where = "input on stdin"
     if form is not None:
         return read_document(content, where, limit, form=form, exact=exact)
     try:
@@ -117,9 +119,8 @@ def _row(row: dict[str, str], item_input: FlowInput, list_input: FlowInput) -> F
         for column in row:
             if column not in item_input.parameters.names:
                 similar = get_close_matches(column.lower(), unmatched_names, n=1)
-                ignored.append(
-                    UnknownKey(f"$.{column}", unmatched_names[similar[0]] if similar else None)
-                )
+                meant = unmatched_names[similar[0]] if similar else None
+                ignored.append(UnknownKey(f"$.{column}", meant))
         row = {
             column: cell for column, cell in row.items() if column in item_input.parameters.names
         }
@@ -173,7 +174,8 @@ def read_untyped(
     """
     if not sources:
         return UntypedInput(NO_INPUT), ()
-    last, notes = sources[-1], _note_on_unused(sources)
+    last = sources[-1]
+    notes = _note_on_unused(sources)
     if last == "-" or is_file(last):
         return UntypedInput(data_of(last, limit, form)), notes
     if len(last) > limit:
@@ -183,7 +185,8 @@ def read_untyped(
         return UntypedInput(data_of(last, limit, form)), notes
     if len(sources) == 1 and _BASE64.fullmatch(last):
         # As a named value, base64 would not reach a flow on a worker or node of 0.2.0.
-        hint = f"""to set a parameter, write {shortened(named[1])}='"{named[2]}"'"""
+        name, text = named.groups()
+        hint = f"""to set a parameter, write {shortened(name)}='"{text}"'"""
         return UntypedInput(last), (f"{shortened(last)!r} is read as text; {hint}",)
     return UntypedInput(_texts_by_name(sources), is_named=True), ()
 
@@ -195,10 +198,12 @@ def _note_on_unused(sources: Sequence[str]) -> tuple[str, ...]:
 
 
 def _is_named(source: str, flow_input: FlowInput) -> bool:
-    found = _NAMED.fullmatch(source)
-    return found is not None and (
-        found[2] not in PADDING or found[1] in flow_input.parameters.names
-    )
+    match = _NAMED.fullmatch(source)
+    if match is None:
+        return False
+    name, text = match.groups()
+    # Base64 text such as `aGk=` looks like a name with an empty value.
+    return text not in PADDING or name in flow_input.parameters.names
 
 
 def _texts_by_name(sources: Sequence[str]) -> dict[str, str]:

@@ -184,12 +184,18 @@ def source_options(function: F, *, required: bool = True) -> F:
         metavar="GROUP",
         help="Consumer group. Its members share the messages.",
     )
-    return add_options([*(add for broker in BROKERS for add in broker.options), group], function)
+    options: list[AddOption] = []
+    for broker in BROKERS:
+        options += broker.options
+    return add_options([*options, group], function)
 
 
 def consumer_options(function: F) -> F:
     """Add each broker's options for `holon consume`."""
-    return add_options([add for broker in BROKERS for add in broker.consumer_options], function)
+    options: list[AddOption] = []
+    for broker in BROKERS:
+        options += broker.consumer_options
+    return add_options(options, function)
 
 
 def source_of(options: Mapping[str, Any]) -> Source:

@@ -94,7 +94,9 @@ def dashboard_of(
     options: dict[str, Any], client_tokens: str | None = None
 ) -> DashboardOptions | None:
     """Take the values of `dashboard_options` out of `options`. Raises UsageError."""
-    port, control, text = (options.pop(key) for key in ("dashboard", "control", "control_tokens"))
+    port = options.pop("dashboard")
+    control = options.pop("control")
+    text = options.pop("control_tokens")
     source = click.get_current_context().get_parameter_source("control_tokens")
     if not control and source is ParameterSource.COMMANDLINE:
         raise click.UsageError("--token requires --dashboard and --control")
@@ -104,7 +106,9 @@ def dashboard_of(
         return None
     if not control:
         return DashboardOptions(port=port)
-    tokens = tuple(tokens_of(client_tokens if text is None else text))
+    if text is None:
+        text = client_tokens
+    tokens = tuple(tokens_of(text))
     if not tokens:
         raise click.UsageError("--control needs --token, or HOLON_TOKENS in the environment")
     return DashboardOptions(port=port, tokens=tokens)

@@ -107,7 +107,8 @@ def hide_store(arguments: Sequence[str]) -> tuple[list[str], dict[str, str]]:
     a password, so it moves to the environment, which other users cannot read.
     """
     remaining: list[str] = []
-    address, rest = None, iter(arguments)
+    address = None
+    rest = iter(arguments)
     for argument in rest:
         flag, has_value, value = argument.partition("=")
         if flag == "--store":

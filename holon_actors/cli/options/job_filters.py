@@ -40,7 +40,8 @@ class _DelayType(TimeType):
         self, value: Any, param: click.Parameter | None, ctx: click.Context | None
     ) -> datetime | float:
         text = str(value).strip()
-        if not (text[:4].isdigit() and text[4:5] == "-"):
+        starts_with_year = text[:4].isdigit() and text[4:5] == "-"
+        if not starts_with_year:
             return DURATION.convert(value, param, ctx)
         try:
             time = datetime.fromisoformat(text.upper())
@@ -120,7 +121,8 @@ def filter_of(options: dict[str, Any], *, changes_jobs: bool) -> JobFilter:
     """Return the filter for the values of `only_value`. Raises `ConfigError` and UsageError."""
     from holon_actors.durable import client  # noqa: PLC0415  # only with a store
 
-    if (doubt := click.get_current_context().meta.get(_MONTHS)) is not None:
+    doubt = click.get_current_context().meta.get(_MONTHS)
+    if doubt is not None:
         advice = 'write "m" for minutes, or days such as 180d'
         if changes_jobs:
             raise click.UsageError(f"{doubt}: {advice}")
@@ -137,6 +139,6 @@ def filter_of(options: dict[str, Any], *, changes_jobs: bool) -> JobFilter:
         flow=flow,
         key=key,
         tag=tag,
-        since=since and since.timestamp(),
-        until=until and until.timestamp(),
+        since=None if since is None else since.timestamp(),
+        until=None if until is None else until.timestamp(),
     )

@@ -136,8 +136,11 @@ class NodeOptions:
         values = {field.name: options[field.name] for field in fields(cls) if field.name in options}
         values["name"] = values["name"] or PurePath(target.partition(":")[0]).stem
         values["drain_delay"] = values["drain_delay"] or 0.0
-        where = strongest(click.get_current_context(), "port", "bind")
-        values["port" if "bind" in where else "bind"] = None
+        # Of `--port` and `--bind`, only the one from the stronger source counts.
+        if "bind" in strongest(click.get_current_context(), "port", "bind"):
+            values["port"] = None
+        else:
+            values["bind"] = None
         return cls(**values)
 
     @property
@@ -178,7 +181,8 @@ def discovery_of(
         raise click.UsageError(
             "--discovery-token-file and HOLON_DISCOVERY_TOKEN need --discovery consul:URL"
         )
-    if (ca or cert or key) and not (kind in ("etcd", "consul") and rest.startswith("https://")):
+    uses_https = kind in ("etcd", "consul") and rest.startswith("https://")
+    if (ca or cert or key) and not uses_https:
         raise click.UsageError(
             "--discovery-ca, --discovery-cert and --discovery-key need "
             "--discovery etcd:https://... or consul:https://..."
@@ -209,12 +213,14 @@ def _token_of(path: str | None) -> str | None:
     """Return the token for Consul: from Holon's settings, or else from Consul's own variables."""
     from holon_actors.cli.input.documents import read_bytes  # noqa: PLC0415  # rarely needed
 
-    token, source = os.environ.get("HOLON_DISCOVERY_TOKEN"), "--discovery-token-file"
+    token = os.environ.get("HOLON_DISCOVERY_TOKEN")
+    source = "--discovery-token-file"
     if path and token:
         raise click.UsageError(f"use either {source} or HOLON_DISCOVERY_TOKEN, not both")
     if not (path or token):
         source = "CONSUL_HTTP_TOKEN_FILE"
-        path, token = os.environ.get(source), os.environ.get("CONSUL_HTTP_TOKEN")
+        path = os.environ.get(source)
+        token = os.environ.get("CONSUL_HTTP_TOKEN")
     if path:
         token = read_bytes(path, source, _TOKEN_SIZE_MAX).decode("utf-8-sig", "replace").strip()
         if not token:

@@ -74,7 +74,8 @@ class HostPortType(PairType):
             return value
         host, colon, port = str(value).rpartition(":")
         host = host.removeprefix("[").removesuffix("]") if colon else "127.0.0.1"
-        if not host or not (port.isascii() and port.isdigit() and int(port) < 65_536):
+        is_port = port.isascii() and port.isdigit() and int(port) < 65_536
+        if not host or not is_port:
             self.fail(f"{value!r} is not a port from 0 to 65535 or HOST:PORT", param, ctx)
         return host, int(port)
 

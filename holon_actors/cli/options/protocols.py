@@ -164,7 +164,9 @@ class ProtocolOptions:
         return tokens
 
     def _check_tls(self) -> None:
-        certificate, key, clients = self.tls_cert, self.tls_key, self.tls_clients
+        certificate = self.tls_cert
+        key = self.tls_key
+        clients = self.tls_clients
         if (certificate is None) != (key is None):
             raise click.UsageError("--tls-cert and --tls-key must be used together")
         if certificate is None or key is None:
@@ -194,7 +196,8 @@ class ProtocolOptions:
             if getattr(self, name) is not None:
                 common[name] = getattr(self, name)
         common["tokens"] = self._tokens()
-        servers, tls = {}, self._certificates()
+        servers = {}
+        tls = self._certificates()
         if self.http is not None:
             servers["http"] = self._http_server(self.http, process, tls, common | {"title": title})
         if self.grpc is not None:
@@ -220,8 +223,9 @@ class ProtocolOptions:
 
         if self.access_log:  # regardless of --log-level
             logging.getLogger("holon_actors.access").setLevel(logging.INFO)
+        host, port = address
         options: dict[str, Any] = common | {
-            "host": address[0],
+            "host": host,
             "cors": self.cors,
             "cors_credentials": self.cors_credentials,
             "access_log": self.access_log,
@@ -231,7 +235,7 @@ class ProtocolOptions:
         if tls is not None:
             options["tls"] = tls.http_context()
         if process is None:
-            return HttpServer(port=address[1], **options)
+            return HttpServer(port=port, **options)
         return SharedPortHttpServer(port=process.http_port, metrics=process.metrics, **options)
 
     def _grpc_server(
@@ -250,17 +254,19 @@ class ProtocolOptions:
         keepalive = grpc.KeepAlive(
             **{name: seconds for name, seconds in durations.items() if seconds is not None}
         )
+        host, port = address
         options: dict[str, Any] = common | {
-            "host": address[0],
+            "host": host,
             "lock": self.proto_lock,
             "keepalive": keepalive,
         }
         if tls is not None:
             options["credentials"] = tls.grpc_credentials()
         if process is None:
-            return grpc.GrpcServer(port=address[1], **options)
+            return grpc.GrpcServer(port=port, **options)
         return shared_port.SharedPortGrpcServer(port=process.grpc_port, **options)
 
 
 def _listed(text: str | None) -> list[str]:
-    return [each.strip() for each in (text or "").split(",") if each.strip()]
+    entries = [part.strip() for part in (text or "").split(",")]
+    return [entry for entry in entries if entry]

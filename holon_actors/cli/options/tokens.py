@@ -10,5 +10,5 @@ def tokens_of(text: str | None) -> list[str]:
     lines = [line.strip() for line in (text or "").strip().splitlines()]
     if len(lines) > 1:
         lines = [line for line in lines if not line.startswith("#")]
-    tokens = (token.strip() for line in lines for token in line.split(","))
+    tokens = [token.strip() for token in ",".join(lines).split(",")]
     return [token for token in tokens if token]

@@ -34,12 +34,14 @@ def parse_verb(
         *leading, last = filter(None, verbs)
         raise click.UsageError(f"unknown verb: expected one of {', '.join(leading)} or {last}")
     verb = verbs[name]
-    for option in (each for other in verbs.values() for each in other.options):
-        if option not in verb.options:
-            reject([option], f"is an option of {_verbs_with(option, command, verbs)}")
-    wanted = verb.words.split()
-    is_too_many = len(rest) > len(wanted) and "..." not in verb.words
-    if is_too_many or len(rest) < sum(not each.startswith("[") for each in wanted):
+    for any_verb in verbs.values():
+        for option in any_verb.options:
+            if option not in verb.options:
+                reject([option], f"is an option of {_verbs_with(option, command, verbs)}")
+    placeholders = verb.words.split()
+    required = [word for word in placeholders if not word.startswith("[")]
+    is_too_many = len(rest) > len(placeholders) and "..." not in verb.words
+    if is_too_many or len(rest) < len(required):
         hint = f": {verb.hint}" if verb.hint else ""
         raise click.UsageError(f"expected {name} {verb.words or 'without arguments'}{hint}")
     return name, rest
@@ -48,7 +50,8 @@ def parse_verb(
 def _verbs_with(option: str, command: str, verbs: Mapping[str, Verb]) -> str:
     """List the verbs that take `option`, for an error. Only the first has the command's name."""
     names = (name for name, verb in verbs.items() if option in verb.options)
-    first, *others = sorted(names, key=lambda name: bool(verbs[name].words))
-    usage = f"holon {command} {first} {'' if others else verbs[first].words}".strip()
-    *leading, last = (f"`{each}`" for each in (usage, *others))
+    first, *later = sorted(names, key=lambda name: bool(verbs[name].words))
+    arguments = "" if later else verbs[first].words
+    usage = f"holon {command} {first} {arguments}".strip()
+    *leading, last = (f"`{text}`" for text in (usage, *later))
     return f"{', '.join(leading)} and {last}" if leading else last

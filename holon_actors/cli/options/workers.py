@@ -42,11 +42,13 @@ def label_option(option: Callable[..., Callable[[F], F]], required_by: str) -> C
 
 
 def _labels(_context: click.Context, _option: click.Parameter, values: Any) -> tuple[str, ...]:
-    labels = tuple(label.strip() for value in values for label in value.strip(",").split(","))
+    labels: list[str] = []
+    for value in values:
+        labels += [label.strip() for label in value.strip(",").split(",")]
     for label in labels:
         if label.split() != [label]:
             raise click.BadParameter(f"{label!r} is not a label: use one word, such as gpu")
-    return labels
+    return tuple(labels)
 
 
 def wait_for_workers_option(option: Callable[..., Callable[[F], F]]) -> Callable[[F], F]:

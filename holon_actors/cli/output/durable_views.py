@@ -55,10 +55,15 @@ def _column_widths(rows: Sequence[dict[str, Any]]) -> dict[str, int]:
     widths: dict[str, int] = {}
     for row in rows:
         for name, value in row.items():
-            if value != "":
-                needed = max(map(len, str(value).split() or [""]))  # lines break at spaces
-                needed = len(str(value)) if name in ("id", "accepted") else min(needed, _WORD_CHARS)
-                widths[name] = max(widths.get(name, 0), len(name) + 3, needed + 3)
+            if value == "":
+                continue
+            text = str(value)
+            if name in ("id", "accepted"):
+                needed = len(text)
+            else:  # the cell can wrap at spaces
+                longest_word = max(map(len, text.split()), default=0)
+                needed = min(longest_word, _WORD_CHARS)
+            widths[name] = max(widths.get(name, 0), len(name) + 3, needed + 3)
     return widths
 
 
@@ -67,6 +72,9 @@ def details_text(
 ) -> str:
     """Return what is known of a job. `result` counts if it is done."""
     job = details.info
+    took = None if job.finished_at is None else f"{took_s(job)}s"
+    error = job.error if job.error and job.error != details.reason else None
+    result_text = shortened(json_line(result), _VALUE_CHARS) if job.status == "done" else None
     values = [
         ("id", job.id),
         ("flow", f"{job.flow} (suspended)" if is_suspended else job.flow),
@@ -79,17 +87,18 @@ def details_text(
         ("step", details.step),
         ("priority", job.priority),
         ("accepted", time_text(job.accepted_at)),
-        ("took", None if job.finished_at is None else f"{took_s(job)}s"),
+        ("took", took),
         ("engine", details.engine),
         ("parent", details.parent),
         ("fork of", details.forked_from),
         ("caller", details.caller),
-        ("error", job.error if job.error and job.error != details.reason else None),
+        ("error", error),
         ("input", shortened(json_line(details.input), _VALUE_CHARS)),
-        ("result", shortened(json_line(result), _VALUE_CHARS) if job.status == "done" else None),
+        ("result", result_text),
     ]
     lines = list(field_lines(values))
-    if (hidden := len(details.steps) - _STEPS_MAX) > 0:
+    hidden = len(details.steps) - _STEPS_MAX
+    if hidden > 0:
         lines.append(f"({hidden} earlier steps: --json shows all)")
     steps = [_step_row(step) for step in details.steps[-_STEPS_MAX:]]
     lines.append(table_text(steps, of="steps", width=width))
@@ -113,13 +122,16 @@ def _step_row(step: StepInfo) -> dict[str, Any]:
         "child": step.child,
         "error": shortened(step.error, 200),
     }
+    duration_s = step.finished_at
+    if step.finished_at:
+        duration_s = round(max(step.finished_at - step.started_at, 0.0), 3)
     return {
         "step": step.name,
         "kind": step.kind,
         "status": step.status,
         "attempts": step.attempts,
         "started": time_text(step.started_at),
-        "took s": step.finished_at and round(max(step.finished_at - step.started_at, 0.0), 3),
+        "took s": duration_s,
     } | {name: value for name, value in optional.items() if value}
 
 

@@ -40,17 +40,18 @@ def _host_text(host: admin.HostSummary) -> str:
 
 def list_text(entities: Sequence[admin.EntityInfo], width: int | None) -> str:
     """Return a table of entities."""
-    rows = [
-        {
-            "key": each.key,
-            "version": each.version or None,
-            "owner": each.owner,
-            "events": each.events,
-            "next due": None if each.wake_at is None else time_text(each.wake_at),
-            **({"error": shortened(each.error)} if each.error else {}),
+    rows = []
+    for entity in entities:
+        row = {
+            "key": entity.key,
+            "version": entity.version or None,
+            "owner": entity.owner,
+            "events": entity.events,
+            "next due": None if entity.wake_at is None else time_text(entity.wake_at),
         }
-        for each in entities
-    ]
+        if entity.error:
+            row["error"] = shortened(entity.error)
+        rows.append(row)
     return table_text(rows, of="entities", width=width)
 
 
@@ -60,17 +61,24 @@ def details_data(entity: admin.EntityDetails) -> dict[str, Any]:
     data["reminders"] = [
         fields_of(reminder) | {"message": reminder.message.json} for reminder in entity.reminders
     ]
-    data["messages"] = [
-        fields_of(each)
-        | {"sender": each.sender and each.sender._asdict(), "message": each.message.json}
-        for each in entity.messages
-    ]
+    data["messages"] = []
+    for waiting in entity.messages:
+        sender = None if waiting.sender is None else waiting.sender._asdict()
+        data["messages"].append(
+            fields_of(waiting) | {"sender": sender, "message": waiting.message.json}
+        )
     return data
 
 
 def details_text(entity: admin.EntityDetails, width: int | None) -> str:
     """Return what is known of an entity."""
     failure = entity.failure
+    failure_text = None
+    if failure is not None:
+        failure_text = (
+            f"attempt {failure.attempts} of a {failure.kind}, retried at"
+            f" {time_text(failure.retry_at)}: {failure.error}"
+        )
     values = {
         "type": entity.type,
         "key": entity.key,
@@ -79,9 +87,7 @@ def details_text(entity: admin.EntityDetails, width: int | None) -> str:
         "owner": "(not active)" if entity.owner is None else _host_text(entity.owner),
         "events": entity.events,
         "waiting": entity.waiting or None,
-        "failure": failure
-        and f"attempt {failure.attempts} of a {failure.kind}, retried at"
-        f" {time_text(failure.retry_at)}: {failure.error}",
+        "failure": failure_text,
     }
     lines = [visible(f"{name:<10} {value}") for name, value in values.items() if value is not None]
     reminders = [
@@ -141,8 +147,9 @@ def check_text(report: admin.StateReport) -> str:
     lines = [visible(_problem_text(problem)) for problem in problems[:_PROBLEMS_MAX]]
     if len(problems) > _PROBLEMS_MAX:
         lines.append(f"({len(problems) - _PROBLEMS_MAX} more: --json shows all)")
-    entities = f"{report.checked} {'entity' if report.checked == 1 else 'entities'}"
-    verdict = f"{len(problems) or 'no'} problem{'' if len(problems) == 1 else 's'}"
+    noun = "entity" if report.checked == 1 else "entities"
+    entities = f"{report.checked} {noun}"
+    verdict = counted(len(problems), "problem") if problems else "no problems"
     return "\n".join([*lines, f"checked {entities}: {verdict}"])
 
 
@@ -152,7 +159,9 @@ def _problem_text(problem: admin.StateProblem) -> str:
     if problem.id is not None:
         unread = counted(problem.count, problem.reason.removeprefix("unreadable-"))
         of_class = "" if problem.message_type is None else f" of class {problem.message_type}"
-        first = f"{'' if problem.count == 1 else 'first: '}{problem.id!r} of {problem.key!r}"
+        first = f"{problem.id!r} of {problem.key!r}"
+        if problem.count != 1:
+            first = f"first: {first}"
         return f"{problem.type}, {unread}{of_class} ({first}): unreadable: {problem.detail}"
     field = "" if problem.field is None else f", field {problem.field!r}"
     return f"{problem.type} {problem.key!r}{field}: {problem.reason}: {problem.detail}"

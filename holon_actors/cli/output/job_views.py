@@ -77,7 +77,10 @@ def trace_text(trace: JobTrace) -> str:
         }
         for share in trace.workers
     ]
-    return "\n".join([*field_lines(lines), *([table_text(rows, of="workers")] if rows else [])])
+    parts = list(field_lines(lines))
+    if rows:
+        parts.append(table_text(rows, of="workers"))
+    return "\n".join(parts)
 
 
 def log_text(line: LogLine) -> str:
@@ -94,7 +97,8 @@ def field_lines(values: Iterable[tuple[str, Any]]) -> Iterator[str]:
 
 
 def _tasks(job: JobInfo) -> str:
-    return f"{job.done}/{'?' if job.total is None else job.total}"
+    total = "?" if job.total is None else job.total
+    return f"{job.done}/{total}"
 
 
 def took_s(job: JobInfo) -> float | None:

@@ -55,7 +55,7 @@ class _Lines(logging.Handler):
 
     def emit(self, record: logging.LogRecord) -> None:
         line = f"{record.levelname.lower()}: {record.getMessage()}"
-        if record.exc_info and record.exc_info[1] is not None:
-            error = record.exc_info[1]
+        _, error, _ = record.exc_info or (None, None, None)
+        if error is not None:
             line += f": {type(error).__name__}: {error}"
         note(line)

@@ -56,7 +56,9 @@ async def write_stdout(text: str, stdout: TextIO | None = None) -> None:
             await is_writable.wait()
         finally:
             loop.remove_writer(pipe)
-        rest = rest[os.write(pipe, rest[: select.PIPE_BUF]) :]  # so much does not block
+        # A writable pipe takes `PIPE_BUF` bytes without blocking.
+        written = os.write(pipe, rest[: select.PIPE_BUF])
+        rest = rest[written:]
 
 
 @asynccontextmanager

@@ -84,8 +84,12 @@ class ProgressBar:
 
     def update(self, done: int, total: int | None) -> None:
         """Set the number of finished steps, and the total if it is known."""
-        self._done, self._total = done, total
-        self.report(None if total is None else {"done": done, "total": total})
+        self._done = done
+        self._total = total
+        if total is None:
+            self.report(None)
+        else:
+            self.report({"done": done, "total": total})
 
     def report(self, value: Any) -> None:
         """Set the progress to a value that a job has passed to `flows.set_progress`."""

@@ -44,9 +44,10 @@ def report(error: BaseException, settings: Settings) -> int:
     if settings.json:
         _write(_as_json(error, message, code))
     else:
-        for item in error.failed if isinstance(error, ItemsFailed) else ():
-            reason = ": ".join(filter(None, (item["type"], item["message"])))
-            note(f"item {item['index']} ({item['input']}): {reason}")
+        if isinstance(error, ItemsFailed):
+            for item in error.failed:
+                reason = ": ".join(filter(None, (item["type"], item["message"])))
+                note(f"item {item['index']} ({item['input']}): {reason}")
         hides_traceback = (
             not settings.debug and code == ExitCode.FAILED and _remote_traceback(error)
         )
@@ -75,7 +76,7 @@ def shortened(text: str, length: int = 60) -> str:
 
 def counted(count: int, noun: str) -> str:
     """Return a number with its noun, such as "1 job" or "2 jobs"."""
-    return f"{count} {noun}{'' if count == 1 else 's'}"
+    return f"1 {noun}" if count == 1 else f"{count} {noun}s"
 
 
 def _wording(error: BaseException) -> tuple[str, str]:
@@ -126,7 +127,8 @@ def _as_json(error: BaseException, message: str, code: int) -> str:
     }
     if isinstance(error, ItemsFailed):
         content |= {"total": error.total, "failed": error.failed}
-    if trace := _remote_traceback(error):
+    trace = _remote_traceback(error)
+    if trace:
         content["traceback"] = trace
     return json_line({"error": content})
 

@@ -65,7 +65,8 @@ def _cell(value: Any) -> str:
         case bool():
             return "yes" if value else "no"
         case float():
-            return repr(value if abs(value) < ROUNDED_FROM else round(value, DIGITS))
+            rounded = value if abs(value) < ROUNDED_FROM else round(value, DIGITS)
+            return repr(rounded)
         case str():
             return visible(value)
         case int():

@@ -48,7 +48,10 @@ def render(
         from holon_actors.cli.output.table import table_text  # noqa: PLC0415  # keeps startup fast
 
         return table_text(rows_of(content), width=terminal_width)
-    return json_text(with_marks(content) if keep_bytes else content, None if compact else 2)
+    if keep_bytes:
+        content = with_marks(content)
+    indent = None if compact else 2
+    return json_text(content, indent)
 
 
 def value_text(value: Any, as_json: bool, width: int | None) -> str:

@@ -81,7 +81,8 @@ async def _follow(system: ActorSystem, seed: str) -> None:
     program that just waits for hosts never does. A system with another name than the first one at
     this address is not the seed, and is not joined.
     """
-    seed_name, timeout_s = None, _JOIN_BEATS * system.heartbeat
+    seed_name = None
+    timeout_s = _JOIN_BEATS * system.heartbeat
     while True:
         with suppress(NodeUnreachable, ClusterUnreachable):
             peer = await system.connect(seed, timeout_s)

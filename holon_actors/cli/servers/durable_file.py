@@ -46,9 +46,12 @@ class DurableFile:
         """Return what a file has, given its flows. Raises FlowLoadError."""
         jobs = [flow for flow in dict.fromkeys(flows) if is_durable(flow) or _can_be_job(flow)]
         listed = [] if target is None else load_public(target).get("holon_jobs", [])
-        are_flows = isinstance(listed, list | tuple) and all(isinstance(e, Flow) for e in listed)
+        are_flows = isinstance(listed, list | tuple) and all(
+            isinstance(entry, Flow) for entry in listed
+        )
         require("holon_jobs", listed, are_flows, "a list of flows")
-        jobs = [*{(e.meta.name, e.meta.version, e.body): e for e in (*listed, *jobs)}.values()]
+        unique = {(flow.meta.name, flow.meta.version, flow.body): flow for flow in (*listed, *jobs)}
+        jobs = list(unique.values())
         schedules = [] if target is None else loaded_schedules(target)
         entities = loaded_entities(target, packages)
         return cls(jobs, schedules, entities, autouse_resources(target, packages))
@@ -91,8 +94,10 @@ def load_durable(target: str | None, packages: Sequence[str] = ()) -> DurableFil
 
     The file of an integration has a function `holon_durable_file`, which takes the packages.
     """
-    if target is not None and (load := load_public(target).get("holon_durable_file")):
-        return cast("DurableFile", load(packages))
+    if target is not None:
+        load = load_public(target).get("holon_durable_file")
+        if load:
+            return cast("DurableFile", load(packages))
     flows = flows_of_worker(target, packages, has_store=True)
     file = DurableFile.of(target, flows, packages).with_imported(target, packages)
     if not (file.flows or file.imported or file.schedules or file.entities):

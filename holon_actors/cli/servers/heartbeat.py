@@ -122,6 +122,9 @@ class ProcessWatchdog:
         return Verdict.SPARE if is_protected else Verdict.KILL_BLOCKED
 
 
+# --- the supervised process's side ---
+
+
 def connect_to_watchdog() -> None:
     """Take the pipes from the environment, if a supervisor watches this process."""
     setting = os.environ.pop(VARIABLE, None)

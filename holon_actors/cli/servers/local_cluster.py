@@ -78,7 +78,10 @@ class ClusterProcess:
         if process is None or (self.is_draining and not kill):
             return
         try:
-            process.kill() if kill else process.terminate()
+            if kill:
+                process.kill()
+            else:
+                process.terminate()
         except psutil.NoSuchProcess:
             pass  # the process has ended by itself
 
@@ -96,7 +99,9 @@ class _Launch:
     def of_command(cls, command: list[str], directory: str, workers: int) -> _Launch:
         """Read the command line that version 0.1 has given a worker."""
         target, *rest = command[command.index("worker") + 1 :]
-        return cls(command[0], directory, [target, *rest[rest.index("--name") + 2 : -1]], workers)
+        # The user's options are between `--name NAME` and the last argument.
+        options = rest[rest.index("--name") + 2 : -1]
+        return cls(command[0], directory, [target, *options], workers)
 
 
 class LocalCluster:
@@ -130,16 +135,17 @@ class LocalCluster:
             state = json.loads((self.folder / _STATE).read_text())
         except (OSError, ValueError):
             return False
-        self.address, self.dashboard = state["address"], state.get("dashboard", "")
-        self._launch = state.get("launch") and _Launch(**state["launch"])
+        self.address = state["address"]
+        self.dashboard = state.get("dashboard", "")
+        launch = state.get("launch")
+        self._launch = _Launch(**launch) if launch else None
         draining = state.get("draining", ())
-        members = (
-            ClusterProcess(
-                **each, log=self._log_of(each["name"]), is_draining=each["name"] in draining
-            )
-            for each in state["members"]
-        )
-        self.members = [each for each in members if not each.is_draining or each.lives]
+        self.members = []
+        for entry in state["members"]:
+            name = entry["name"]
+            member = ClusterProcess(**entry, log=self._log_of(name), is_draining=name in draining)
+            if not member.is_draining or member.lives:
+                self.members.append(member)
         return True
 
     def _write(self) -> None:
@@ -151,7 +157,7 @@ class LocalCluster:
                 for member in self.members
             ],
             "draining": [member.name for member in self.members if member.is_draining],
-            "launch": self._launch and asdict(self._launch),
+            "launch": None if self._launch is None else asdict(self._launch),
         }
         draft = self.folder / f"{_STATE}.tmp"
         draft.write_text(json.dumps(state))
@@ -210,10 +216,8 @@ class LocalCluster:
                     "coordinator", ["coordinator", *coordinator], environment | coordinator_only
                 )
                 announcement = self._wait_for_start(self.members[0], deadline)
-                self.address, self.dashboard = (
-                    announcement["address"],
-                    announcement.get("dashboard", ""),
-                )
+                self.address = announcement["address"]
+                self.dashboard = announcement.get("dashboard", "")
                 self._start_workers(environment, deadline)
             except BaseException:
                 self._stop(0.0)
@@ -223,7 +227,8 @@ class LocalCluster:
         """Add a full set of workers, with numbers that no earlier worker has had."""
         assert self._launch is not None
         old_count = len(self.members)
-        numbers = (int(log.stem.partition("-")[2]) for log in self.folder.glob("worker-*[0-9].log"))
+        logs = self.folder.glob("worker-*[0-9].log")
+        numbers = [int(log.stem.removeprefix("worker-")) for log in logs]
         first = max(numbers, default=0) + 1
         for number in range(first, first + self._launch.workers):
             name = f"worker-{number}"
@@ -324,7 +329,8 @@ class LocalCluster:
     def _launch_of_running(self) -> _Launch:
         """Return how version 0.1 has started the workers, from the command line of one."""
         for member in self.members[1:]:
-            if (process := member._process()) is not None:
+            process = member._process()
+            if process is not None:
                 return _Launch.of_command(process.cmdline(), process.cwd(), len(self.members) - 1)
         text = f"cluster {self.name!r} was started by an earlier version, and has no workers left"
         raise ClusterNotStarted(f"{text}: use holon cluster down, and then holon cluster up")
@@ -357,7 +363,8 @@ class LocalCluster:
 
     def _stop(self, timeout_s: float) -> list[ClusterProcess]:
         killed = list(_ended(self.members[:1], timeout_s))
-        killed += _ended(self.members[1:], _KILLED_S if timeout_s else 0.0)
+        workers_timeout_s = _KILLED_S if timeout_s else 0.0
+        killed += _ended(self.members[1:], workers_timeout_s)
         shutil.rmtree(self.folder, ignore_errors=True)
         return killed
 

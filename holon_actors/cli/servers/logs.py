@@ -41,7 +41,8 @@ _LIBRARY = "holon_actors"
 def _on_option(context: click.Context, parameter: click.Parameter, value: str) -> str:
     """Start the log once both options are known."""
     values = {**context.params, parameter.name: value}
-    level, log_format = values.get("log_level"), values.get("log_format")
+    level = values.get("log_level")
+    log_format = values.get("log_format")
     if level in LEVELS and isinstance(log_format, str) and not context.resilient_parsing:
         context.find_root().with_resource(_logging(level, log_format))
         context.ensure_object(Settings).json_log = log_format == "json"
@@ -104,14 +105,16 @@ class _Stderr(FallbackHandler):
         self.setFormatter(JsonLines() if log_format == "json" else TextLines())
 
     def filter(self, record: logging.LogRecord) -> bool:
-        return (
-            not self.hides_info or record.levelno >= self.min_level or _has_own_level(record.name)
-        )
+        if not self.hides_info:
+            return True
+        return record.levelno >= self.min_level or _has_own_level(record.name)
 
 
 def _installed() -> _Stderr | None:
     top = logging.root.parent
-    return next((each for each in top.handlers if isinstance(each, _Stderr)), None) if top else None
+    if top is None:
+        return None
+    return next((handler for handler in top.handlers if isinstance(handler, _Stderr)), None)
 
 
 @contextmanager
@@ -121,12 +124,14 @@ def _logging(level: str, log_format: str) -> Iterator[_Stderr]:
     It is attached to a logger above the root logger, so the application's own setup of the root
     logger neither sees nor removes it.
     """
-    if (handler := _installed()) is not None:
+    handler = _installed()
+    if handler is not None:
         yield handler
         return
     from logging import config  # noqa: PLC0415  # keeps startup fast
 
-    root, min_level = logging.root, logging.getLevelNamesMapping()[level.upper()]
+    root = logging.root
+    min_level = logging.getLevelNamesMapping()[level.upper()]
     handler = _Stderr(min_level, log_format)
     top = root.parent or logging.Logger("above the root logger")  # noqa: LOG001  # must be outside the tree
     with ExitStack() as stack:
@@ -190,8 +195,11 @@ def _readable_errors() -> Iterator[None]:
 
     def make(*args: Any, **fields: Any) -> logging.LogRecord:
         record = inner(*args, **fields)
-        if isinstance(record.exc_info, tuple) and record.exc_info[1] is not None:
-            error, trace = without_secrets(record.exc_info[1]), record.exc_info[2]
+        if not isinstance(record.exc_info, tuple):
+            return record
+        _, error, trace = record.exc_info
+        if error is not None:
+            error = without_secrets(error)
             if record.name.partition(".")[0] == _LIBRARY:
                 trace = application_frames(error)
             record.exc_info = type(error), error, trace

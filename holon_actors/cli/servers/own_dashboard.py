@@ -83,12 +83,12 @@ def _update(sources: dict[str, Source], local_sources: dict[str, Source], server
         current |= _of_processes(server)
     elif isinstance(server, Coordinator):
         for name, worker in islice(server._attachable_workers().items(), _WORKERS_MAX):
-            current[f"{name} (worker)" if name in local_sources else name] = _Worker(
-                server.system, worker
-            )
-    updated = {
-        name: sources[name] if sources.get(name) == new else new for name, new in current.items()
-    }
+            label = f"{name} (worker)" if name in local_sources else name
+            current[label] = _Worker(server.system, worker)
+    updated = {}
+    for name, source in current.items():
+        is_unchanged = sources.get(name) == source
+        updated[name] = sources[name] if is_unchanged else source
     if updated != sources:
         sources.clear()
         sources.update(updated)

@@ -56,7 +56,8 @@ _BLOCKED_S = 0.5  # a process that leaves a connection unread for this long coun
 _HOLON = sys.executable, "-m", "holon_actors.cli"
 _METRICS_WAIT_S = 0.5  # a process that is busy for longer counts with its last readings
 _METRICS_EVERY_S = 5.0  # a killed process loses at most this much of its counts
-_RESTART_S, _RESTART_MAX_S = 0.1, 10.0
+_RESTART_S = 0.1
+_RESTART_MAX_S = 10.0
 _STABLE_S = 10.0  # a process that dies later is replaced without a delay
 
 _log = logging.getLogger("holon_actors")
@@ -92,8 +93,9 @@ def reserved(address: Address) -> socket.socket:
     """Return a socket that keeps a free port for gRPC servers, which each listen by themselves."""
     # Binding without SO_REUSEPORT first proves that no other server has the port.
     with bound(address) as alone:
-        port = alone.getsockname()[1]
-    return bound((address[0], port), shared=True)
+        _, port, *_ = alone.getsockname()
+    host, _ = address
+    return bound((host, port), shared=True)
 
 
 class Distributor:
@@ -208,6 +210,9 @@ def pinned_store(address: str) -> str:
     return os.path.realpath(store_at(address).name)
 
 
+# --- the supervisor ---
+
+
 @dataclass(frozen=True, kw_only=True)
 class GroupSettings:
     """What the supervisor needs of the command line."""
@@ -295,6 +300,7 @@ class ProcessGroup(Startable):
         for member in self._members:
             if member.watchdog.is_blocked and member.watchdog.holds_lease:
                 return member.why_blocked
+        # An empty slot gives None, so the group is alive while a process is being replaced.
         reasons = [None if member is None else member.why_blocked for member in self._slots]
         return reasons[0] if all(reasons) else None
 
@@ -431,7 +437,8 @@ class ProcessGroup(Startable):
 
     async def _launch(self) -> _Member:
         with ExitStack() as ours, ExitStack() as theirs:
-            (link, their_link), (channel, their_channel) = (_pair(ours, theirs) for _ in range(2))
+            link, their_link = _pair(ours, theirs)
+            channel, their_channel = _pair(ours, theirs)
             watch = ProcessWatch(self._settings.watchdog_s)
             ours.callback(watch.close)
             shared = their_link.fileno(), their_channel.fileno()
@@ -471,7 +478,8 @@ class ProcessGroup(Startable):
         async def retiring() -> None:
             if member in self._slots and not self._is_leaving:
                 slot = self._slots.index(member)
-                self._slots[slot], self._failures[slot] = None, 0
+                self._slots[slot] = None
+                self._failures[slot] = 0
                 member.is_retiring = True
                 self._spawn(self._replace(slot))
 
@@ -495,7 +503,8 @@ class ProcessGroup(Startable):
 
     def _place(self, member: _Member, slot: int) -> None:
         """Let a process take the calls of a slot, in place of the one that has it."""
-        replaced, self._slots[slot] = self._slots[slot], member
+        replaced = self._slots[slot]
+        self._slots[slot] = member
         member.ready_at = asyncio.get_running_loop().time()
         self.flows = member.flows.result() or []
         # During the start all channels open together, or `/readyz` would succeed too early.

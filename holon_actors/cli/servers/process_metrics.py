@@ -60,7 +60,10 @@ class ProcessMetrics:
     def end(self, process: Hashable) -> None:
         """Forget the gauges of a process that has ended, and keep its counts in the totals."""
         readings = self._latest.pop(process, [])
-        _add(self._of_ended, [each for each in readings if each[0][1] != "gauge"])
+        counts = [
+            (metric, values) for metric, values in readings if Metric(*metric).kind != "gauge"
+        ]
+        _add(self._of_ended, counts)
         for _, *texts in _application_in(readings):
             self._application_of_ended.add(texts, None)
 
@@ -69,7 +72,10 @@ class ProcessMetrics:
         total = Readings()
         application = ApplicationTotals()
         for readings in self._latest.values():
-            _add(total, [each for each in readings if each[0][0] != _APPLICATION])
+            _add(
+                total,
+                [(metric, values) for metric, values in readings if metric[0] != _APPLICATION],
+            )
             for pid, *texts in _application_in(readings):
                 application.add(texts, int(pid))
         application.take(self._application_of_ended)
@@ -82,7 +88,7 @@ class ProcessMetrics:
 
 def _application_in(readings: list[Any]) -> list[list[str]]:
     """Return the process id and the texts of the application's metrics, if there are any."""
-    return [metric[3] for metric, _ in readings if metric[0] == _APPLICATION]
+    return [label_names for (name, _, _, label_names, _), _ in readings if name == _APPLICATION]
 
 
 def _add(total: Readings, readings: list[Any]) -> None:

@@ -128,12 +128,15 @@ class _ServedFile:
         from holon_actors.cli.servers.server_group import ServerGroup  # noqa: PLC0415  # keeps startup fast
 
         async with self._engine_and_store() as (engine, store):
+            key_store = store
+            if store is None and process is not None:
+                key_store = process.store  # the supervisor holds the keys for all its processes
             servers = protocols.servers(
                 process,
                 self.options.name,
                 flows=self.flows,
                 engine=engine,
-                idempotency_store=store if store is not None or process is None else process.store,
+                idempotency_store=key_store,
                 authenticate=authenticate,
                 store=self.durable,
                 drain_delay=self.options.drain_delay,
@@ -161,7 +164,8 @@ class _ServedFile:
         )
 
     def describe_group(self, group: ServerGroup) -> Announcement:
-        name, instance = self.options.name, group.instance or self.options.instance
+        name = self.options.name
+        instance = group.instance or self.options.instance
         return announcement_of(group.addresses, self.names, self.entities, name, instance)
 
     @asynccontextmanager
@@ -175,7 +179,8 @@ class _ServedFile:
                 options.store_members, options.name, security, insecure=options.insecure
             ) as store,
         ):
-            slots, resources = options.max_concurrency, autouse_resources(self.target)
+            slots = options.max_concurrency
+            resources = autouse_resources(self.target)
             engine = Engine(
                 max_concurrency=slots, queue_size=slots, system=system, resources=resources
             )
@@ -183,7 +188,8 @@ class _ServedFile:
 
     def _system_of_entities(self) -> AbstractAsyncContextManager[ActorSystem | None]:
         """Give an engine without a mesh node a system, if it hosts entities or may ask them."""
-        options, durable = self.options, self.durable
+        options = self.options
+        durable = self.durable
         if durable is None or options.has_mesh or not (self.entities or options.is_protected):
             return nullcontext()
         durable._given_system = ActorSystem(
@@ -238,8 +244,10 @@ def announcement_of(
     address = addresses.get("mesh") or next(iter(addresses.values()))
     instance = instance or f"{socket.gethostname()}-{address.rpartition(':')[2]}"
     fields = {"node": service, "instance": instance, "address": address, **addresses}
-    hosted = {"entities": entities} if entities else {}
-    lines += [f"  entities {', '.join(entities)}"] if entities else []
+    hosted = {}
+    if entities:
+        hosted["entities"] = entities
+        lines.append(f"  entities {', '.join(entities)}")
     return Announcement(
         "\n".join([f"serving {', '.join(flows) or 'no flows'}", *lines]),
         fields | {"flows": flows} | hosted,

@@ -94,10 +94,13 @@ def loaded_schedules(target: str) -> list[Schedule]:
     public = loading.load_public(target).values()
     # The module is slow to import. If the file has not imported it, the file has no schedules.
     module = sys.modules.get("holon_actors.durable.schedules.schedule")
-    found = [each for each in public if module is not None and isinstance(each, module.Schedule)]
-    if found and loading.names_flow(target):
-        found = [each for each in found if _is_schedule_of(each, flow_to_call(target))]
-    return list(dict.fromkeys(found))
+    if module is None:
+        return []
+    schedules = [value for value in public if isinstance(value, module.Schedule)]
+    if schedules and loading.names_flow(target):
+        flow = flow_to_call(target)
+        schedules = [schedule for schedule in schedules if _is_schedule_of(schedule, flow)]
+    return list(dict.fromkeys(schedules))
 
 
 def _is_schedule_of(schedule: Schedule, flow: Flow[Any, Any]) -> bool:
@@ -116,23 +119,29 @@ def loaded_entities(target: str | None, packages: Iterable[str] = ()) -> list[ty
     module = sys.modules.get("holon_actors.durable.entities.entity")
     if module is None:
         return []
-    found = (each for each in public if isinstance(each, type) and issubclass(each, module.Entity))
-    return [each for each in dict.fromkeys(found) if not (each is module.Entity or _is_base(each))]
+    classes = dict.fromkeys(
+        value for value in public if isinstance(value, type) and issubclass(value, module.Entity)
+    )
+    return [cls for cls in classes if cls is not module.Entity and not _is_base(cls)]
 
 
 def _is_base(cls: Any) -> bool:
     """Return whether an entity class is only a base class, as it has no concrete state class."""
     state = cls._state_class
-    return isinstance(state, TypeVar) or (state is None and bool(cls.__subclasses__()))
+    if isinstance(state, TypeVar):
+        return True
+    return state is None and bool(cls.__subclasses__())
 
 
 def warn_without_store(target: str) -> None:
     """Report on stderr that a file's schedules and entities do not run, as there is no store."""
-    if types := [each._entity_name for each in loaded_entities(target)]:
+    types = [cls._entity_name for cls in loaded_entities(target)]
+    if types:
         notice(f"warning: without --store, these entities are not hosted: {', '.join(types)}")
-    if names := [each.name for each in loaded_schedules(target)]:
-        shown = printable(", ".join(names))
-        notice(f"warning: without --store, these schedules do not run: {shown}")
+    names = [schedule.name for schedule in loaded_schedules(target)]
+    if names:
+        listing = printable(", ".join(names))
+        notice(f"warning: without --store, these schedules do not run: {listing}")
 
 
 def warn_of_skipped_modules(packages: Sequence[str]) -> None:
@@ -165,9 +174,8 @@ def flows_of_worker(
     """
     flows: list[Flow[Any, Any]] = []
     if target is not None:
-        with (
-            suppress(NoFlows) if packages or (has_store and bound_flows(target)) else nullcontext()
-        ):
+        may_lack_flows = packages or (has_store and bound_flows(target))
+        with suppress(NoFlows) if may_lack_flows else nullcontext():
             flows = flows_or_none(target, has_store=True) if has_store else flows_to_serve(target)
     for package in packages:
         try:
@@ -176,7 +184,9 @@ def flows_of_worker(
             if not (has_store and bound_flows(None, [package])):
                 raise
     warn_of_skipped_modules(packages)
-    return [*{(each.meta.name, each.meta.version, each.body): each for each in flows}.values()]
+    # The file may be a module of one of the packages, so a flow may have been found twice.
+    unique = {(flow.meta.name, flow.meta.version, flow.body): flow for flow in flows}
+    return list(unique.values())
 
 
 def bound_flows(target: str | None, packages: Sequence[str] = ()) -> list[Flow[Any, Any]]:
@@ -187,17 +197,18 @@ def bound_flows(target: str | None, packages: Sequence[str] = ()) -> list[Flow[A
         values = [loading.load_one(target), *loading.public_values(None, packages)]
     else:
         values = loading.public_values(target, packages)
-    flows = [each for each in values if issubclass(type(each), Flow)]  # evaluates no lazy object
-    names = {each.meta.name for each in flows}
-    roots = tuple({f"{each.__name__}." for each in values if type(each) is ModuleType})
-    for name, module in [*sys.modules.items()]:
+    # `isinstance` would evaluate lazy objects, so only their types are looked at.
+    flows = [value for value in values if issubclass(type(value), Flow)]
+    names = {flow.meta.name for flow in flows}
+    roots = tuple({f"{value.__name__}." for value in values if type(value) is ModuleType})
+    for name, module in list(sys.modules.items()):
         is_imported = f"{name}.".startswith(roots) and not name.startswith("holon_actors")
-        for key, each in (
-            [*vars(module).items()] if is_imported and type(module) is ModuleType else ()
-        ):
-            if issubclass(type(each), Flow) and key[0] != "_" and each.meta.name not in names:
-                flows.append(each)
-    return [each for each in flows if not goes_by_kind(each) and each.meta.name != "<lambda>"]
+        if not is_imported or type(module) is not ModuleType:
+            continue
+        for key, value in list(vars(module).items()):
+            if issubclass(type(value), Flow) and key[0] != "_" and value.meta.name not in names:
+                flows.append(value)
+    return [flow for flow in flows if not goes_by_kind(flow) and flow.meta.name != "<lambda>"]
 
 
 def flows_of_packages(names: Iterable[str]) -> list[Flow[Any, Any]]:
@@ -208,7 +219,8 @@ def flows_of_packages(names: Iterable[str]) -> list[Flow[Any, Any]]:
 
 
 def _flows_in(package: str) -> list[Flow[Any, Any]]:
-    flows, first_error = list[Flow[Any, Any]](), None
+    flows: list[Flow[Any, Any]] = []
+    first_error = None
     for name in loading.modules_in(package):
         try:
             flows += flows_to_serve(name)

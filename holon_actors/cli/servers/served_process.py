@@ -135,7 +135,8 @@ class SupervisedGroup(ServerGroup):
         self._retiring = servers
         self._jobs = next(iter(servers.values()))._jobs  # all servers share the engine of the jobs
         self._process = process
-        self._flows, self._entities = flows, entities
+        self._flows = flows
+        self._entities = entities
         self._drain_s = drain_s
         self._retired_at: float | None = None
         self._adopting: set[asyncio.Task[None]] = set()
@@ -158,7 +159,8 @@ class SupervisedGroup(ServerGroup):
         except BlockingIOError:
             return
         except ConnectionError:
-            data, descriptors = b"", []
+            data = b""
+            descriptors = []
         if not data:
             loop.remove_reader(self._process.channel)
             self._channel_ended.set()
@@ -176,7 +178,8 @@ class SupervisedGroup(ServerGroup):
         # "ready" is not sent in `start`: once the supervisor has it, a signal must lead to a drain.
         with suppress(ConnectionError):  # the channel has ended too
             await self._process.link.request("ready", self._flows, *self._entities)
-        if (jobs := self._jobs) is not None:
+        jobs = self._jobs
+        if jobs is not None:
             await self._process.report_until(self._channel_ended, lambda: jobs.unavailable_reason)
         await self._channel_ended.wait()
         self._retired_at = asyncio.get_running_loop().time()

@@ -81,7 +81,10 @@ class ServerGroup(Lifecycle):
     @property
     def systems(self) -> tuple[ActorSystem, ...]:
         """The actor systems of all servers."""
-        return tuple(dict.fromkeys(each for server in self._servers for each in server.systems))
+        systems: list[ActorSystem] = []
+        for server in self._servers:
+            systems += server.systems
+        return tuple(dict.fromkeys(systems))
 
     def metrics(self) -> str:
         """Return the counts of all servers together, as Prometheus text."""

@@ -112,7 +112,10 @@ class ExitLimit:
             self._thread.join()
 
     def _run(self, deadline: float, code: int) -> None:
-        if self._cancelled.wait(_SILENT_S) or not (names := _awaited_threads()):
+        if self._cancelled.wait(_SILENT_S):
+            return
+        names = _awaited_threads()
+        if not names:
             return
         left_s = deadline - time.monotonic()
         self._write(logging.WARNING, f"waiting up to {left_s:.0f} s for these threads: {names}")
@@ -124,8 +127,10 @@ class ExitLimit:
 
     def _write(self, level: int, text: str) -> None:
         """Write to stderr directly, as the log of the command may be closed."""
+        if self._settings.json_log:
+            text = log_line(level, text)
         with suppress(OSError, ValueError):
-            sys.stderr.write(f"{log_line(level, text) if self._settings.json_log else text}\n")
+            sys.stderr.write(f"{text}\n")
             sys.stderr.flush()
 
 
@@ -324,13 +329,15 @@ def serve(
             # Start the limit now, because the event loop waits for its threads when it closes.
             limit.start()
 
+    is_supervised = describe is None
+    signal_notice = "" if is_supervised else "draining"
     with server_logging(options), keeping_sources():
         try:
             abandoned, health = run_interruptible(
                 run(),
-                "" if describe is None else "draining",
+                signal_notice,
                 _uvloop() if uvloop else None,
-                is_supervised=describe is None,
+                is_supervised=is_supervised,
                 write=notice,
             )
         finally:
@@ -386,7 +393,8 @@ async def _serve(
             record_traces(server.systems)
             dashboard = await stack.enter_async_context(_dashboard(server, options.dashboard))
             health_state.server = server
-            if describe is not None and (started := describe(server)) is not None:
+            started = None if describe is None else describe(server)
+            if started is not None:
                 if dashboard is not None:
                     text = f"{started.text}\ndashboard at {dashboard}"
                     started = Announcement(text, started.fields | {"dashboard": dashboard})
@@ -408,7 +416,10 @@ async def _serve(
 def announce(started: Announcement, health: str | None, *, as_json: bool) -> None:
     """Print that a server has started. `health` is the URL of its health endpoints, or None."""
     if as_json:
-        click.echo(json_line(started.fields | ({} if health is None else {"health": health})))
+        fields = dict(started.fields)
+        if health is not None:
+            fields["health"] = health
+        click.echo(json_line(fields))
         return
 
     click.echo(started.text)
@@ -421,10 +432,13 @@ async def _end_tasks() -> None:
 
     The event loop would otherwise wait for that task forever.
     """
-    left = asyncio.all_tasks() - {asyncio.current_task()}
-    for task in left:
+    remaining = asyncio.all_tasks() - {asyncio.current_task()}
+    if not remaining:
+        return
+    for task in remaining:
         task.cancel()
-    if left and (await asyncio.wait(left, timeout=LAST_GRACE_S))[1]:
+    _, still_running = await asyncio.wait(remaining, timeout=LAST_GRACE_S)
+    if still_running:
         _logger.error("a flow is ignoring its cancellation; killing the process")
         kill_and_exit(ExitCode.FAILED)
 

@@ -42,10 +42,11 @@ class StoreWorker(Lifecycle):
     @property
     def why_not_ready(self) -> str | None:
         """Why the worker runs no jobs now, or None."""
-        runner, state = self.engine._runner, self.engine.state
-        if (
-            failure := (self._connection if runner is None else runner.connection).failure
-        ) is not None:
+        runner = self.engine._runner
+        state = self.engine.state
+        connection = self._connection if runner is None else runner.connection
+        failure = connection.failure
+        if failure is not None:
             return f"the store {self._connection.store.name} is unavailable: {failure}"
         return {"running": None, "new": STARTING, "starting": STARTING}.get(state, "draining")
 
@@ -73,7 +74,8 @@ class StoreWorker(Lifecycle):
 
     async def drain(self, timeout: float = DRAIN_S) -> int:
         """Release all jobs. Returns the number whose steps did not finish within `timeout`."""
-        runner, unfinished = self.engine._runner, list[str]()
+        runner = self.engine._runner
+        unfinished: list[str] = []
         timer = asyncio.get_running_loop().call_later(
             timeout, lambda: unfinished.extend(runner.runs if runner else ())
         )
@@ -89,15 +91,22 @@ class StoreWorker(Lifecycle):
 
     def announcement(self) -> Announcement:
         """Return what the worker prints once it has started."""
-        registry, system, store = self.engine._registry, self._system, self._connection.store.name
+        registry = self.engine._registry
+        system = self._system
+        store = self._connection.store.name
         names = sorted({name for name, _ in registry.flow_versions})
         text = f"{system.name} runs {', '.join(names) or 'no flows'} from the store {store}"
-        address = None if system.endpoint is None else endpoint_url(system.endpoint)
-        text += "" if address is None else f" at {address}"
-        text += f"; imported: {', '.join(sorted(registry.imported))}" if registry.imported else ""
+        address = None
+        if system.endpoint is not None:
+            address = endpoint_url(system.endpoint)
+            text += f" at {address}"
+        if registry.imported:
+            text += f"; imported: {', '.join(sorted(registry.imported))}"
         entities = sorted(self.engine._entities.types)
-        text += f"; entities: {', '.join(entities)}" if entities else ""
-        text += f"; schedules: {', '.join(self._schedules)}" if self._schedules else ""
+        if entities:
+            text += f"; entities: {', '.join(entities)}"
+        if self._schedules:
+            text += f"; schedules: {', '.join(self._schedules)}"
         for name, labels in sorted(registry.missing_labels.items()):
             text += f"; {name} requires --label {','.join(labels)}"
         fields: dict[str, Any] = {
@@ -171,7 +180,8 @@ class SupervisedWorker(StoreWorker):
         runner = self.engine._runner
         if runner is None or self.engine._max_jobs is None:
             return
-        capacity, waited_s = runner.capacity, 0.0
+        capacity = runner.capacity
+        waited_s = 0.0
         while capacity.jobs_left > 0 or (runner.runs and waited_s < _LAST_JOBS_S):
             waited_s = 0.0 if capacity.jobs_left > 0 else waited_s + _CHECK_S
             await asyncio.sleep(_CHECK_S)

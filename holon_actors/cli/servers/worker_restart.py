@@ -46,9 +46,8 @@ class Handover:
     bind: str | None = None  # with the port that the first process got
     health: tuple[str, int] | None = None  # the host and port that the first process got
     dashboard: int | None = None  # the port
-    kept: dict[str, Packed] = field(
-        default_factory=dict
-    )  # results that clients have not fetched yet
+    # The results that the worker keeps for clients.
+    kept: dict[str, Packed] = field(default_factory=dict)
 
     @classmethod
     def receive(cls) -> Handover | None:
@@ -128,7 +127,7 @@ class CommandWorker(Worker):
         """Start, and note the endpoint for the next process."""
         await super().start()
         bound = self.system._remote.addresses.bound if self._handover.bind else None
-        self._handover.bind = bound and endpoint_url(bound)
+        self._handover.bind = endpoint_url(bound) if bound else None
 
     def hand_over(self, health: str | None) -> Handover:
         """Return what the next process needs. `health` is the URL of the health endpoints."""

@@ -146,7 +146,7 @@ class Adapter(actors.Actor):
         """Return an actor that stands for the caller of an `ask`, or None if the message was told.
         Thespian actors reply by sending a message to the sender.
         """
-        reply = opened(self._cell.current_item)[2]
+        _, _, reply = opened(self._cell.current_item)
         if reply is None:
             return None
         asker = self.spawn(Asker, self.defer_reply())

@@ -70,9 +70,9 @@ class Running:
                 )
             processes = BASES[base]
             _reject_convention(capabilities)
-            # Actors that block the event loop are the rule in such programs.
             number = next(_numbers)
             name = "thespian" if number == 1 else f"thespian-{number}"
+            # Thespian actors usually block the event loop, so slow handlers are not reported.
             self.holon = blocking.ActorSystem(name, slow_handler=math.inf)
         self.system: ActorSystem = self.holon._system
         self._is_simple_base = not processes
@@ -101,9 +101,8 @@ class Running:
         """
 
         if self._is_simple_base and self.system._dispatcher.on_loop:
-            return self.root.bring_up(
-                kind, requirements, global_name
-            )  # for the handler of an actor
+            # The caller is an actor's handler, which is on the loop already and must not block it.
+            return self.root.bring_up(kind, requirements, global_name)
 
         async def creating() -> ActorAddress:
             address = self.root.bring_up(kind, requirements, global_name)
@@ -218,7 +217,10 @@ def _reject_convention(capabilities: dict[str, Any]) -> None:
     place = capabilities.get(_CONVENTION)
     if place is None:
         return
-    host, port = place if isinstance(place, tuple) else (str(place).partition(":")[::2])
+    if isinstance(place, tuple):
+        host, port = place
+    else:
+        host, _, port = str(place).partition(":")
     local_hosts = {"", "localhost", "127.0.0.1", socket.gethostname()}
     if host not in local_hosts or int(port or _ADMIN_PORT) != capabilities.get(
         "Admin Port", _ADMIN_PORT

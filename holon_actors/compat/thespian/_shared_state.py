@@ -85,7 +85,9 @@ class SharedState:
         handler = self._dead_letters
         if handler is None:
             return
-        message, sender, recipient = dead_letter.message, dead_letter.sender, dead_letter.recipient
+        message = dead_letter.message
+        sender = dead_letter.sender
+        recipient = dead_letter.recipient
         if isinstance(message, Parcel) and sender is not None:
             # The process of an actor has died, and the sender of the parcel is the actor's adapter.
             recipient = sender

@@ -189,7 +189,8 @@ class Worker(HolonActor):
         if named is not None:
             return named
         # The address is needed now, so it is made here, with a uid that no other process uses.
-        parent, system = self.parent.address, self.system
+        parent = self.parent.address
+        system = self.system
         system._uid += 1
         label = kind.rpartition(".")[2] if isinstance(kind, str) else kind.__name__
         name = f"{label.lower() if label.isascii() else 'actor'}-{next(self._numbers)}"

@@ -139,7 +139,8 @@ class ActorSystem:
         """
         self._check_running()
         other = object.__new__(ExternalContext)
-        other._running, other._endpoint = self._running, self._running.new_endpoint()
+        other._running = self._running
+        other._endpoint = self._running.new_endpoint()
         try:
             yield other
         finally:

@@ -158,6 +158,11 @@ class _Manager:
         return f"Set troupe {name} to {value}"
 
 
+def _is_from_outside(actor: Actor, message: Any, sender: ActorAddress) -> bool:
+    """Return whether a message is neither one of the system nor from the actor itself."""
+    return not (isinstance(message, ActorSystemMessage) or sender == actor.myAddress)
+
+
 def troupe(max_count: int = 10, idle_count: int = 2) -> Callable[[C], C]:
     """Decorate an actor class that may handle `max_count` messages concurrently. `idle_count` is
     the number of members that stay when there is nothing to do.
@@ -183,9 +188,7 @@ def troupe(max_count: int = 10, idle_count: int = 2) -> Callable[[C], C]:
                 if isinstance(msg, ActorExitRequest) and not state["_troupe_working"]:
                     self.send(state["_troupe_manager"], _Leaving())
                 result = handle(self, msg, sender)
-            elif "_troupe" in state or not (
-                isinstance(msg, ActorSystemMessage) or sender == self.myAddress
-            ):
+            elif "_troupe" in state or _is_from_outside(self, msg, sender):
                 if "_troupe" not in state:
                     state["_troupe"] = _Manager(self, max_count, idle_count)
                 return state["_troupe"].receive(msg, sender)
