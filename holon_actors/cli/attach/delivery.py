@@ -78,7 +78,7 @@ def message_text(word: str, form: Format | None, limit: int) -> str:
         content = read_bytes(path, "message", limit)
     else:
         where = f"message file {path!r}"
-        content = read_bytes(path, where.split(" on ", maxsplit=1)[0], limit)
+        content = read_bytes(path, "message file", limit)
     text = text_of(content, where, limit)
     form = form or format_of(path) or "json"
     if form == "json":

@@ -145,7 +145,7 @@ def test_a_message_may_be_a_file_in_any_format(holon, bank, tmp_path):
         (["ask", "/user/ada", '{"type": "Deposit"}'], 2, "Deposit needs 'amount'"),
         (["ask", "/user/ada", '{"type": "Deposit", "amount": "x"}'], 2, "Deposit.amount"),
         (["ask", "/user/ada", '{"type": "NotOfThisWorld"}'], 2, "'NotOfThisWorld'"),
-        (["ask", "/user/ada", "@nowhere.json"], 3, "'nowhere.json': no such file"),
+        (["ask", "/user/ada", "@nowhere.json"], 3, "message file 'nowhere.json': no such file"),
         (["ask", "/user/ada"], 2, "MESSAGE"),
         (["ask"], 2, "PATH"),
         (["ask", "/user/ada", "1", "2"], 2, "quote"),
