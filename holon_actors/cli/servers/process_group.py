@@ -74,9 +74,8 @@ def bound(address: Address, *, shared: bool = False) -> socket.socket:
         candidates = socket.getaddrinfo(
             host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
         )
-        family, kind, *_, socket_address = min(
-            candidates, key=lambda candidate: candidate[0]
-        )  # prefers IPv4
+        # A candidate starts with its address family, and that of IPv4 is the lowest.
+        family, kind, *_, socket_address = min(candidates, key=lambda candidate: candidate[0])
         sock = socket.socket(family, kind)
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         if shared:
