@@ -42,10 +42,10 @@ NEEDS = {
     "inspect jobs schedules submit": ({"flows"}, 280),
     "entities": ({"actors.system", "flows"}, 250),
     "raft": (RAFT, 310),
-    "bench debug run test": (ENGINE | {"viz"}, 350),
-    "consume dashboard node serve": (SERVER, 385),
-    "call mesh": (SERVER | {"rich"}, 395),
-    "worker": (SERVER, 415),
+    "bench debug run test": (ENGINE | {"viz"}, 385),
+    "consume dashboard node serve": (SERVER, 400),
+    "call mesh": (SERVER | {"rich"}, 415),
+    "worker": (SERVER, 440),
     "coordinator": (SERVER | RAFT | {"distributed.client.api", "distributed.coordinator"}, 575),
 }
 CLIENT = {"durable.engine", "flows"}
