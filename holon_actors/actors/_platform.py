@@ -1,8 +1,9 @@
-"""The platform of an actor system: event loop, clock, randomness, transports and kinds of cells.
+"""Separates an actor system from the machine, so that a simulation can run the same kernel.
 
-Apart from these, only messages and timers decide what the kernel does. The event loop has the
-platform as its attribute `holon_platform`. The loop of a simulation sets its own. Any other loop
-stands for the real machine.
+The *platform* supplies everything that is not decided by messages and timers: random numbers, the
+dispatcher, tasks, transports and the classes of cells. A system takes its platform from the
+attribute `holon_platform` of its event loop. A simulation's loop sets that attribute, and any other
+loop gets `RealPlatform`.
 """
 
 from __future__ import annotations
@@ -73,7 +74,7 @@ class Platform(Protocol):
 class RealPlatform:
     """The platform of this process on this machine."""
 
-    is_real = True  # for `is_simulated`
+    is_real = True  # `is_simulated` reads this.
     _KINDS: ClassVar[dict[str, type[Cell]]] = {"loop": Cell, "thread": ThreadCell}
 
     def rng(self, system: ActorSystem) -> random.Random:

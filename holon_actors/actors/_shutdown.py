@@ -1,5 +1,9 @@
-"""The shutdown of a system: stop all actors, kill late actors, and abandon actors that survive a
-kill.
+"""Shuts an actor system down within a time limit, even if some actors do not cooperate.
+
+The system first sends away the actors that it hosts for other nodes, and leaves its cluster. It
+then stops the user's actors. Those that miss the time limit are killed, which cancels their code.
+Those that ignore the cancellation are *abandoned*: the system goes on without waiting for them.
+Holon's own actors, the links and the tasks end last.
 """
 
 from __future__ import annotations
@@ -22,8 +26,9 @@ if TYPE_CHECKING:
 
 # Seconds that actors which were killed at the time limit have for their last `finally` blocks.
 _FINALLY_S = 0.2
+# How often late actors are killed before they are abandoned. A handler may ignore a cancellation.
 _KILLS = 3
-# Seconds that are left to the actors of the system, if those of other nodes have used up the time.
+# Seconds that the system's actors still get if the actors of other nodes have used up the time.
 _AFTER_GUESTS_S = 1.0
 # Seconds that other nodes have to acknowledge messages that were sent to them.
 _ACKNOWLEDGE_S = 1.0
@@ -54,17 +59,18 @@ def start_shutdown(system: ActorSystem, timeout_s: float) -> asyncio.Future[Shut
     return report
 
 
-def _set_report(
-    report: asyncio.Future[ShutdownReport], ended: asyncio.Task[ShutdownReport]
-) -> None:
+def _set_report(report: asyncio.Future[ShutdownReport], task: asyncio.Task[ShutdownReport]) -> None:
+    """Copy the outcome of the shutdown's task to the future that callers wait for."""
     if report.done():
-        return  # the simulated node has crashed since
-    if ended.cancelled():
+        return  # The simulated node has crashed meanwhile.
+    if task.cancelled():
         report.cancel()
-    elif (error := ended.exception()) is not None:
+        return
+    error = task.exception()
+    if error is not None:
         report.set_exception(error)
     else:
-        report.set_result(ended.result())
+        report.set_result(task.result())
 
 
 async def _shut_down(system: ActorSystem, timeout_s: float) -> ShutdownReport:
@@ -76,13 +82,14 @@ async def _shut_down(system: ActorSystem, timeout_s: float) -> ShutdownReport:
 
 
 async def _stop_all(system: ActorSystem, timeout_s: float) -> ShutdownReport:
-    late: set[str] = set()
+    late_paths: set[str] = set()
     if system._placed is not None:
         started = system.clock()
-        late.update(await system._placed.leave(timeout_s))
-        timeout_s = max(timeout_s - (system.clock() - started), min(timeout_s, _AFTER_GUESTS_S))
+        late_paths.update(await system._placed.leave(timeout_s))
+        left_s = timeout_s - (system.clock() - started)
+        timeout_s = max(left_s, min(timeout_s, _AFTER_GUESTS_S))
     await system.cluster._depart(timeout_s)
-    before = [snapshot.path for snapshot in take_snapshot(system._user, 0.0)]
+    all_paths = [snapshot.path for snapshot in take_snapshot(system._user, 0.0)]
     user = system._user
     transitions.stop(user, STOPPED)
     try:
@@ -90,36 +97,38 @@ async def _stop_all(system: ActorSystem, timeout_s: float) -> ShutdownReport:
             await transitions.until_gone(user)
             await system._threads.wait_ended(system.loop)
     except TimeoutError:
-        late.update(snapshot.path for snapshot in take_snapshot(user, 0.0))
-        late.update(system._threads.alive())
+        late_paths.update(snapshot.path for snapshot in take_snapshot(user, 0.0))
+        late_paths.update(system._threads.alive())
         await _kill_all(system)
     if system._own is not None:
-        await _stop_own(system._own)
+        await _stop_system_actors(system._own)
     if system._node is not None:
-        await system._node.close(0.0 if system._only_asks else _ACKNOWLEDGE_S)
+        linger_s = 0.0 if system._only_asks else _ACKNOWLEDGE_S
+        await system._node.close(linger_s)
     await _tasks_ended(system)
     await system._handlers.close()
     system._asks.cancel()
     system._dispatcher.close()
     system.events._close()
     system._log.close()
-    return ShutdownReport(
-        stopped=tuple(path for path in before if path not in late), abandoned=tuple(sorted(late))
-    )
+    stopped_paths = tuple(path for path in all_paths if path not in late_paths)
+    return ShutdownReport(stopped=stopped_paths, abandoned=tuple(sorted(late_paths)))
 
 
-async def _stop_own(own: Cell) -> None:
-    transitions.stop(own, STOPPED)
+async def _stop_system_actors(root: Cell) -> None:
+    """Stop Holon's own actors, whose `root` is `/system`."""
+    transitions.stop(root, STOPPED)
     try:
         async with asyncio.timeout(_ACKNOWLEDGE_S):
-            await transitions.until_gone(own)
+            await transitions.until_gone(root)
     except TimeoutError:
-        transitions.kill(own)
-        abandon(own)
+        transitions.kill(root)
+        abandon(root)
 
 
 async def _kill_all(system: ActorSystem) -> None:
-    for _ in range(_KILLS):  # a handler may ignore a cancellation
+    """Kill the user's actors, and abandon those that survive."""
+    for _ in range(_KILLS):
         transitions.kill(system._user)
         try:
             async with asyncio.timeout(_FINALLY_S):
@@ -132,12 +141,12 @@ async def _kill_all(system: ActorSystem) -> None:
         async with asyncio.timeout(_FINALLY_S):
             await transitions.until_gone(system._user)
     except TimeoutError:
-        return  # a hook ignores cancellations; its actor is reported as abandoned
+        return  # A hook ignores cancellations. The report lists its actor as abandoned.
 
 
 async def _tasks_ended(system: ActorSystem) -> None:
     """Wait a moment until cancelled tasks (pipes) have run their last `finally` blocks."""
-    mine = asyncio.current_task()
-    others = [task for task in system._tasks if task is not mine]
-    if others:
-        await asyncio.wait(others, timeout=_FINALLY_S)
+    this_task = asyncio.current_task()
+    other_tasks = [task for task in system._tasks if task is not this_task]
+    if other_tasks:
+        await asyncio.wait(other_tasks, timeout=_FINALLY_S)

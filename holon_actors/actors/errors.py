@@ -15,15 +15,15 @@ from holon_actors.errors import HolonError
 from holon_actors.util.user_errors import error_text, safe_repr
 from holon_actors.util.wire_names import wire_named
 
-# The characters of another error's text that fit into a line.
-_SHORT = 200
+# The most characters of another error's text that a message quotes.
+_QUOTED_CHARS = 200
 
 
 def _short_text(error: BaseException) -> str:
     """Return the type of an error and the first line of its text, shortened if needed."""
     line = error_text(error).partition("\n")[0]
     text = f"{type(error).__name__}: {line}" if line else type(error).__name__
-    return text if len(text) <= _SHORT else f"{text[:_SHORT]}..."
+    return text if len(text) <= _QUOTED_CHARS else f"{text[:_QUOTED_CHARS]}..."
 
 
 @wire_named("holon_actors.actors.errors.ActorError")
@@ -45,9 +45,9 @@ class ActorStopped(ActorError, RuntimeError):
     def __init__(
         self, address: object, reason: str = "stopped", error: BaseException | None = None
     ) -> None:
-        why = "" if error is None else f": {_short_text(error)}"
-        what = "has restarted" if reason == "restarted" else f"has terminated ({reason})"
-        super().__init__(f"{address} {what}{why}")
+        cause = "" if error is None else f": {_short_text(error)}"
+        fate = "has restarted" if reason == "restarted" else f"has terminated ({reason})"
+        super().__init__(f"{address} {fate}{cause}")
         self.address = address
         self.reason = reason
         if error is not None:
@@ -160,7 +160,8 @@ class MessageUnhandled(ActorError, TypeError):
     """
 
     def __init__(self, address: object, message_type: str, advice: str = "") -> None:
-        super().__init__(f"{address} does not handle {message_type}{advice and f': {advice}'}")
+        suffix = f": {advice}" if advice else ""
+        super().__init__(f"{address} does not handle {message_type}{suffix}")
         self.address = address
         self.message_type = message_type
 

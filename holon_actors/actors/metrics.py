@@ -1,6 +1,8 @@
-"""The metrics of an actor system: its actors, their mailboxes and handlers, and its links.
+"""Reads the metrics of an actor system: its actors, their mailboxes and handlers, and its links.
 
-A component that runs on the system, such as an engine, adds its own: see `ActorSystem.add_metrics`.
+The values are collected when a client asks for them, which is called a *scrape*, by a walk over the
+actors and links. A component that runs on the system, such as an engine, adds its own metrics with
+`ActorSystem.add_metrics`.
 """
 
 from __future__ import annotations
@@ -86,7 +88,7 @@ LINK_SILENT = Metric(
 
 _REASONS = tuple(getattr(reasons, name) for name in reasons.__all__)
 
-METRICS = (
+_ACTOR_METRICS = (
     ACTORS,
     SPAWNED,
     UNREAD,
@@ -96,6 +98,9 @@ METRICS = (
     RESTARTS,
     DEAD_LETTERS,
     LATE_REPLIES,
+)
+METRICS = (
+    *_ACTOR_METRICS,
     LINK_UP,
     LINK_BUSY,
     LINK_WAITING,
@@ -118,7 +123,7 @@ def read_system(system: ActorSystem) -> Readings:
 
 
 def _read(system: ActorSystem, readings: Readings) -> None:
-    readings.declare(*METRICS[:9])
+    readings.declare(*_ACTOR_METRICS)
     _read_actors(system, readings)
     _read_counts(system, readings)
     _read_handlers(measure(system._dispatcher), readings)
@@ -144,9 +149,9 @@ def _read_actors(system: ActorSystem, readings: Readings) -> None:
         pending.extend(cell.child_cells)
         if cell.depth:
             unread[cls] += cell.depth
-            came = oldest_arrival(cell)
-            if came is not None:
-                oldest[cls] = max(oldest[cls], now - came)
+            arrived_at = oldest_arrival(cell)
+            if arrived_at is not None:
+                oldest[cls] = max(oldest[cls], now - arrived_at)
     for cls, count in actors.items():
         readings.add(ACTORS, count, cls.__name__)
         readings.add(UNREAD, unread[cls], cls.__name__)
@@ -154,20 +159,21 @@ def _read_actors(system: ActorSystem, readings: Readings) -> None:
 
 
 def _read_counts(system: ActorSystem, readings: Readings) -> None:
-    counted = system.statistics()
-    readings.add(SPAWNED, counted.spawned)
-    readings.add(FAILURES, counted.failures)
-    readings.add(LATE_REPLIES, counted.late_answers)
+    statistics = system.statistics()
+    readings.add(SPAWNED, statistics.spawned)
+    readings.add(FAILURES, statistics.failures)
+    readings.add(LATE_REPLIES, statistics.late_answers)
     for cls, count in system._restarts.items():
         readings.add(RESTARTS, count, cls.__name__)
-    for reason in _REASONS:  # from the start, or a rate would miss the first of its kind
+    # Every reason is reported even at zero, or a rate would miss its first dead letter.
+    for reason in _REASONS:
         readings.add(DEAD_LETTERS, system._letters[reason], reason)
 
 
 def _read_handlers(times: HandlerTimes, readings: Readings) -> None:
     for cls, counts in times.counts.items():
-        taken = Distribution(BOUNDS_S, tuple(counts), times.seconds[cls])
-        readings.add(HANDLERS, taken, cls.__name__)
+        durations = Distribution(BOUNDS_S, tuple(counts), times.seconds[cls])
+        readings.add(HANDLERS, durations, cls.__name__)
 
 
 def _read_link(conversation: Conversation, readings: Readings) -> None:
@@ -176,7 +182,8 @@ def _read_link(conversation: Conversation, readings: Readings) -> None:
     label = f"{peer}@{conversation.link.endpoint}" if peer else conversation.link.endpoint
     readings.add(LINK_UP, int(session.phase is Phase.UP), label)
     readings.add(LINK_BUSY, int(session.busy), label)
-    readings.add(LINK_WAITING, session.held[0], label)
+    unacknowledged_messages, _ = session.held
+    readings.add(LINK_WAITING, unacknowledged_messages, label)
     if session.phase is not Phase.UP:
         return
     window = session.send_window

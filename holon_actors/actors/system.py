@@ -1,7 +1,11 @@
 """The actor system: the root of the tree of actors, and the parts that all actors share.
 
-The module puts the parts together and binds them to an event loop. Any number of systems can live
-in one process, as there is no module-level state.
+`ActorSystem` puts the parts of the kernel together, and binds them to the event loop that runs at
+its first use. The tree has two roots, called *guardians*: `/user` for the program's actors, and
+`/system` for Holon's own. Links, actors in processes and remote children are set up on first use,
+so that a system without them does not import their code.
+
+Any number of systems can live in one process, as there is no module-level state.
 """
 
 from __future__ import annotations
@@ -34,9 +38,11 @@ from holon_actors.actors.kernel.ref import ActorRef, DeadRef
 from holon_actors.actors.kernel.routing import Routing
 from holon_actors.actors.kernel.snapshot import ActorSnapshot, SystemStatistics, take_snapshot
 from holon_actors.actors.kernel.supervision import OneForOne, Strategy
-from holon_actors.actors.kernel.supervisor import Child  # noqa: F401  # peers may send it
+
+# These two imports register classes with the codec, because peers may send them.
+from holon_actors.actors.kernel.supervisor import Child  # noqa: F401
 from holon_actors.actors.kernel.system_base import SystemBase
-from holon_actors.actors.process import errors  # noqa: F401  # peers may send them
+from holon_actors.actors.process import errors  # noqa: F401
 from holon_actors.actors.remote.local import PathRef
 from holon_actors.actors.remote.settings import HEARTBEAT_S, LinkSettings, checked_labels, settled
 from holon_actors.actors.remote.spawning import SpawnOrder, spawn_on
@@ -147,7 +153,7 @@ class ActorSystem(SystemBase):
         self._uid = 0
         self._uid_base = 0
         self._threads = Threads()
-        self._user: Cell
+        self._user: Cell  # `/user`, the root of the program's actors
         self._own: Cell | None = None  # `/system`, the root of the system's own actors
         self._own_spawned = 0
         self._node: Node | None = None
@@ -157,7 +163,9 @@ class ActorSystem(SystemBase):
         self._platform: Platform
         self._nobody: ActorRef[Any]
         self._shutdown: asyncio.Future[ShutdownReport] | None = None
-        self._only_asks = False  # it sends nothing that a shutdown would still have to deliver
+        # Set by clients that only ask. Their shutdown has no messages left to deliver, and so does
+        # not wait for acknowledgements.
+        self._only_asks = False
 
     # --- for users ---
 
@@ -211,7 +219,7 @@ class ActorSystem(SystemBase):
         """
         self._bind()
 
-        def make() -> PoolRef[Any]:
+        def spawn_on_loop() -> PoolRef[Any]:
             return spawn_pool(
                 self,
                 self._user,
@@ -227,10 +235,12 @@ class ActorSystem(SystemBase):
                 supervision=supervision,
             )
 
-        return self._from_loop(make)
+        return self._from_loop(spawn_on_loop)
+
+    # An actor in a process reaches its pools through the next three methods. `_resize_pool` does
+    # not wait until the removed workers have stopped, because the call blocks that process.
 
     def _resize_pool(self, pool: PoolRef[Any], size: int | PerNode) -> None:
-        """For an actor in a process, which must not block until the workers have stopped."""
         pool.resize(size)
 
     def _pool_size(self, pool: PoolRef[Any]) -> int:
@@ -245,23 +255,25 @@ class ActorSystem(SystemBase):
         not a valid address.
         """
         self._bind()
-        where = Address.parse(address) if isinstance(address, str) else address
-        if where.endpoint is not None and where.endpoint != self.endpoint:
-            return self._remote.ref(where)
-        found = self._cell_at(where.path) if where.system == self.name else None
-        if found is not None and where.uid in (None, found.uid):
-            return found
-        if where.uid is None and where.system == self.name:
-            return PathRef(self, where)
-        inside = None if self._process_table is None else self._process_table.find(where)
-        return inside or DeadRef(self, where)
+        if isinstance(address, str):
+            address = Address.parse(address)
+        if address.endpoint is not None and address.endpoint != self.endpoint:
+            return self._remote.ref(address)
+        if address.system == self.name:
+            cell = self._cell_at(address.path)
+            if cell is not None and address.uid in (None, cell.uid):
+                return cell
+            if address.uid is None:
+                return PathRef(self, address)
+        in_process = None if self._process_table is None else self._process_table.find(address)
+        return in_process or DeadRef(self, address)
 
     def lookup(self, path: str) -> ActorRef[Any] | None:
         """Return the live actor at a path such as `/user/ada`, or None."""
-        found = self._cell_at(path)
-        if found is None and self._process_table is not None:
+        cell = self._cell_at(path)
+        if cell is None and self._process_table is not None:
             return self._process_table.lookup("/" + path.strip("/"))
-        return found
+        return cell
 
     def _cell_at(self, path: str) -> Cell | None:
         """Return the live actor at a path, if it is in this process."""
@@ -280,8 +292,10 @@ class ActorSystem(SystemBase):
         return self._from_loop(self._snapshot)
 
     def _snapshot(self) -> list[ActorSnapshot]:
-        taken = take_snapshot(self._user, self.clock())
-        return taken if self._own is None else taken + take_snapshot(self._own, self.clock())
+        snapshots = take_snapshot(self._user, self.clock())
+        if self._own is not None:
+            snapshots += take_snapshot(self._own, self.clock())
+        return snapshots
 
     def _roots(self) -> Iterator[Cell]:
         return filter(None, (self._user, self._own))
@@ -294,7 +308,9 @@ class ActorSystem(SystemBase):
 
     def _users_actors(self) -> int:
         """Return the number of living actors, without the system's own."""
-        return self._live - (0 if self._own is None else len(self._own.child_cells))
+        if self._own is None:
+            return self._live
+        return self._live - len(self._own.child_cells)
 
     async def spawn_remote(
         self,
@@ -321,9 +337,8 @@ class ActorSystem(SystemBase):
         seconds. Raises `NodeUnreachable`, or `InvalidAddress` for an invalid endpoint.
         """
         self._bind()
-        return await self._remote.connect(
-            endpoint, self.ask_timeout if timeout is None else timeout
-        )
+        limit = self.ask_timeout if timeout is None else timeout
+        return await self._remote.connect(endpoint, limit)
 
     def is_busy(self, ref: ActorRef[Any]) -> bool:
         """Return whether the node of an actor is busy: it is silent, but its connection is intact,
@@ -360,7 +375,9 @@ class ActorSystem(SystemBase):
 
     async def __aexit__(self, *exc_info: object) -> None:
         leave_system(self)
-        if self._left_in_fork is None or exc_info[0] is None:  # else the first error goes on
+        # In a forked process `shutdown` raises, which must not hide an error from the block.
+        has_error = exc_info[0] is not None
+        if self._left_in_fork is None or not has_error:
             await self.shutdown()
 
     def __repr__(self) -> str:
@@ -369,6 +386,7 @@ class ActorSystem(SystemBase):
     # --- the event loop ---
 
     def _bind(self) -> None:
+        """Attach the system to the running event loop and start it, unless that has been done."""
         if self._loop is not None:
             return
         self._loop = loop = self._running_loop()
@@ -412,7 +430,7 @@ class ActorSystem(SystemBase):
         return root
 
     def _spawn_own(self, cls: type[Actor], *args: Any, name: str, **kwargs: Any) -> ActorRef[Any]:
-        """Make one of the system's own actors below `/system`, which end after all others."""
+        """Spawn one of Holon's own actors below `/system`. Those stop after the user's actors."""
         self._bind()
         if self._own is None:
             self._own = self._root("system")
@@ -424,7 +442,7 @@ class ActorSystem(SystemBase):
         try:
             self.endpoint = self._remote.bind(url, self.advertise)
         except BaseException:
-            self._loop = None  # not running: the next use tries again
+            self._loop = None  # The system is not running, so its next use tries to bind again.
             if self._node is not None:
                 self._node.abandon()
                 self._node = None

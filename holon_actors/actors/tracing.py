@@ -1,4 +1,9 @@
-"""Starts and stops the tracing of messages in an actor system."""
+"""Starts and stops the tracing of messages in an actor system.
+
+A system that is not traced must pay nothing for tracing. So no flag is checked for each message.
+Instead, `trace_actors` changes the class of each user actor's cell to a subclass that records
+spans, and `untrace_actors` changes it back. `kernel/inspection/traced.py` has those subclasses.
+"""
 
 from __future__ import annotations
 
@@ -22,14 +27,14 @@ if TYPE_CHECKING:
 class TracedProcessCell(TracedCell, ProcessCell):
     """The cell of a process actor whose messages may belong to a trace. It has no fields.
 
-    The span is that of the proxy's handler, so it includes the way to the process and back. What
-    the process sends meanwhile belongs to the span: see `ActorProcess`.
+    The span covers the proxy's handler, so it includes the round trip to the process. Messages
+    that the process sends meanwhile belong to the span: see `ActorProcess`.
     """
 
     __slots__ = ()
 
 
-# The kinds of cells that can be traced, and what they turn into.
+# The classes of cells that can be traced, each with the subclass that traces it.
 _TRACED: dict[type[Cell], type[Cell]] = {
     Cell: TracedCell,
     ThreadCell: TracedThreadCell,
@@ -52,9 +57,10 @@ _OWN_MODULES = tuple(f"holon_actors.{part}." for part in _OWN)
 
 def trace_actors(system: ActorSystem, tracer: Tracer) -> None:
     """Trace the messages of all user actors with `tracer`, including actors spawned later."""
-    # A variable that is set is found several times as fast as one that is not.
+    # Reading a context variable is several times faster once it has been set.
     current_trace.set(current_trace.get())
-    _set_everywhere(system, current_trace, None)  # else all turns would belong to this trace
+    # Without this, every turn would belong to the trace of the caller.
+    _set_everywhere(system, current_trace, None)
     _set_everywhere(system, current_tracer, tracer)
     system._tracer = tracer
     use_tracer(system._dispatcher, tracer)
@@ -70,9 +76,13 @@ def untrace_actors(system: ActorSystem) -> None:
     use_tracer(system._dispatcher, None)
     _set_everywhere(system, current_tracer, None)
     _switch_links(system)
-    system._instruments = tuple(each for each in system._instruments if each is not _attach)
+    system._instruments = tuple(
+        instrument for instrument in system._instruments if instrument is not _attach
+    )
     for cell in _cells(system):
-        plain = _PLAIN.get(type(cell)) or vars(type(cell)).get("untraced")
+        # A class that `_traced_kind` has created names its plain class as `untraced`.
+        kind = type(cell)
+        plain = _PLAIN.get(kind) or vars(kind).get("untraced")
         if plain is not None:
             cell.__class__ = plain
 
@@ -92,15 +102,20 @@ def _switch_links(system: ActorSystem) -> None:
 
 
 def _cells(system: ActorSystem) -> list[Cell]:
-    found = list(system._roots())
-    for cell in found:  # grows while it is read
-        found.extend(cell.child_cells)
-    return found
+    """Return all cells of the system, parents first."""
+    cells = list(system._roots())
+    for cell in cells:  # The loop also visits the children that it appends.
+        cells.extend(cell.child_cells)
+    return cells
 
 
 @cache
 def _traced_kind(kind: type[Cell]) -> type[Cell] | None:
-    """Return what a kind of cells turns into. Those of `placement` are mixed into another kind."""
+    """Return the subclass that traces a class of cells, or None if it cannot be traced.
+
+    `placement` builds its classes from a mixin and a plain class, which it names as `mixed_into`.
+    Their traced subclass is created here.
+    """
     traced = _TRACED.get(vars(kind).get("mixed_into", kind))
     if traced is None or kind in _TRACED:
         return traced
@@ -108,6 +123,7 @@ def _traced_kind(kind: type[Cell]) -> type[Cell] | None:
 
 
 def _attach(cell: Cell) -> None:
+    """Start tracing an actor, unless it is one of Holon's own."""
     kind: type = type(cell)
     traced = _traced_kind(kind)
     if traced is not None and not cell.actor_class.__module__.startswith(_OWN_MODULES):

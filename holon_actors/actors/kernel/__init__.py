@@ -3,4 +3,17 @@
 The kernel runs the actors of one process on one event loop. Links to other nodes, membership,
 actors in processes and administration are built around the kernel, which imports none of them.
 `ActorSystem` in `holon_actors.actors.system` puts the parts together.
+
+Terms that all modules here use:
+
+- A *cell* is the kernel's record of one actor: its mailbox, its state and its place in the tree.
+  It is also the actor's `ActorRef`. See `cells/`.
+- The *instance* is the object of the user's `Actor` class. A restart replaces the instance and
+  keeps the cell. The *generation* counts those replacements.
+- A *turn* is one go of an actor on the event loop, in which it handles a batch of messages. See
+  `dispatcher.py`.
+- An *item* is an entry of a mailbox, and an *envelope* is the item `(message, sender, reply)`. See
+  `mailbox.py`.
+- A *signal* is a message from the kernel, such as `Terminated`. See `signals.py`.
+- A *pipe* is the task that `Actor.pipe_to_self` starts.
 """

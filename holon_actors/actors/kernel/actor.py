@@ -1,8 +1,12 @@
 """The base class of actors: hooks for a subclass to override, and methods for it to call.
 
-The methods of an actor are for the actor itself. All other code uses its `ActorRef`. The handler
-runs for one message at a time. While an `async` handler waits, other actors go on, and the messages
-of this actor stay in the mailbox.
+Only the actor itself calls its methods. All other code uses its `ActorRef`. The handler runs for
+one message at a time. While an `async` handler waits, other actors go on, and the messages of this
+actor stay in the mailbox.
+
+An `Actor` holds only the user's state. The kernel keeps everything else in the actor's *cell*,
+which survives restarts, so most methods here pass the call on to the cell. The module also has the
+two kinds of timers, which are cancelled when their actor stops or restarts.
 """
 
 from __future__ import annotations
@@ -52,9 +56,6 @@ R = TypeVar("R")
 _logger = logging.getLogger("holon_actors.actor")
 
 
-# Timers of an actor. They are cancelled when the actor ends or restarts.
-
-
 class Cancellable(Protocol):
     """A timer or task that can be cancelled."""
 
@@ -97,7 +98,8 @@ class Timer:
             return
         self._active[self] = None
         self._due = self._cell.system.loop.time() + delay_s
-        # Not in the context of the handler: a timer without end would make a trace without end.
+        # The timer runs in the system's context. In the handler's context, a periodic timer would
+        # extend the handler's trace forever.
         system = self._cell.system
         self._handle = system.loop.call_at(self._due, self._fire, context=system._context)
 
@@ -127,8 +129,8 @@ class Timer:
 class ReceiveTimer:
     """Signals `ReceiveTimeout` whenever an actor has handled no message for `timeout_s` seconds.
 
-    Each message only sets `_quiet_since`. When the timer fires, it checks this time and waits for
-    the rest.
+    Resetting a timer for each message would be slow, so a message only updates `_quiet_since`. When
+    the timer fires too early for that time, it sets itself again for the remainder.
     """
 
     __slots__ = ("_cell", "_handle", "_quiet_since", "_timeout_s")
@@ -147,8 +149,8 @@ class ReceiveTimer:
         loop = self._cell.system.loop
         now = loop.time()
         if self._cell._flags & ~ELSEWHERE or self._cell._queue:
-            self._quiet_since = now  # an actor that is busy is not without messages
-        if now - self._quiet_since >= self._timeout_s - 1e-6:
+            self._quiet_since = now  # A busy actor, or one with unread messages, is not quiet.
+        if now - self._quiet_since >= self._timeout_s - 1e-6:  # A timer may fire a tick early.
             self._quiet_since = now
             self._cell._signal(ReceiveTimeout())
         self._handle = loop.call_at(self._quiet_since + self._timeout_s, self._fire)
@@ -298,10 +300,11 @@ class Actor:
         """
         cell = self._cell
         envelope = self._current("reply")
+        sender = envelope[1]
         reply = envelope[2]
         if reply is None:
-            if envelope[1] is not None:
-                envelope[1].tell(message, cell)
+            if sender is not None:
+                sender.tell(message, cell)
             else:
                 cell.system.dead_letter(message, cell, cell.system._nobody, NOT_FOUND)
             return
@@ -316,7 +319,8 @@ class Actor:
         handler.
         """
         envelope = self._current("defer_reply")
-        if envelope[2] is not None:
+        reply = envelope[2]
+        if reply is not None:
             self._claim_reply(envelope)
         return DeferredReply(self._cell, envelope)
 
@@ -327,9 +331,13 @@ class Actor:
         if isinstance(message, Signal):
             return
         cell = self._cell
-        envelope = (message, None, None) if cell._current is None else opened(cell._current)
-        cell.system.dead_letter(message, envelope[1], cell, UNHANDLED)
-        if envelope[2] is not None and not cell._replied:
+        if cell._current is None:
+            envelope: Envelope = (message, None, None)
+        else:
+            envelope = opened(cell._current)
+        _, sender, reply = envelope[:3]
+        cell.system.dead_letter(message, sender, cell, UNHANDLED)
+        if reply is not None and not cell._replied:
             cell._replied = True
             advice = instance_advice(message) if isinstance(message, type) else ""
             error = MessageUnhandled(cell.address, type(message).__name__, advice)
@@ -342,19 +350,22 @@ class Actor:
         cell = self._cell
         envelope = self._current("stash")
         rare = cell._uncommon()
+        message, _, reply = envelope[:3]
+        # What belongs to this instance is stashed with its `OwnSource`, so that a restart drops it.
         if is_own_message(cell._current):
-            envelope = cell._current  # so that it ends with this instance, also from the stash
-        elif envelope[2] is None and _is_own_signal(cell, envelope[0]):
-            own: Any = (*envelope, OwnSource(cell.generation))
-            envelope = own
+            envelope = cell._current
+        elif reply is None and _is_own_signal(cell, message):
+            with_source: Any = (*envelope, OwnSource(cell.generation))
+            envelope = with_source
         capacity = capacity_of(cell._queue)
         if capacity is not None and len(rare.stash) >= capacity:
             raise MailboxFull(cell.address, capacity, "stash")
         if rare.stash and rare.stash[-1] is envelope:
-            return
-        if envelope[2] is not None:
+            return  # The handler has stashed this message already.
+        if reply is not None:
             self._claim_reply(envelope)
-        cell._current = envelope  # a second `stash`, or a failure, recognizes the message by it
+        # A second `stash`, or a failure of the handler, finds the stashed message by its identity.
+        cell._current = envelope
         rare.stash.append(envelope)
         if capacity is None:
             watch_depth(cell, rare.stash)
@@ -366,12 +377,14 @@ class Actor:
         self._cell._unstash()
 
     def _current(self, verb: str) -> Envelope:
+        """Return the message that is being handled. `verb` names the caller in the error."""
         item = self._cell._current
         if item is None:
             raise NotInHandler(self._cell.address, verb)
         return opened(item)
 
     def _claim_reply(self, envelope: Envelope) -> None:
+        """Take over the reply to the current ask, so that the handler's result is not sent."""
         if self._cell._replied:
             raise AlreadyReplied(self._cell.address, type(envelope[0]).__name__)
         self._cell._replied = True
@@ -403,6 +416,7 @@ class Actor:
         """Spawn a child, which stops when this actor stops or restarts. See `ActorSystem.spawn`."""
         cell = self._cell
         options = spawning.options(name, mailbox, dispatcher, supervision)
+        # In its own turn on the event loop, the actor needs no hand-over between threads.
         if cell._dispatcher.current is cell and not cell._flags & ELSEWHERE:
             return spawning.constructed(spawning.spawn(cell, cls, args, kwargs or None, options))
         return cell.system._spawn_below(cell, cls, args, kwargs, options)
@@ -419,7 +433,8 @@ class Actor:
 
     def stop_child(self, ref: ActorRef[Any]) -> None:
         """Stop a child. Raises ValueError if `ref` is not a child of this actor."""
-        if self._cell._child(ref.path.rpartition("/")[2]) != ref:
+        child_name = ref.path.rpartition("/")[2]
+        if self._cell._child(child_name) != ref:
             raise ValueError(f"{ref} is not a child of {self._cell.path}")
         ref.stop()
 
@@ -484,7 +499,7 @@ class Actor:
         rare = cell._uncommon()
         if not cell.is_alive or source.generation != cell.generation:
             if isinstance(awaitable, Coroutine):
-                awaitable.close()  # avoids the warning that it was never awaited
+                awaitable.close()  # Python would warn that it was never awaited.
             return
         pipes = rare.pipes
 
@@ -499,7 +514,7 @@ class Actor:
                 if cancelled_from_outside():
                     raise
                 report(error)
-            except Exception as error:  # noqa: BLE001  # sent to the actor
+            except Exception as error:  # noqa: BLE001  # The actor gets it as `PipeFailed`.
                 report(error)
 
         task = cell.system._start_task(pipe())
@@ -508,7 +523,7 @@ class Actor:
 
 
 def _is_own_signal(cell: Cell, message: Any) -> bool:
-    """Return whether a message is a signal about something that the instance owns."""
+    """Return whether a message is a signal about the instance's descendants, pipes or timeout."""
     if isinstance(message, Terminated | ChildFailed):
         return cell._is_above(message.ref)
     return isinstance(message, PipeFailed | ReceiveTimeout)

@@ -54,10 +54,8 @@ class Address:
         for segment in match["path"].split("/")[1:]:
             if not _SEGMENT.fullmatch(segment):
                 raise InvalidAddress(text, f"{segment!r} is not a valid path segment")
-        uid = match["uid"]
-        return cls(
-            match["system"], match["path"], None if uid is None else int(uid), match["endpoint"]
-        )
+        uid = None if match["uid"] is None else int(match["uid"])
+        return cls(match["system"], match["path"], uid, match["endpoint"])
 
     @property
     def name(self) -> str:
@@ -65,6 +63,6 @@ class Address:
         return self.path.rpartition("/")[2]
 
     def __str__(self) -> str:
-        at = "" if self.endpoint is None else f"@{self.endpoint}"
+        endpoint = "" if self.endpoint is None else f"@{self.endpoint}"
         uid = "" if self.uid is None else f"#{self.uid}"
-        return f"holon://{self.system}{at}{self.path}{uid}"
+        return f"holon://{self.system}{endpoint}{self.path}{uid}"

@@ -1,8 +1,9 @@
-"""Holon's own top-level actors: those of an engine, a server, a client or a Raft member.
+"""Keeps Holon's own top-level actors running: those of an engine, a server, a client or Raft.
 
-They may share a system with the user's actors. Their paths are below `/user`, where peers look for
-them, and they stop with that guardian. But its strategy does not apply to them: each has its own,
-and neither restarts with a sibling nor counts against the limit of one.
+Such a *component* may share a system with the user's actors. Its path is below `/user`, where peers
+look for it, and it stops with `/user`. But the user's supervision strategy must not affect it. So
+each component has its own strategy: it does not restart with a sibling, and its restarts do not
+count against a sibling's limit.
 """
 
 from __future__ import annotations
@@ -30,7 +31,8 @@ if TYPE_CHECKING:
 _BACKOFF = Backoff(initial=0.01, max=1.0)
 
 ALWAYS_RESTART = OneForOne(max_restarts=sys.maxsize, window=10.0, backoff=_BACKOFF)
-# For an actor that gets the same work again, so that its callers would wait for ever.
+# For an actor that retries the same work after a restart. Without a limit, a failure that recurs
+# would keep its callers waiting forever.
 LIMITED_RESTARTS = OneForOne(max_restarts=20, window=300.0, backoff=_BACKOFF)
 NEVER_RESTART = OneForOne(decide=lambda _: Directive.STOP)
 
@@ -38,8 +40,8 @@ NEVER_RESTART = OneForOne(decide=lambda _: Directive.STOP)
 class Component(Watcher):
     """Spawns `cls(*args)`, and keeps it running. Raises the errors of `ActorSystem.spawn`.
 
-    `strategy` decides about the actor's failures, and `supervision` about those of its children. An
-    ask at which it fails raises `ActorStopped`, as the message may have had effects.
+    `strategy` decides about the actor's failures, and `supervision` about those of its children. If
+    the actor fails while handling an ask, that ask raises `ActorStopped`: it may have had effects.
 
     A restart keeps the reference, so peers do not notice it. An actor that has a session with its
     peers needs `replace` instead: it terminates, and a new actor takes its name. Peers of all
@@ -62,13 +64,20 @@ class Component(Watcher):
         on_replace: Callable[[], None] = lambda: None,
         on_end: Callable[[BaseException | None], None] = lambda _: None,
     ) -> None:
-        self._system, self._cls, self._args = system, cls, args
-        own = NEVER_RESTART if replace else strategy
-        self._options = spawning.Options(name, supervision=supervision, own_strategy=own)
+        self._system = system
+        self._cls = cls
+        self._args = args
+        # With `replace`, the kernel only stops the failed actor, and this object applies
+        # `strategy`.
+        kernel_strategy = NEVER_RESTART if replace else strategy
+        self._options = spawning.Options(
+            name, supervision=supervision, own_strategy=kernel_strategy
+        )
         self._replacing = strategy if replace else None
-        self._on_replace, self._on_end = on_replace, on_end
-        self._past: tuple[float, ...] = ()  # the times of the replacements that count
-        self._backoff: asyncio.TimerHandle | None = None  # while there is no actor
+        self._on_replace = on_replace
+        self._on_end = on_end
+        self._past: tuple[float, ...] = ()  # The times of the replacements within the window.
+        self._backoff: asyncio.TimerHandle | None = None  # Set while a replacement is delayed.
         system._bind()
         self._cell = self._spawn()
         system._on_loop(self._cell._add_watcher, self)
@@ -79,7 +88,7 @@ class Component(Watcher):
         return self._cell
 
     def tell(self, message: Any) -> None:
-        """Send a message, unless the actor has failed: `on_replace` informs the next one."""
+        """Send a message, unless the actor has failed. `on_replace` can update its successor."""
         if self._cell._reason != FAILED:
             self._cell.tell(message)
 
@@ -105,6 +114,7 @@ class Component(Watcher):
         return system._spawn_below(system._user, self._cls, self._args, {}, self._options)
 
     def _signal(self, signal: Signal, sender: Any = None) -> None:
+        """Handle the `Terminated` of the actor."""
         error = self._cell._failure if self._cell._reason == FAILED else None
         if error is None:
             self._on_end(None)
@@ -121,7 +131,8 @@ class Component(Watcher):
         if decision.directive is not Directive.RESTART:
             self._on_end(error)
         elif len(decision.past) == 1:
-            self._replace()  # at once, so that the path is never without an actor
+            # The first replacement has no backoff, so that the path is never without an actor.
+            self._replace()
         else:
             self._backoff = system.loop.call_later(decision.delay_s, self._replace)
 
@@ -131,11 +142,11 @@ class Component(Watcher):
             self._on_end(None)
             return
         try:
-            new = self._spawn()
-        except ActorError as error:  # its name is taken, or the system is full
+            successor = self._spawn()
+        except ActorError as error:  # The name is taken, or the system has `max_actors`.
             self._on_failure(error)
             return
-        succeed(new, self._cell)
-        self._cell = new
-        new._add_watcher(self)  # type: ignore[arg-type]  # has the methods of a watcher
+        succeed(successor, self._cell)
+        self._cell = successor
+        successor._add_watcher(self)  # type: ignore[arg-type]  # A `Watcher` acts as a cell.
         self._on_replace()

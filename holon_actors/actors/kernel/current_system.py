@@ -36,4 +36,7 @@ def current_system(address: Address) -> ActorSystem:
     systems = _systems.get()
     if not systems:
         raise SystemNotRunning(f"{address} can only be unpickled where an ActorSystem is active")
-    return next((system for system in systems if system.name == address.system), systems[0])
+    for system in systems:
+        if system.name == address.system:
+            return system
+    return systems[0]

@@ -1,11 +1,18 @@
-"""The dispatcher: a queue of ready actors, which get their turns on the event loop.
+"""Decides which actor runs next, and runs it on the event loop.
 
-One callback of the event loop gives turns to several actors. It ends after `TURN_S` even if more
-actors are ready, so that sockets, timers and tasks are served. `now` is the time when the clock was
-last read, at most one actor's turn ago: reading an attribute is cheaper than reading the clock.
+Actors with something to do wait in the queue `ready`. Each gets a *turn*, in which it handles up to
+`BATCH` messages. One callback of the event loop gives turns to many actors, which is much cheaper
+than a callback or a task for each. It ends after `TURN_S` even if more actors are ready, so that
+sockets, timers and tasks are served.
 
-An actor is in the queue at most once (its `_scheduled` flag). Two threads may race to add it, which
-costs an empty turn.
+An actor is in the queue at most once, which its `_scheduled` flag ensures. Two threads may race to
+add it, but that only costs an empty turn.
+
+This is the hottest code in Holon. It inlines helpers and keeps attributes in locals, because each
+call adds to the cost of every message. For the same reason other modules read `Dispatcher.now`
+instead of the clock. That is the time of the last clock reading, at most one turn ago.
+
+`LoopWatchdog` reports a handler that is blocking the loop, and `MeteredDispatcher` times handlers.
 """
 
 from __future__ import annotations
@@ -36,48 +43,50 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-# Seconds. A longer time delays timers and sockets. A shorter one has the event loop's own cost more
-# often.
+# How long one callback of the event loop gives turns. A longer time would delay timers and sockets,
+# and a shorter one would pay the event loop's overhead more often.
 TURN_S = 0.01
 
 # The number of asks that may be handled without a turn, between two callbacks of the event loop.
 RUN_NOW = 16
 
-# The numbers of the messages of a turn. To iterate over them is cheaper than to count and compare.
+# Numbers the messages of a turn. Iterating over this tuple is cheaper than counting and comparing.
 _COUNTS = tuple(range(1, BATCH + 1))
 
-# The upper bounds of the classes of handler times. One more class has what takes longer.
+# The upper bounds of the histogram's buckets for handler times. One more bucket takes the rest.
 BOUNDS_S = tuple(float(f"{base}e{power}") for power in range(-6, 2) for base in (1, 2.5, 5))
 
-_EXACT_TURNS = 32  # that are all noted, of those in one callback of the event loop
-# The distances between the turns that are noted then. They differ, or of actors that take turns in
-# a fixed order some would never be seen.
+# `MeteredDispatcher` records this many turns of each callback in full, and then only samples.
+_EXACT_TURNS = 32
+# The distances between the sampled turns. They vary, because a fixed distance would always miss
+# some of the actors that take turns in a fixed order.
 _GAPS = (7, 12, 3, 9, 14, 5, 10, 4)
-
-
-# A thread that reports handlers which are blocking the event loop right now.
-#
-# The dispatcher reports a slow handler after it has returned. For a handler that does not return,
-# this thread looks at the dispatcher every `period_s`. While no actor runs, the thread sleeps
-# without a time limit, so that an idle system has no wake-ups. The thread only reads, without a
-# lock, and may see old values. It therefore reports a handler only after seeing it twice.
 
 
 @dataclass(slots=True, eq=False, repr=False)
 class LoopWatchdog:
-    """Watches the event loop's thread for one dispatcher."""
+    """A thread that reports a handler while it is blocking the event loop.
+
+    The dispatcher reports a slow handler only after it has returned. To catch one that does not
+    return, this thread looks at the dispatcher every `period_s`. It reads without a lock and may
+    see stale values, so it reports a handler only after seeing it twice.
+
+    While no actor runs, the thread is *parked*: it sleeps until the dispatcher wakes it, so that an
+    idle system has no wake-ups.
+    """
 
     _log: KernelLog
-    period_s: float = 0.5  # shorter: sooner reports, and more wake-ups while actors run
+    period_s: float = 0.5  # A shorter period reports sooner, but wakes the thread more often.
     _loop_thread: int = field(init=False)
     _dispatcher: Dispatcher | None = None
     _condition: threading.Condition = field(init=False)
     _thread: threading.Thread | None = None
     _stopped: bool = False
-    parked: bool = True  # read by the dispatcher each time it wakes
+    parked: bool = True  # The dispatcher checks this each time it wakes.
 
     def __post_init__(self) -> None:
-        self._loop_thread, self._condition = threading.get_ident(), threading.Condition()
+        self._loop_thread = threading.get_ident()
+        self._condition = threading.Condition()
 
     def unpark(self, dispatcher: Dispatcher) -> None:
         """Resume the periodic checks, as actors run again. The first call starts the thread."""
@@ -106,31 +115,38 @@ class LoopWatchdog:
     def _watch(self) -> None:
         dispatcher = self._dispatcher
         assert dispatcher is not None
-        seen: Any = None
-        seen_at = 0.0  # when the current step of the seen message started
-        seen_turns = -1
-        reported: Any = None
-        periods = 0
+        last_item: Any = None
+        last_step_at = 0.0  # When the handler of `last_item` started its current step.
+        last_turns = -1
+        reported_item: Any = None
+        blocked_periods = 0
         while self._pause():
             cell = dispatcher.current
             item = cell._current if cell is not None else None
             if item is None:
-                seen = reported = None  # a message may be large
-                if dispatcher.turns == seen_turns:
+                last_item = reported_item = None  # Do not keep a large message alive.
+                if dispatcher.turns == last_turns:
                     self._park()
-                seen_turns = dispatcher.turns
-            elif item is not seen or dispatcher.now != seen_at:
-                seen, seen_at, periods = item, dispatcher.now, 0
+                last_turns = dispatcher.turns
+            elif item is not last_item or dispatcher.now != last_step_at:
+                last_item = item
+                last_step_at = dispatcher.now
+                blocked_periods = 0
             elif cell is not None:
-                periods += 1
-                if item is not reported:
-                    reported = item
-                    seconds, listener = periods * self.period_s, dispatcher.listener
-                    if listener is None:
-                        kind = type(opened(item)[0]).__name__
-                        self._log.stuck(cell.path, kind, seconds, self._where())
-                    else:
-                        self._log.stuck_listener(listener, seconds, self._where())
+                blocked_periods += 1
+                if item is not reported_item:
+                    reported_item = item
+                    self._report(cell, item, dispatcher.listener, blocked_periods * self.period_s)
+
+    def _report(
+        self, cell: Cell, item: Any, listener: Callable[[Any], object] | None, seconds: float
+    ) -> None:
+        """Log the event listener that is blocking the loop, or else the handler of `item`."""
+        if listener is None:
+            message = opened(item)[0]
+            self._log.stuck(cell.path, type(message).__name__, seconds, self._where())
+        else:
+            self._log.stuck_listener(listener, seconds, self._where())
 
     def _pause(self) -> bool:
         """Wait for one period, or until unparked. Returns False when the thread is to end."""
@@ -153,7 +169,7 @@ class LoopWatchdog:
 
 
 class _NoWatchdog:
-    """Stands for the watchdog where no handler is ever reported as blocking."""
+    """Replaces the watchdog in systems that never report a handler as blocking."""
 
     parked = False
 
@@ -190,7 +206,7 @@ class Dispatcher:
 
     # The number of messages that the task of a waiting handler may handle after the first.
     batch = BATCH
-    # The number of askers that may go on at once when a packet from another node has their replies.
+    # The most askers that resume at once when one packet from another node has their replies.
     askers = 64
 
     def __init__(
@@ -209,16 +225,17 @@ class Dispatcher:
         self._watchdog = watchdog
         self._thread = threading.get_ident()
         self._run_now_left = RUN_NOW
-        self._reported_at = 0.0  # when a slow step was last reported
+        self._reported_at = 0.0  # When a slow step was last reported.
         self.ready: deque[Cell] = deque()
-        self.awake = False  # the event loop will call `_turn`
-        self.turns = 0
-        self.tracer: Tracer | None = None  # while traces are recorded, see `observed`
-        self.times: HandlerTimes | None = None  # see `observed.measure`
-        # Held while queues are made or removed, as any thread may do so.
+        self.awake = False  # Whether the event loop is going to call `_turn`.
+        self.turns = 0  # Counts the calls of `_turn`, so that the watchdog can tell an idle system.
+        # `inspection.observed` sets these two when it switches tracing or measuring on.
+        self.tracer: Tracer | None = None
+        self.times: HandlerTimes | None = None
+        # Held while the queue of a cell is created or removed, as any thread may do that.
         self.lock = threading.Lock()
-        self.current: Cell | None = None
-        self.listener: Callable[[Any], object] | None = None  # of an event, while it is called
+        self.current: Cell | None = None  # The actor whose code is running on the event loop.
+        self.listener: Callable[[Any], object] | None = None  # The event listener being called.
         self.now = self.clock()
 
     @property
@@ -231,7 +248,7 @@ class Dispatcher:
         self._watchdog.stop()
 
     def schedule(self, cell: Cell) -> None:
-        """Give `cell` a turn soon. Any thread may call this. `Cell.tell` has a copy."""
+        """Give `cell` a turn soon. Any thread may call this. `Cell.tell` inlines it."""
         self.ready.append(cell)
         if not self.awake:
             self.wake()
@@ -265,6 +282,7 @@ class Dispatcher:
                 self.wake()
 
     def _run_ready(self) -> None:
+        """Give turns to the ready actors, until none is left or `TURN_S` is over."""
         self._run_now_left = RUN_NOW
         ready = self.ready
         clock = self.clock
@@ -278,20 +296,23 @@ class Dispatcher:
                 messages = run(cell)
             else:
                 context = cell._context
-                messages = (cell._next_context() if context is None else context).run(run, cell)
-            then = now
+                if context is None:
+                    context = cell._next_context()
+                messages = context.run(run, cell)
+            turn_started = now
             self.now = now = clock()
-            if now - then > slow_s and self._reported_at < then:
-                self._report_slow(cell, now - then, messages)
+            if now - turn_started > slow_s and self._reported_at < turn_started:
+                self._report_slow(cell, now - turn_started, messages)
             if not cell._flags & BUSY:
                 cell._current = None
             if now > end:
                 break
 
-    def _run(self, cell: Cell) -> int:  # noqa: C901  # one function, for speed
+    def _run(self, cell: Cell) -> int:  # noqa: C901  # Splitting it would add calls per message.
         """Give `cell` a turn. Return the number of messages handled.
 
-        This is the hot path: call no function without need.
+        The loop inlines `handling.deliver` for bare messages and plain envelopes, so that a tell
+        costs no call besides its handler. Any other kind of item ends the turn.
         """
         queue = cell._queue
         if cell._flags != 0:
@@ -307,7 +328,7 @@ class Dispatcher:
                     result = receive(item, None)
                     if result is not None:
                         conclude(cell, item, result)
-                except BaseException as error:  # noqa: BLE001  # the handler's, see `failed`
+                except BaseException as error:  # noqa: BLE001  # `failed` deals with any error.
                     return _end_with_failure(cell, item, error, count)
             elif len(item) == 3:
                 message, sender, reply = item
@@ -315,7 +336,7 @@ class Dispatcher:
                     result = receive(message, sender)
                     if result is not None or reply is not None:
                         conclude(cell, item, result)
-                except BaseException as error:  # noqa: BLE001  # as above
+                except BaseException as error:  # noqa: BLE001  # `failed` deals with any error.
                     return _end_with_failure(cell, item, error, count)
             else:
                 return _end_with(cell, item, count)
@@ -326,12 +347,12 @@ class Dispatcher:
             cell.after_batch()
         else:
             cell._scheduled = False
-            if queue:  # another thread appended a message before the flag was cleared
+            if queue:  # Another thread appended a message before the flag was cleared.
                 cell._schedule()
         return count
 
     def _run_first(self, cell: Cell) -> int:
-        """Give a turn to an actor without queued messages. It has at most its very first one."""
+        """Give a turn to an actor with an empty queue, whose first message may be in `_first`."""
         item = take_first(cell)
         if item is None:
             cell.after_batch()
@@ -342,49 +363,49 @@ class Dispatcher:
 
     @types.coroutine
     def watched(self, cell: Cell, awaitable: Awaitable[T]) -> Generator[Any, Any, T]:
-        """Await on behalf of `cell`. Each step is attributed to this actor, and reported if it is
-        slow.
+        """Await a handler's awaitable, with `cell` as the current actor during each of its steps.
 
-        The steps of a task are run by the event loop, outside of any turn of this dispatcher.
+        The event loop runs the steps of a task outside of any turn. Driving the awaitable by hand
+        lets the dispatcher time each step, and report one that blocks the loop.
         """
         steps = awaitable.__await__()
         clock = self.clock
         error: BaseException | None = None
         while True:
-            before, self.current = self.current, cell
+            outer_cell, self.current = self.current, cell
             started = self.now = clock()
             if self._watchdog.parked:
                 self._watchdog.unpark(self)
             try:
-                wanted = next(steps) if error is None else steps.throw(error)
+                yielded = next(steps) if error is None else steps.throw(error)
             except StopIteration as stop:
                 result: T = stop.value
                 return result
             finally:
-                self.current = before
+                self.current = outer_cell
                 self.now = now = clock()
                 if now - started > self._slow_s:
                     self._report_step(cell, now - started)
             error = None
             try:
-                yield wanted
+                yield yielded
             except GeneratorExit:
                 steps.close()
                 raise
-            except BaseException as thrown:  # noqa: BLE001  # goes to the handler
+            except BaseException as thrown:  # noqa: BLE001  # It is thrown into the handler.
                 error = thrown
 
     def _report_step(self, cell: Cell, seconds: float) -> None:
-        """Report a slow step, and note the time, so that the turn around the step is not reported
-        too.
-        """
+        """Report a slow step, and note the time so that the turn around it is not reported too."""
         if self._reported_at < self.now - seconds:
             self._reported_at = self.now
             self._report_slow(cell, seconds, 1)
 
     def call_listener(self, listener: Callable[[Any], object], event: Any) -> float:
-        """Call a listener of events. Return for how many seconds it has blocked the event loop, if
-        that is to be reported, else 0. The actor whose turn this is is not reported then.
+        """Call a listener of events, and return the seconds for which it blocked the loop.
+
+        Return 0 if that needs no report. Otherwise the actor whose turn published the event is not
+        blamed for the time.
         """
         outer, self.listener = self.listener, listener
         started = self.clock()
@@ -415,21 +436,24 @@ class Dispatcher:
         """Handle one message of an idle actor now."""
         cell._current = envelope
         cell._processed += 1
-        before, self.current = self.current, cell
+        outer_cell, self.current = self.current, cell
         started = self.now = self.clock()
         if self._watchdog.parked:
             self._watchdog.unpark(self)
         try:
             receive = cell.handler()
-            result = cell._next_context().run(receive, envelope[0], envelope[1])
+            message = envelope[0]
+            sender = envelope[1]
+            result = cell._next_context().run(receive, message, sender)
             conclude(cell, envelope, result)
-        except BaseException as error:  # noqa: BLE001  # the handler's, see `failed`
+        except BaseException as error:  # noqa: BLE001  # `failed` deals with any error.
             try:
                 failed(cell, envelope, error)
-            except EXITS as leaving:  # ends the program, but is not raised in the asker
+            except EXITS as leaving:
+                # The exit must end the program, but must not be raised in the asker.
                 self._loop.call_soon(_raise, leaving)
         finally:
-            self.current = before
+            self.current = outer_cell
             self.now = now = self.clock()
             if now - started > self._slow_s:
                 self._report_step(cell, now - started)
@@ -468,18 +492,7 @@ def _clock_of(loop: asyncio.AbstractEventLoop) -> Callable[[], float]:
     return loop.time
 
 
-# Measures how long handlers take, once that is asked for.
-#
-# Until then nothing is measured. `observed.measure` makes the dispatcher of a system a
-# `MeteredDispatcher`, which notes the time of an actor's turn, and not of each message: the
-# messages of one turn are counted with the mean of their times. The time of a handler that waits is
-# that until its end.
-#
-# To note a turn takes about as long as to handle a small message. If actors are busy, only some of
-# the turns are therefore noted, each for itself and those that were left out before it.
-#
-# Actors with a thread of their own are not measured, nor is anything in a simulation, where time
-# stands still while a handler runs. The time of a process actor includes the way there and back.
+# --- timing handlers ---
 
 
 class HandlerTimes:
@@ -488,13 +501,11 @@ class HandlerTimes:
     __slots__ = ("counts", "seconds")
 
     def __init__(self) -> None:
-        self.counts: dict[type, list[int]] = {}  # by class of times
-        self.seconds: dict[type, float] = {}  # of all messages together
+        self.counts: dict[type, list[int]] = {}  # The messages in each bucket of `BOUNDS_S`.
+        self.seconds: dict[type, float] = {}  # The total time of all messages.
 
     def note(self, cls: type, messages: int, seconds: float, turns: int = 1) -> None:
-        """Count the messages of a turn, which took so many seconds together. The turn stands for
-        `turns` like it.
-        """
+        """Record a turn of `messages` that took `seconds` in all, as a sample for `turns` turns."""
         counts = self.counts.get(cls)
         if counts is None:
             counts = self.counts[cls] = [0] * (len(BOUNDS_S) + 1)
@@ -504,7 +515,18 @@ class HandlerTimes:
 
 
 class MeteredDispatcher(Dispatcher):
-    """A dispatcher that measures handlers. A plain one turns into it, so it has no fields."""
+    """A dispatcher that times handlers.
+
+    `inspection.observed.measure` changes the class of a plain dispatcher to this one at the first
+    scrape, so it may add no fields.
+
+    It times whole turns, and counts each message with the mean time of its turn. A handler that
+    waits is timed until its end, and a process actor includes the round trip. Recording a turn
+    costs about as much as handling a small message, so under load only some turns are sampled. Each
+    sample also stands for the turns that were skipped before it.
+
+    Actors on threads are not timed. Neither is a simulation, whose clock stands still in a handler.
+    """
 
     __slots__ = ()
 
@@ -514,13 +536,16 @@ class MeteredDispatcher(Dispatcher):
         return self.times
 
     def _run_ready(self) -> None:
-        """Do what the base class does, and note the times of turns."""
+        """Do what the base class does, and record the times of turns. A copy saves the calls."""
         self._run_now_left = RUN_NOW
-        ready, clock, run, note = self.ready, self.clock, self._run, self._times.note
+        ready = self.ready
+        clock = self.clock
+        run = self._run
+        note = self._times.note
         slow_s = self._slow_s
         gaps = cycle(_GAPS)
-        exact = left = _EXACT_TURNS
-        gap = 1  # turns that the next note stands for
+        exact_turns_left = turns_until_sample = _EXACT_TURNS
+        gap = 1  # The number of turns that the next sample stands for.
         now = self.now = clock()
         end = now + TURN_S
         while ready:
@@ -529,31 +554,34 @@ class MeteredDispatcher(Dispatcher):
                 messages = run(cell)
             else:
                 context = cell._context
-                messages = (cell._next_context() if context is None else context).run(run, cell)
-            then = now
+                if context is None:
+                    context = cell._next_context()
+                messages = context.run(run, cell)
+            turn_started = now
             self.now = now = clock()
-            if now - then > slow_s and self._reported_at < then:
-                self._report_slow(cell, now - then, messages)
+            if now - turn_started > slow_s and self._reported_at < turn_started:
+                self._report_slow(cell, now - turn_started, messages)
             if cell._flags & BUSY:
-                messages -= 1  # the last handler still waits, and is counted by `watched`
+                messages -= 1  # The last handler is still waiting, and `watched` counts it.
             else:
                 cell._current = None
-            left -= 1
-            if exact or not left:
+            turns_until_sample -= 1
+            if exact_turns_left or not turns_until_sample:
                 if messages > 0:
-                    note(cell._cls, messages, now - then, gap)
-                if exact:
-                    exact -= 1
-                if not exact:
-                    left = gap = next(gaps)
+                    note(cell._cls, messages, now - turn_started, gap)
+                if exact_turns_left:
+                    exact_turns_left -= 1
+                if not exact_turns_left:
+                    turns_until_sample = gap = next(gaps)
             if now > end:
                 break
 
     def run_now(self, cell: Cell, envelope: Envelope) -> None:
         """Handle one message of an idle actor now."""
-        started, before = self.clock(), cell._processed
+        started = self.clock()
+        processed_before = cell._processed
         super().run_now(cell, envelope)
-        if cell._processed > before and not cell._flags & BUSY:
+        if cell._processed > processed_before and not cell._flags & BUSY:
             self._times.note(cell._cls, 1, self.now - started)
 
     @types.coroutine

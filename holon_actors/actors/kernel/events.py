@@ -1,7 +1,9 @@
-"""Events of an actor system, and the subscriptions to them.
+"""Tells a program what happens in its actor system: failures, dead letters, lost links and more.
 
-Events are values. A subscription is for event classes, and includes their subclasses. Without
-subscriptions, to publish an event costs one look at an empty dictionary.
+An *event* is a frozen value that the kernel publishes. A *listener*, which is a function or an
+actor, subscribes to event classes, and also gets their subclasses. A subscription that involves an
+actor ends with that actor, so that it cannot leak. While there are no subscriptions, publishing
+costs one look at an empty dictionary.
 """
 
 from __future__ import annotations
@@ -201,12 +203,14 @@ class Subscription:
         self._events = events
         self._listener = listener
         self._cancelled = False
-        # Its last actor has terminated, so the subscription is for a new one at that path.
+        # The listener is a path whose last actor has terminated. A new actor may take that path,
+        # so the subscription must not be cancelled for a dead listener.
         self._is_by_path = (
             isinstance(listener, ActorRef) and not listener.is_alive and may_be_alive(listener)
         )
-        self._cell: Cell | None = None  # with which it ends
-        self._made_by = (0, 0)  # the uid and the generation of an actor that has subscribed another
+        self._cell: Cell | None = None  # The actor whose end cancels this subscription.
+        # If one actor has subscribed another, this is the uid and the generation of the former.
+        self._made_by = (0, 0)
         self._number = next(events._numbers)
         self.types = types
 
@@ -218,7 +222,7 @@ class Subscription:
             (self._cell._uncommon().subscriptions or {}).pop(self, None)
 
     def _end_with(self, cell: Cell, *, is_owned: bool) -> None:
-        """Be cancelled when an actor stops, and if `is_owned` also when it restarts."""
+        """Have `cell` cancel this subscription when it stops, and if `is_owned` at restarts too."""
         rare = cell._uncommon()
         if rare.subscriptions is None:
             rare.subscriptions = {}
@@ -228,24 +232,28 @@ class Subscription:
             self.cancel()
 
     def _replace_earlier(self, caller: Cell) -> None:
-        """Cancel the same subscription that an earlier instance of the caller has made. It outlives
-        that instance, as its listener is another actor.
+        """Cancel the same subscription if an earlier instance of `caller` has made it.
+
+        A subscription for another actor survives the caller's restart. Without this, a `started`
+        hook would add a duplicate each time.
         """
         self._made_by = (caller._uid, caller.generation)
-        if self._made_by[1] == 0:
+        if caller.generation == 0:
             return
+        candidates: tuple[Subscription, ...] = ()
         if self._cell is not None:
-            others = tuple(self._cell._uncommon().subscriptions or ())
-        else:
-            others = tuple(self._events._subscriptions.get(self.types[0], ())) if self.types else ()
-        for other in others:
-            is_earlier = other._made_by[0] == caller._uid and other._made_by < self._made_by
+            candidates = tuple(self._cell._uncommon().subscriptions or ())
+        elif self.types:
+            candidates = tuple(self._events._subscriptions.get(self.types[0], ()))
+        for other in candidates:
+            maker_uid, _ = other._made_by
+            is_earlier = maker_uid == caller._uid and other._made_by < self._made_by
             if is_earlier and (other.types, other._listener) == (self.types, self._listener):
                 other.cancel()
 
     def _deliver(self, event: ActorEvent) -> None:
         if self._cancelled:
-            return  # by another listener of the same event
+            return  # An earlier listener of the same event has cancelled this subscription.
         if not isinstance(self._listener, ActorRef):
             system = self._events._system
             seconds = system._dispatcher.call_listener(self._listener, event)
@@ -265,9 +273,9 @@ class Events:
     def __init__(self, system: ActorSystem) -> None:
         self._system = system
         self._numbers = count()
-        self._subscriptions: dict[type, dict[Subscription, None]] = {}  # by the subscribed class
-        # By event class, filled as events are published. Replaced when the subscriptions change,
-        # not cleared, as that may happen on another thread while the event loop fills it.
+        self._subscriptions: dict[type, dict[Subscription, None]] = {}  # By the subscribed class.
+        # A cache of the subscriptions for each published class. A change of the subscriptions
+        # replaces it instead of clearing it, as the event loop may be filling it on another thread.
         self._by_type: dict[type, tuple[Subscription, ...]] = {}
 
     def subscribe(
@@ -282,15 +290,16 @@ class Events:
         If an actor subscribes itself or a function, the subscription ends with that instance, so
         subscribe in `started`. Any subscription of an actor ends when that actor stops.
         """
-        wanted = types if isinstance(types, tuple) else (types,)
-        subscription = Subscription(self, wanted, listener)
-        for cls in wanted:
+        classes = types if isinstance(types, tuple) else (types,)
+        subscription = Subscription(self, classes, listener)
+        for cls in classes:
             self._subscriptions.setdefault(cls, {})[subscription] = None
-        self._forget_listeners(wanted)
+        self._forget_listeners(classes)
         self._bind_to_actor(subscription)
         return subscription
 
     def _bind_to_actor(self, subscription: Subscription) -> None:
+        """Tie the subscription's life to its listener or its subscriber, if that is an actor."""
         listener: Any = subscription._listener
         caller = running_cell(self._system)
         if not isinstance(listener, ActorRef):
@@ -298,22 +307,25 @@ class Events:
             if caller is not None and not (caller._is_internal() or is_of_holon(listener)):
                 subscription._end_with(caller, is_owned=True)
             return
-        if hasattr(listener, "_uncommon"):
+        if hasattr(listener, "_uncommon"):  # It is a cell, whose module imports this one.
             subscription._end_with(cast("Cell", listener), is_owned=listener is caller)
         if caller is not None and listener is not caller and not caller._is_internal():
             subscription._replace_earlier(caller)
 
     def _forget_listeners(self, changed: tuple[type, ...]) -> None:
-        known = tuple(self._by_type.items())
-        self._by_type = {kind: each for kind, each in known if not issubclass(kind, changed)}
+        """Drop the cached subscriptions for these event classes and their subclasses."""
+        cached = tuple(self._by_type.items())
+        self._by_type = {
+            kind: subscriptions for kind, subscriptions in cached if not issubclass(kind, changed)
+        }
 
     def _listeners_of(self, kind: type) -> tuple[Subscription, ...]:
         """Return the subscriptions for an event class, oldest first."""
-        found: dict[Subscription, None] = {}
+        matching: dict[Subscription, None] = {}
         for cls, subscriptions in tuple(self._subscriptions.items()):
             if issubclass(kind, cls):
-                found.update(subscriptions)
-        return tuple(sorted(found, key=lambda each: each._number))
+                matching.update(subscriptions)
+        return tuple(sorted(matching, key=lambda subscription: subscription._number))
 
     def stream(self, *types: type, capacity: int = 1024) -> EventStream:
         """Return an async iterator over events of these classes, from now on. Without classes it
@@ -347,7 +359,7 @@ class Events:
                 subscription._deliver(event)
             except EXITS:
                 raise
-            except BaseException as error:  # noqa: BLE001  # must not stop the kernel
+            except BaseException as error:  # noqa: BLE001  # A listener must not stop the kernel.
                 self._system.loop.call_exception_handler(
                     {"message": f"listener for {kind.__name__} failed", "exception": error}
                 )
@@ -361,16 +373,19 @@ class Events:
         self._forget_listeners(subscription.types)
 
     def _close(self) -> None:
-        for subscription in [each for of in self._subscriptions.values() for each in of]:
-            if isinstance(subscription._listener, _StreamListener):
-                subscription._listener.close()
+        for subscriptions in tuple(self._subscriptions.values()):
+            for subscription in tuple(subscriptions):
+                if isinstance(subscription._listener, _StreamListener):
+                    subscription._listener.close()
         self._subscriptions.clear()
         self._by_type = {}
 
 
 class _StreamListener:
-    """The listener of a stream. The reference to the stream is weak, because leaving a loop by
-    `break` does not close the stream.
+    """Passes events to a stream.
+
+    It refers to the stream weakly. Leaving an `async for` with `break` does not close the stream,
+    so only garbage collection can end the subscription then.
     """
 
     def __init__(self, stream: EventStream) -> None:

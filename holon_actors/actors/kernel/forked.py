@@ -1,4 +1,4 @@
-"""Actor systems in a forked process.
+"""Disables the copies of actor systems in a forked process.
 
 A fork copies all memory of a process, but only the thread that forks. The copy of a system has no
 event loop that runs, and its callers would wait for ever. This module therefore marks the copies,
@@ -41,8 +41,8 @@ def _mark_all() -> None:
 
 def _abandon(system: SystemBase) -> None:
     dispatcher = system._dispatcher
-    dispatcher._thread = 0  # no thread has this number, so nobody is on the event loop
-    dispatcher.lock = threading.Lock()  # a thread that is missing here may have held the old one
+    dispatcher._thread = 0  # No thread has this id, so no caller counts as being on the event loop.
+    dispatcher.lock = threading.Lock()  # A thread that was not copied may hold the old lock.
     removed: list[Any] = [system._loop, system.events._subscriptions]
     system._loop = None
     system._left_in_fork = removed
@@ -56,13 +56,13 @@ def _abandon(system: SystemBase) -> None:
 
 
 def _end(cell: Cell) -> tuple[Any, Any]:
-    """End the copy of an actor. Return its unread messages, which the actor itself will handle."""
+    """End the copy of an actor, and return its unread messages. The original will handle those."""
     unread = cell._first, cell._queue
     cell._first = cell._queue = None
     cell._reason = FORKED
-    cell._state = State.STOPPED  # from any state: no hook may run here
+    cell._state = State.STOPPED  # This bypasses the lifecycle, because no hook may run here.
     return unread
 
 
-if hasattr(os, "register_at_fork"):  # not on Windows, which has no fork
+if hasattr(os, "register_at_fork"):  # Windows has no fork.
     os.register_at_fork(after_in_child=_mark_all)

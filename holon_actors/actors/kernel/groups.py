@@ -1,5 +1,8 @@
-"""Named groups of actors. Actors can join, leave, list the members, and subscribe to changes. An
-actor that ends leaves its groups.
+"""Named groups, through which actors find each other without passing references around.
+
+Actors can join and leave a group, list its members, and subscribe to changes. An actor that ends
+leaves its groups. For that, a local actor's cell lists its groups, and any other actor is watched.
+All changes are made on the event loop's thread.
 """
 
 from __future__ import annotations
@@ -41,8 +44,9 @@ class Group:
     __slots__ = ("members", "subscribers")
 
     def __init__(self) -> None:
-        self.members: dict[ActorRef[Any], None] = {}  # in order of joining
-        # With the generation of the instance that has got the members, or None if that is unknown.
+        self.members: dict[ActorRef[Any], None] = {}  # In the order of joining.
+        # For each subscriber, the generation of the instance that was sent the members. It is None
+        # if the subscriber is not a local actor.
         self.subscribers: dict[ActorRef[Any], int | None] = {}
 
 
@@ -93,12 +97,14 @@ class Groups:
         if ref not in group.members and may_be_alive(ref):
             group.members[ref] = None
             self._announce(group, GroupJoined(name, ref))
-            self._remember(name, ref)  # last, as it may find that the actor has terminated
+            # This comes last, because the watch may report at once that the actor has terminated.
+            self._remember(name, ref)
         self._tidy(name, group, ref)
 
     def _leave(self, name: str, ref: ActorRef[Any]) -> None:
         group = self._groups.get(name)
-        if group is not None and group.members.pop(ref, self) is None:
+        if group is not None and ref in group.members:
+            del group.members[ref]
             self._announce(group, GroupLeft(name, ref))
             self._tidy(name, group, ref)
 
@@ -129,6 +135,7 @@ class Groups:
             subscriber.tell(change)
 
     def _tidy(self, name: str, group: Group, ref: ActorRef[Any]) -> None:
+        """Forget the actor if it has no part in the group, and the group if nobody has."""
         self._release(name, group, ref)
         if not group.members and not group.subscribers:
             self._groups.pop(name, None)
@@ -166,7 +173,7 @@ class GroupWatcher(Watcher):
         names = self._names.get(ref)
         if names is None:
             self._names[ref] = {name: None}
-            ref._add_watcher(self)  # type: ignore[arg-type]  # has the methods of a watcher
+            ref._add_watcher(self)  # type: ignore[arg-type]  # A `Watcher` acts as a cell.
         else:
             names[name] = None
 

@@ -1,13 +1,22 @@
-"""Mailboxes: the order in which unread messages are handled, and what happens when there is no
-space.
+"""Mailboxes: the order in which messages are handled, and what happens when there is no space.
 
-A specification (`Unbounded`, `Bounded`, `Priority`) is a value that the caller passes to `spawn`. A
-queue holds the unread messages of one actor. `append` of a queue returns the envelope that has no
-place, the new one or the oldest, and the caller makes a `DeadLetter` or a `MailboxFull` of it.
+A *specification* (`Unbounded`, `Bounded`, `Priority`) is the value that a caller passes to `spawn`.
+A *queue* holds the unread messages of one actor. If a queue is full, its `append` returns the item
+that has no place, and the caller turns that into a `DeadLetter` or a `MailboxFull`.
 
-The queue of `Unbounded` is a plain deque, for the speed of the hot path. The other queues take a
-lock, because senders may be on other threads, and to check for space and to append must be one
-step.
+The queue of `Unbounded` is a plain deque, for speed. The other queues take a lock, because senders
+may be on other threads, and checking for space and appending must be one step.
+
+An *item* is an entry of a queue. Items are plain tuples, told apart by their length and fourth
+part, because an object for each message would slow down every `tell`:
+
+    message                                   A tell without a sender. Never a tuple or None.
+    (message, sender, reply)                  An *envelope*. `reply` is an ask's future, or None.
+    (signal, sender, None, None)              A *marker*, due after the messages before it.
+    (message, sender, None, OwnSource)        An *own message*, from the actor's timer or pipe.
+    (message, sender, reply, trace)           A *traced* message: see `inspection.traced`.
+    (message, sender, reply, trace, arrival)  A *pooled* item, which may move to another worker:
+                                              see `cells.node_pool`. Its trace may be None.
 """
 
 from __future__ import annotations
@@ -25,40 +34,31 @@ from holon_actors.actors.kernel.cells.flags import EXITS
 from holon_actors.errors import ConfigError
 from holon_actors.util.wire_names import wire_named
 
-# Message, sender, and the future that waits for the reply of an ask. A plain tuple, as it is made
-# for many messages. A message without sender and reply needs no envelope, unless it is a tuple or
-# None.
+# The message, its sender, and the future that waits for the reply to an ask.
 Envelope: TypeAlias = tuple[Any, Any, Any]
 
 Overflow: TypeAlias = Literal["fail", "drop-new", "drop-old"]
 
 
-# The items of a queue: messages, alone or in envelopes, and markers.
-#
-# A *marker* is an item that the kernel puts between the messages: a signal that is due when all
-# messages before it have been handled. An envelope is a tuple of three. Three kinds of items are
-# tuples of four, and differ in their last part: None for a marker, an `OwnSource` for an *own
-# message* from a timer or a pipe of the actor, and the trace for a message that belongs to one (see
-# `traced`). `handling.deliver` takes any item.
-#
-# A *pooled* item is a message that a pool with `PerNode` may move to another worker. It is a tuple
-# of five: the envelope, the trace or None, and its number in the order of arrival at the pool.
+# --- items ---
 
 
 def opened(item: Any) -> Envelope:
-    """Return an item of a queue as an envelope, without the trace that it may belong to."""
+    """Return an item as `(message, sender, reply)`. Only a marker keeps its fourth part."""
     envelope: Any = enveloped(item)
-    whole: Envelope = envelope if len(envelope) == 3 or is_marker(item) else envelope[:3]
-    return whole
+    if len(envelope) != 3 and not is_marker(item):
+        envelope = envelope[:3]
+    result: Envelope = envelope
+    return result
 
 
 def enveloped(item: Any) -> Envelope:
-    """Like `opened`, but leave the trace. For code that handles messages."""
+    """Like `opened`, but leave any further parts on the tuple, which saves time."""
     return item if type(item) is tuple else (item, None, None)
 
 
 def is_marker(item: Any) -> bool:
-    """Return whether an item of a queue is a marker, see the module."""
+    """Return whether an item is a marker: a signal that waits behind the earlier messages."""
     return type(item) is tuple and len(item) == 4 and item[3] is None
 
 
@@ -66,7 +66,7 @@ def is_marker(item: Any) -> bool:
 class OwnSource:
     """A timer or a pipe, as the mailbox knows it. It has at most one message there."""
 
-    generation: int  # of the instance that owns it
+    generation: int  # The generation of the instance that owns the timer or pipe.
     is_queued: bool = False
 
 
@@ -76,13 +76,15 @@ def is_own_message(item: Any) -> bool:
 
 
 def is_pooled(item: Any) -> bool:
-    """Return whether an item of a queue was sent to the pool of its actor, see the module."""
+    """Return whether an item was sent to a pool with `PerNode`, and not to the worker itself."""
     return type(item) is tuple and len(item) == 5
 
 
 def is_traced(item: Any) -> bool:
     """Return whether an item of a queue is a message that belongs to a trace."""
-    return type(item) is tuple and len(item) == 4 and not (is_marker(item) or is_own_message(item))
+    if type(item) is not tuple or len(item) != 4:
+        return False
+    return not is_marker(item) and not is_own_message(item)
 
 
 def put_marker(queue: Queue, marker: Any, *, last: bool) -> Any:
@@ -106,20 +108,23 @@ def extract(queue: Queue, is_wanted: Callable[[Any], bool]) -> list[Any]:
 
 
 def in_any_order(queue: Queue) -> Iterable[Any]:
-    """Return a copy of the items, without the time that it takes to sort those with priorities."""
+    """Return a copy of the items. Unlike iterating, this does not sort a priority queue."""
     if isinstance(queue, PriorityQueue):
         return (ranked.item for ranked in queue._heap.copy())
     return tuple(queue)
 
 
 def _extract(queue: Queue, is_wanted: Callable[[Any], bool]) -> list[Any]:
-    # One by one, as other threads may append meanwhile.
+    # The items are taken one by one, because other threads may append meanwhile.
     taken: list[Any] = []
-    kept: list[Any] = []
+    remaining: list[Any] = []
     for _ in range(len(queue)):
         item = queue.popleft()
-        (taken if is_wanted(item) else kept).append(item)
-    queue.extendleft(reversed(kept))
+        if is_wanted(item):
+            taken.append(item)
+        else:
+            remaining.append(item)
+    queue.extendleft(reversed(remaining))
     return taken
 
 
@@ -195,7 +200,7 @@ class QueueBase:
         """Iterate over a copy of the items, in the order in which they will be handled."""
         raise NotImplementedError
 
-    # For the age of the oldest message, as snapshots show it:
+    # The next two members let `inspection.backlog` work out the age of the oldest message.
 
     @property
     def taken(self) -> int | None:
@@ -316,12 +321,12 @@ class BoundedQueue(QueueBase):
             return self._drop_oldest()
 
     def _drop_oldest(self) -> Any:
-        """Remove the oldest item but the newest that is no own message, and return it or None."""
+        """Remove and return the oldest item, sparing own messages and the newest. May be None."""
         items = self._items
-        for at, oldest in enumerate(items):
-            if not is_own_message(oldest) and at < len(items) - 1:
+        for index, oldest in enumerate(items):
+            if not is_own_message(oldest) and index < len(items) - 1:
                 self.taken += 1
-                del items[at]
+                del items[index]
                 return oldest
         return None
 
@@ -362,26 +367,31 @@ def capacity_of(queue: Queue | None) -> int | None:
 
 
 class _Ranked(NamedTuple):
-    rank: Any
+    """An entry in the heap of a `PriorityQueue`."""
+
+    rank: Any  # The pair (stage, key).
     arrival: int
     item: Any
 
 
-# Errors of keys, each with its item.
+# Each error that a key has raised, together with the item of that key.
 _Failures: TypeAlias = list[tuple[BaseException, Any]]
 
 
 def _in_order(entries: Iterable[_Ranked], failures: _Failures) -> list[_Ranked]:
-    """Return the entries sorted, which is also a heap. One whose key does not compare with those
-    that came before it moves to the next stage, and is added to `failures`.
+    """Return the entries as a sorted list, which is also a valid heap.
+
+    If an entry's key does not compare with those that arrived before it, the entry moves to the
+    next stage, and is added to `failures`.
     """
     ordered: list[_Ranked] = []
     for ranked in sorted(entries, key=lambda ranked: ranked.arrival):
         try:
             insort(ordered, ranked)
-        except Exception as error:  # noqa: BLE001  # of the comparison
+        except Exception as error:  # noqa: BLE001  # Comparing the user's keys may raise anything.
             failures.append((error, ranked.item))
-            insort(ordered, ranked._replace(rank=(ranked.rank[0] + 1, 0)))
+            stage, _ = ranked.rank
+            insort(ordered, ranked._replace(rank=(stage + 1, 0)))
     return ordered
 
 
@@ -389,15 +399,18 @@ def _highest(ranks: Iterable[Any]) -> Any:
     """Return the rank for a marker that leaves after the items with these ranks."""
     try:
         return max(ranks, default=(-1, 0))
-    except Exception:  # noqa: BLE001  # not all keys compare with each other
+    except Exception:  # noqa: BLE001  # Some of the keys do not compare with each other.
         return (1, 0)
 
 
 class PriorityQueue(QueueBase):
-    """A heap ordered by rank. Arrival numbers keep equals in order and items out of comparisons.
+    """A heap that returns the item with the lowest rank first.
 
-    A rank is a stage and a key. The stages are: 0 for messages, 1 for those without a key that
-    compares, 2 for the last marker, and again 3 and 4 for the messages that come after this marker.
+    Each entry has an arrival number, so equal ranks stay in order and items are never compared.
+
+    A *rank* is the pair (stage, key). Messages are in stage 0, or in stage 1 if their key raises or
+    does not compare. Stage 2 is the marker of `stop(drain=True)`. Messages that arrive after that
+    marker use stages 3 and 4 instead of 0 and 1, so that they cannot overtake it.
 
     Any comparison of two keys may raise, also long after both were accepted. Errors are reported
     without the lock, as a subscriber may send a message to this queue.
@@ -457,7 +470,8 @@ class PriorityQueue(QueueBase):
     def _push(self, ranked: _Ranked, failures: _Failures) -> None:
         try:
             heapq.heappush(self._heap, ranked)
-        except Exception:  # noqa: BLE001  # the entry is in the list, but not in its place
+        except Exception:  # noqa: BLE001
+            # A comparison has raised. The entry is in the list, but not in its place.
             self._heap = _in_order(self._heap, failures)
 
     def mark(self, marker: Any, *, last: bool) -> None:
@@ -478,7 +492,7 @@ class PriorityQueue(QueueBase):
             return (stage, self._key(opened(item)[0]))
         except EXITS:
             raise
-        except BaseException as error:  # noqa: BLE001  # also a CancelledError of its own
+        except BaseException as error:  # noqa: BLE001  # A key may even raise CancelledError.
             failures.append((error, item))
             return (stage + 1, 0)
 
@@ -492,25 +506,29 @@ class PriorityQueue(QueueBase):
             first = self._heap[0]
             try:
                 return heapq.heappop(self._heap).item
-            except Exception:  # noqa: BLE001  # the first entry has left, all others are in the list
+            except Exception:  # noqa: BLE001
+                # A comparison has raised. The first entry has left, and the rest are out of order.
                 failures: _Failures = []
                 self._heap = _in_order(self._heap, failures)
         self._report_all(failures)
         return first.item
 
     def extendleft(self, items: Iterable[Any]) -> None:
-        # Items are given last first, as to a deque. Numbers below all others put them ahead of
-        # their equals. A marker has no key, and stays behind the items before it.
+        # As for a deque, the items are given last first.
         failures: _Failures = []
         ranks: list[tuple[Any, Any]] = []
         for item in reversed(list(items)):
-            before = (rank for rank, _ in ranks)
-            rank = _highest(before) if is_marker(item) else self._rank(item, 0, failures)
+            if is_marker(item):
+                # A marker has no key, and must stay behind the items before it.
+                rank = _highest(earlier_rank for earlier_rank, _ in ranks)
+            else:
+                rank = self._rank(item, 0, failures)
             ranks.append((rank, item))
         with self._lock:
-            first = min((ranked.arrival for ranked in self._heap), default=0)
-            for n, (rank, item) in enumerate(reversed(ranks), start=1):
-                self._push(_Ranked(rank, min(first, 0) - n, item), failures)
+            # Arrival numbers below all others put the items ahead of those with the same rank.
+            lowest = min((ranked.arrival for ranked in self._heap), default=0)
+            for offset, (rank, item) in enumerate(reversed(ranks), start=1):
+                self._push(_Ranked(rank, min(lowest, 0) - offset, item), failures)
         self._report_all(failures)
 
     def extract(self, is_wanted: Callable[[Any], bool]) -> list[Any]:

@@ -1,4 +1,8 @@
-"""Base classes and the decorator for messages: frozen values with a stable wire name."""
+"""Defines messages: the `@message` decorator, and base classes that say how a message is treated.
+
+Any value can be sent to a local actor. A message for another node needs a *wire name*, by which
+that node finds its class. `@message` registers the name, and makes the class a frozen dataclass.
+"""
 
 from __future__ import annotations
 
@@ -50,8 +54,9 @@ def message(
     """
 
     def decorate(target: type[T]) -> type[T]:
-        made = target if _has_own_fields(target) else dataclass(frozen=True, slots=True)(target)
-        return register_message(made, name=name, aliases=aliases)
+        if not _has_own_fields(target):
+            target = dataclass(frozen=True, slots=True)(target)
+        return register_message(target, name=name, aliases=aliases)
 
     return decorate if cls is None else decorate(cls)
 

@@ -1,15 +1,19 @@
 """Pools: several workers of one class behind one reference.
 
-A message goes from the sender directly into the mailbox of a worker, and never through a mailbox of
-the pool. It never moves to another worker, as it may be a reply to this one. So the pool keeps a
-worker for as long as it has messages:
+The pool is the parent of its workers, but has no mailbox in their way. The sender picks a worker by
+the pool's routing, and puts the message directly into that worker's mailbox. A message never moves
+to another worker, because it may be a reply to this particular one. So the pool keeps a worker for
+as long as it has messages:
 
 - A worker that exceeds its restart limit restarts all the same. The failure escalates only when all
   workers have exceeded theirs.
 - A restart of the pool restarts its workers, which keep their mailboxes.
 - A worker that `resize` removes gets no further message, and stops when it has nothing left to do.
 
-A pool with `size=PerNode(n)` adds to this that messages move (`node_pool`).
+The *members* are the workers that have not been removed and are not stopping. A member is *unable*
+while it keeps failing to start, and gets no messages then, unless all members are unable.
+
+`cells.node_pool` extends this for `size=PerNode(n)`, where messages do move.
 """
 
 from __future__ import annotations
@@ -49,9 +53,11 @@ if TYPE_CHECKING:
 
 M_contra = TypeVar("M_contra", contravariant=True)
 
-IDLE_CHECK_S = 0.02  # between two checks of the workers that `resize` has removed
-_IDLE_CHECK_MAX_S = 1.0  # for one that stays busy
-_START_RETRY_S = 1.0  # for a worker that keeps failing to start while others run
+# The shortest and the longest time between two checks whether a removed worker is idle.
+IDLE_CHECK_S = 0.02
+_IDLE_CHECK_MAX_S = 1.0
+# The delay between the restarts of a worker that keeps failing to start while the others run.
+_START_RETRY_S = 1.0
 
 
 @wire_named("holon.PerNode")
@@ -118,16 +124,17 @@ class Worker:
 
     cell: Cell
     name: str
-    over_limit_at: float = -math.inf  # when it last exceeded its restart limit
-    removed_at: float = math.inf  # by `resize`
-    waits: dict[asyncio.Timeout, None] = field(default_factory=dict)  # of `send`, for room
+    over_limit_at: float = -math.inf  # When the worker last exceeded its restart limit.
+    removed_at: float = math.inf  # When `resize` removed the worker.
+    # A timeout for each `send` that waits for space in this mailbox. Expiring it ends the wait.
+    waits: dict[asyncio.Timeout, None] = field(default_factory=dict)
 
     @property
     def load(self) -> int:
         return self.cell.load
 
     def is_idle(self, now: float) -> bool:
-        """Return whether a stop would lose nothing. A pipe may never finish, so it has a limit."""
+        """Return whether a stop would lose nothing. Pipes count for only `DEFAULT_S` seconds."""
         cell = self.cell
         if cell.has_work or self.waits or cell._uncommon().senders:
             return False
@@ -135,7 +142,7 @@ class Worker:
 
 
 class _Removal:
-    """The result of `resize`, which need not be awaited."""
+    """The result of `resize`. Awaiting it, which is optional, waits for the removed workers."""
 
     def __init__(self, cells: list[Cell], is_removed: Callable[[Cell], bool]) -> None:
         self._cells = cells
@@ -143,7 +150,7 @@ class _Removal:
 
     def __await__(self) -> Generator[Any, None, None]:
         for cell in self._cells:
-            while self._is_removed(cell):  # a later `resize` may have taken it back
+            while self._is_removed(cell):  # A later `resize` may make the worker a member again.
                 yield from asyncio.sleep(IDLE_CHECK_S).__await__()
 
 
@@ -168,18 +175,18 @@ class PoolCell(Cell, PoolRef[Any]):
 
     _route: Callable[[tuple[Worker, ...], Any], tuple[Worker, ...]]
     _routing: str
-    _options: Options  # of the workers
+    _options: Options  # The options with which the workers are spawned.
     _spawn_cell: Callable[[Options], Cell]
 
     def __init__(self, *args: Any) -> None:
         super().__init__(*args)
-        self._draining = False  # ends with its last worker
-        self._error: BaseException | None = None  # the last failure that has cost a worker
-        self._size = 0  # as requested
+        self._draining = False  # Whether the pool is to end with its last worker.
+        self._error: BaseException | None = None  # The last failure that has ended a worker.
+        self._size = 0  # The requested number of workers.
         self._members: dict[Cell, Worker] = {}
-        self._removed: dict[Cell, Worker] = {}  # by `resize`, and not yet stopped
-        self._unable: dict[Cell, None] = {}  # members that keep failing to start
-        self._workers: tuple[Worker, ...] = ()  # the members that get messages
+        self._removed: dict[Cell, Worker] = {}  # Removed by `resize`, but not stopped yet.
+        self._unable: dict[Cell, None] = {}  # The members that keep failing to start.
+        self._workers: tuple[Worker, ...] = ()  # The members that get messages.
         self._idle_check: asyncio.TimerHandle | None = None
         # Held from the choice of a worker until it has the message, as any thread may send one.
         self._lock = threading.RLock()
@@ -205,6 +212,7 @@ class PoolCell(Cell, PoolRef[Any]):
             if not workers:
                 raise self._nobody_left()
             chosen = self._pick(workers, message)
+        # Only a broadcast returns `workers` itself. Its reply is a list even for a single worker.
         if len(chosen) == 1 and chosen is not workers:
             return await chosen[0].cell.ask(message, timeout, sender=sender)
         asks = [worker.cell.ask(message, timeout, sender=sender) for worker in chosen]
@@ -216,12 +224,15 @@ class PoolCell(Cell, PoolRef[Any]):
         with self._lock:
             workers = self._workers
             if not workers:
-                nobody = AskFuture()
-                nobody.set_exception(self._nobody_left())
-                return nobody
+                failed_ask = AskFuture()
+                failed_ask.set_exception(self._nobody_left())
+                return failed_ask
             chosen = self._pick(workers, message)
             asks = [worker.cell.ask_future(message, timeout, sender=sender) for worker in chosen]
-        return asks[0] if len(chosen) == 1 and chosen is not workers else gathered(asks)
+        is_broadcast = chosen is workers
+        if len(chosen) == 1 and not is_broadcast:
+            return asks[0]
+        return gathered(asks)
 
     _ask_blocking = ActorRef._ask_blocking
 
@@ -229,14 +240,15 @@ class PoolCell(Cell, PoolRef[Any]):
         if asyncio.get_running_loop() is not self.system.loop:
             await self.system._across(self, self.send, message, sender)
             return
-        while True:  # once more if the chosen worker has dropped out during the wait for room
+        while True:  # Choose again if the worker drops out during the wait for space.
             with self._lock:
                 workers = self._workers
                 if not workers:
                     raise self._nobody_left()
                 chosen = self._pick(workers, message)
             sent = [await self._send_to(worker, message, sender) for worker in chosen]
-            if chosen is workers or all(sent):
+            is_broadcast = chosen is workers
+            if is_broadcast or all(sent):
                 return
 
     async def _send_to(self, worker: Worker, message: Any, sender: ActorRef[Any] | None) -> bool:
@@ -269,6 +281,7 @@ class PoolCell(Cell, PoolRef[Any]):
         return True
 
     def _end_futile_waits(self) -> None:
+        """Wake the senders that wait for space at a worker that cannot start."""
         for cell in self._unable:
             worker = self._members.get(cell) or self._removed.get(cell)
             if worker is not None and worker not in self._workers:
@@ -277,6 +290,7 @@ class PoolCell(Cell, PoolRef[Any]):
                     wait.reschedule(-math.inf)
 
     def _nobody_left(self) -> ActorStopped:
+        """Return the error for a caller who finds the pool without workers."""
         error = self._error if self._failure is None else self._failure
         return ActorStopped(self.address, self._reason or STOPPED, error)
 
@@ -285,8 +299,9 @@ class PoolCell(Cell, PoolRef[Any]):
             return self._route(workers, message)
         except EXITS:
             raise
-        except BaseException as error:  # noqa: BLE001  # the key function's; `tell` never raises
-            # Report the error, and send the message to the first worker.
+        except BaseException as error:  # noqa: BLE001
+            # The user's key function has raised, but `tell` never does. Report the error, and send
+            # the message to the first worker.
             self._key_failed(error, message)
             return (workers[0],)
 
@@ -327,8 +342,9 @@ class PoolCell(Cell, PoolRef[Any]):
         return self._removal()
 
     def _surplus(self) -> list[Cell]:
-        """Return the members that exceed the requested size."""
-        return list(self._members)[self._size :][::-1]
+        """Return the members that exceed the requested size, youngest first."""
+        surplus = list(self._members)[self._size :]
+        return surplus[::-1]
 
     def _removal(self) -> _Removal:
         children = (self._children or {}).values()
@@ -338,18 +354,24 @@ class PoolCell(Cell, PoolRef[Any]):
         return cell._state is not State.STOPPED and cell not in self._members
 
     def _fill(self, *, is_deferred: bool = False) -> None:
-        """Add workers up to the requested size. A key goes by the name of its worker, so each takes
-        the first name that is free. With `is_deferred`, an error of a constructor is not raised
-        here, but is a failure of that worker.
+        """Add workers up to the requested size.
+
+        "consistent-hash" assigns keys by the names of the workers, so each new worker takes the
+        first free name. With `is_deferred`, a constructor's error is not raised here, but counts as
+        a failure of that worker.
         """
         taken = {worker.name for worker in self._members.values()}
         removed = {worker.name: worker for worker in self._removed.values()}
-        names = (name for n in count(1) if (name := f"worker-{n}") not in taken)
+        all_names = (f"worker-{number}" for number in count(1))
+        free_names = (name for name in all_names if name not in taken)
+        missing = max(self._size - len(self._members), 0)
         try:
-            for name in islice(names, max(self._size - len(self._members), 0)):
+            for name in islice(free_names, missing):
                 worker = removed.get(name)
                 if worker is None:
-                    is_free = self._child(name) is None  # else a worker of that name still stops
+                    # An earlier worker may still be stopping under this name. The new actor then
+                    # gets a generated name, and uses this one only for routing.
+                    is_free = self._child(name) is None
                     options = replace(
                         self._options, name=name if is_free else None, is_deferred=is_deferred
                     )
@@ -395,16 +417,18 @@ class PoolCell(Cell, PoolRef[Any]):
     # --- failures and stops ---
 
     def _review(self, child: Cell, decision: FailureDecision) -> FailureDecision:
+        """Restart a worker that is over its restart limit, unless all members are over theirs."""
         worker = self._members.get(child) or self._removed.get(child)
         if worker is None or not decision.is_over_limit or not self._policy.counts_per_child:
             return decision
         now = worker.over_limit_at = self.system.clock()
-        since = now - self._policy.window
-        if all(each.over_limit_at > since for each in self._members.values()):
+        window_start = now - self._policy.window
+        if all(member.over_limit_at > window_start for member in self._members.values()):
             return decision
         backoff = self._policy.backoff
         delay_s = backoff.delay_s(len(decision.past), self.system.rng) if backoff else 0.0
-        if child._current is None:  # no message is used up, so it could fail without end
+        if child._current is None:
+            # The worker failed without using up a message, so it could keep failing forever.
             delay_s = max(delay_s, min(_START_RETRY_S, self._policy.window / 2))
             self._unable[child] = None
             self._update_routing()
@@ -430,7 +454,8 @@ class PoolCell(Cell, PoolRef[Any]):
             self._fill(is_deferred=True)
 
     def _child_stops(self, child: Cell) -> None:
-        if self._failure is not None and child._failure is None:  # so that its callers learn why
+        if self._failure is not None and child._failure is None:
+            # The worker stops because the pool has failed, and its callers should learn why.
             transitions.share_failure(child, self._failure)
         self._removed.pop(child, None)
         self._unable.pop(child, None)
@@ -481,11 +506,12 @@ class _Pool(Actor):
         options: Options,
     ) -> None:
         pool = self._cell
-        if pool._size:  # it restarts
+        if pool._size:  # This is a restart, and the cell still has its settings and workers.
             return
         pool._spawn_cell = partial(spawning.spawn, pool, cls, args, kwargs or None)
         pool._options = options
-        pool._routing, pool._route = routing, route
+        pool._routing = routing
+        pool._route = route
         pool._size = pool._checked_size("spawn_pool", size)
         pool._fill()
 
@@ -520,11 +546,11 @@ def spawn_pool(
         spawning.check_class(cls)
         kind = dispatcher._pool_kind(system, cls, (list(args), kwargs))
     route = make_router(routing, key, system.rng)
-    workers = Options(mailbox=mailbox, dispatcher=dispatcher)
-    pool = Options(name=name, supervision=supervision, cell=kind)
+    worker_options = Options(mailbox=mailbox, dispatcher=dispatcher)
+    pool_options = Options(name=name, supervision=supervision, cell=kind)
     if isinstance(size, PerNode):
-        pool = replace(pool, mailbox=mailbox)
-    settings = {"size": size, "routing": routing, "route": route, "options": workers}
-    cell = spawning.spawn(parent, _Pool, (cls, args, kwargs), settings, pool)
+        pool_options = replace(pool_options, mailbox=mailbox)
+    settings = {"size": size, "routing": routing, "route": route, "options": worker_options}
+    cell = spawning.spawn(parent, _Pool, (cls, args, kwargs), settings, pool_options)
     assert isinstance(cell, PoolCell)
     return cell

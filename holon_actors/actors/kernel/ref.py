@@ -1,8 +1,9 @@
 """References to actors, which are the only way to reach them.
 
-`ActorRef` is the type that users see. Behind it is a living actor of this system (`cell.Cell`), an
-actor elsewhere, or an address without an actor (`DeadRef`). References are equal if their addresses
-are, can be keys of dictionaries, and are pickled by address.
+`ActorRef` is the type that users see. Its subclasses do the work: `cells.cell.Cell` for a living
+actor of this system, `DeadRef` for an address without an actor, and others for actors in another
+process or on another node. References are equal if their addresses are, can be keys of
+dictionaries, and are pickled by address.
 """
 
 from __future__ import annotations
@@ -117,7 +118,7 @@ class ActorRef(Generic[M_contra]):
         self, message: Any, timeout: float | None, sender: ActorRef[Any] | None
     ) -> Any:
         """Ask, and block the thread until the reply arrives."""
-        # Imported here, as above.
+        # Imported here, as it needs the kernel, which needs this module.
         from holon_actors.actors.kernel.asks.thread_asks import wait_for_future  # noqa: PLC0415
 
         return wait_for_future(self.ask_future(message, timeout, sender=sender))
@@ -193,8 +194,11 @@ class ActorRef(Generic[M_contra]):
         return self is other or (isinstance(other, ActorRef) and self.address == other.address)
 
     def __hash__(self) -> int:
+        # A cell hashes its uid alone, and an equal reference must have the same hash.
         address = self.address
-        return hash(address if address.uid is None else address.uid)
+        if address.uid is None:
+            return hash(address)
+        return hash(address.uid)
 
     def __repr__(self) -> str:
         return f"<ActorRef {self.address}>"

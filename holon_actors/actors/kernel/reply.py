@@ -1,4 +1,9 @@
-"""Deferred replies, which are sent after the handler has returned."""
+"""Lets an actor reply to an ask after its handler has returned.
+
+Normally the handler's result is the reply. `Actor.defer_reply` takes the reply over in a
+`DeferredReply`, so the actor can handle other messages meanwhile. The cell keeps each open handle,
+in order to fail its ask if the actor stops or restarts first.
+"""
 
 from __future__ import annotations
 
@@ -26,10 +31,11 @@ class DeferredReply:
         self._cell = cell
         self._envelope = envelope
         self._used = False
-        if envelope[2] is not None:
+        reply = envelope[2]
+        if reply is not None:
             cell._uncommon().deferred[self] = None
-            # The ask may end by a timeout. A reply that is never used would then stay for ever.
-            cell.system._on_loop(envelope[2].add_done_callback, self._answered)
+            # The ask may time out. Without this callback, an unused handle would be kept forever.
+            cell.system._on_loop(reply.add_done_callback, self._answered)
 
     def send(self, value: Any) -> None:
         """Reply with `value`. Raises `AlreadyReplied` if the handle has been used."""
@@ -62,7 +68,8 @@ class DeferredReply:
 
     def _abandon(self, error: BaseException) -> None:
         """Reject the ask, as the instance has stopped without a reply."""
-        reject(self._envelope[2], error)
+        reply = self._envelope[2]
+        reject(reply, error)
 
     def _withdraw(self) -> None:
         """Leave the ask to a later handler, as its message is back in the stash or the mailbox."""

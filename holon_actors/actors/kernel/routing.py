@@ -1,5 +1,9 @@
-"""The routing of a pool: functions that choose the workers for a message. Pure, without references
-to actors.
+"""Chooses the workers of a pool that get a message.
+
+A *router* takes the workers and a message, and returns the chosen workers. Routers see only a
+worker's name and load, so this module needs no actors. Most of it serves "consistent-hash", which
+must send equal keys to the same worker, in every process. Python's `hash` differs between
+processes, so `_key_text` turns a key into a canonical string, and that string is hashed.
 """
 
 from __future__ import annotations
@@ -97,25 +101,24 @@ class HashRing:
     """A consistent hash ring, with many points for each name. If a name is added or removed, only
     its own share of the keys moves.
 
-    Equal keys have the same owner, see `_key_text`. 160 points
-    for each name keep the largest share within about 10% of the mean.
+    Equal keys have the same owner: see `_key_text`. With 160 points for each name, the largest
+    share stays within about 10% of the mean.
     """
 
     POINTS = 160
 
     def __init__(self, names: Sequence[str]) -> None:
-        points = sorted(
-            (_point(f"{name}#{n}"), index)
-            for index, name in enumerate(names)
-            for n in range(self.POINTS)
-        )
+        points = []
+        for index, name in enumerate(names):
+            points += [(_point(f"{name}#{replica}"), index) for replica in range(self.POINTS)]
+        points.sort()
         self._points = [point for point, _ in points]
         self._owners = [index for _, index in points]
 
     def index_of(self, key: Any) -> int:
         """Return the index of the name that owns `key`."""
-        where = bisect_right(self._points, _point(_key_text(key)))
-        return self._owners[where % len(self._owners)]
+        position = bisect_right(self._points, _point(_key_text(key)))
+        return self._owners[position % len(self._owners)]
 
 
 def _key_text(key: Any) -> str:
@@ -152,7 +155,7 @@ def _number_text(number: Any) -> str:
         number = float(number)
     try:
         return str(Fraction(number))
-    except (ValueError, OverflowError):  # NaN or infinite
+    except (ValueError, OverflowError):  # The number is NaN or infinite.
         return repr(float(number))
 
 
@@ -163,11 +166,11 @@ def _object_text(key: Any) -> str:
     if isinstance(key, date):
         return key.isoformat()
     if isinstance(key, PurePath):
-        return str(key).lower()  # Windows paths ignore the case
+        return str(key).lower()  # Windows paths are equal whatever their case.
     if isinstance(key, Enum) or cls.__eq__ is object.__eq__:
         return repr(key)
     if is_dataclass(key) and not _has_own_equality(cls):
-        compared = [getattr(key, each.name) for each in fields(key) if each.compare]
+        compared = [getattr(key, field.name) for field in fields(key) if field.compare]
         return f"{cls.__name__}{_key_text(compared)}"
     if isinstance(key, complex) and not key.imag:
         return _number_text(key.real)
@@ -181,7 +184,7 @@ def _object_text(key: Any) -> str:
 
 
 def _has_own_equality(cls: type) -> bool:
-    """Return whether the `__eq__` of a dataclass is written in its source file."""
+    """Return whether the author wrote a dataclass's `__eq__`. A generated one has no real file."""
     code = getattr(cls.__eq__, "__code__", None)
     return code is None or not code.co_filename.startswith("<string")
 

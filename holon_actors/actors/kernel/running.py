@@ -1,4 +1,9 @@
-"""Finds the actor whose constructor, hook or handler is running."""
+"""Finds the actor whose constructor, hook or handler is running.
+
+The kernel needs the calling actor, for example to tie a subscription to it, or to detect a
+deadlock. On the event loop the dispatcher knows it. Constructors, and code in an actor's thread,
+run outside of the dispatcher, so `call_as` records their actor in a thread-local variable.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +42,7 @@ def running_cell(system: ActorSystem) -> Cell | None:
     has started does not belong to it.
     """
     cell = _of_thread.cell
-    dispatcher = getattr(system, "_dispatcher", None)  # once the system has its event loop
+    dispatcher = getattr(system, "_dispatcher", None)  # It exists only once the system is bound.
     if (
         cell is None
         and dispatcher is not None

@@ -1,4 +1,8 @@
-"""Snapshots of the living actors, for people and tools. They cost the actors nothing."""
+"""Describes the living actors at one moment, for people and tools.
+
+A snapshot is read from the fields of the cells. It sends no message, so it also shows actors that
+are stuck, and it costs the actors nothing.
+"""
 
 from __future__ import annotations
 
@@ -57,10 +61,10 @@ class ActorSnapshot:
 
 def take_snapshot(root: Cell, now: float) -> list[ActorSnapshot]:
     """Return a snapshot of each actor below `root`: parents before children, siblings by age."""
-    return [_of(cell, now) for cell in walk(root) if cell is not root]
+    return [_snapshot_of(cell, now) for cell in walk(root) if cell is not root]
 
 
-def _of(cell: Cell, now: float) -> ActorSnapshot:
+def _snapshot_of(cell: Cell, now: float) -> ActorSnapshot:
     message = current_message(cell)
     oldest = oldest_arrival(cell)
     return ActorSnapshot(

@@ -1,10 +1,12 @@
-"""Supervision strategies: the decision about a child that has failed. Pure, with time and random
-source as arguments.
+"""Decides what happens to a child that has failed: it resumes, restarts, stops or escalates.
 
-The restart budget is that of Erlang/OTP's supervisor (`add_restart/3`): at most `max_restarts`
-within `window` seconds, counted back from the present failure. Beyond that the failure escalates.
-`OneForOne` counts for each child, because a parent of a thousand workers is not sick when four of
-them fail. The group strategies count for all children together.
+The functions here only decide, and take the time and the random source as arguments.
+`lifecycle.transitions` carries the decisions out.
+
+The *restart budget* is that of Erlang/OTP's supervisor (`add_restart/3`): at most `max_restarts`
+within `window` seconds, counted back from the current failure. Beyond that the failure *escalates*,
+which means that the parent fails too. `OneForOne` has a budget for each child, because a parent of
+a thousand workers is healthy even if four of them fail. The other strategies share one budget.
 """
 
 from __future__ import annotations
@@ -146,7 +148,7 @@ class FailureDecision:
     directive: Directive
     delay_s: float = 0.0
     past: tuple[float, ...] = ()
-    is_over_limit: bool = False  # it escalates because there were too many restarts
+    is_over_limit: bool = False  # Whether it escalates because there were too many restarts.
 
 
 def allow_restart(
@@ -155,7 +157,7 @@ def allow_restart(
     """Return whether a restart at `now` is allowed, and the times of the restarts within the
     window.
     """
-    recent = (*(t for t in past if now - t < window_s), now)
+    recent = (*(restarted_at for restarted_at in past if now - restarted_at < window_s), now)
     return len(recent) <= max_restarts, recent
 
 
@@ -172,7 +174,7 @@ def judge(
     """
     try:
         directive: object = strategy.decide(error)
-    except BaseException as broken:  # noqa: BLE001  # added as a note to the child's error
+    except BaseException as broken:  # noqa: BLE001  # It becomes a note on the child's error.
         add_note(error, f"supervision: decide() raised {safe_repr(broken)}")
         return FailureDecision(Directive.ESCALATE, past=past)
     if not isinstance(directive, Directive):

@@ -137,9 +137,11 @@ class Supervisor(Actor):
         self._cell._policy = self._strategy
         set_start_timeout(self._cell, start_timeout)
         self._specs = tuple(children)
-        # The cell, which in a process is only equal to the reference, and the index in `_specs`.
+        # The cell of each child and its index in `_specs`. The cell is stored as well, because in a
+        # process the reference in a `Terminated` is only equal to the cell.
         self._running: dict[ActorRef[Any], tuple[Cell, int]] = {}
-        self._successors: set[Cell] = set()  # those that start apart from their siblings
+        # Replacements for permanent children, which start on their own and not with their siblings.
+        self._successors: set[Cell] = set()
 
     def started(self) -> None:
         self.system._from_loop(self._start_children)
@@ -154,7 +156,9 @@ class Supervisor(Actor):
         try:
             for index in range(len(self._specs)):
                 self._add_child(index)
-        finally:  # the supervisor may be resumed after an invalid `Child`
+        finally:
+            # Start the children so far even after an invalid `Child`: the supervisor may be
+            # resumed.
             transitions.restart([child for child, _ in self._running.values()])
 
     def _add_child(self, index: int) -> Cell:
@@ -174,9 +178,7 @@ class Supervisor(Actor):
         return child
 
     def _ended(self, ref: ActorRef[Any], reason: str) -> None:
-        """Start a permanent child again that has ended, unless the strategy has ended it for a
-        failure.
-        """
+        """Replace a permanent child that has ended, unless it was stopped for a failure."""
         old, index = self._running.pop(ref)
         was_in_first_start = old._lifecycle.is_new and old not in self._successors
         self._successors.discard(old)

@@ -1,6 +1,10 @@
-"""Base of `ActorSystem`: event loop, tasks, calls from other threads, and events.
+"""The part of `ActorSystem` that the kernel needs: the event loop, tasks and events.
 
-Spawning and other nodes are added by `system.ActorSystem`, which derives from this class.
+The kernel's state is changed on the event loop's thread, but any thread may call a system. So this
+class has the ways to get there: `_on_loop` does not wait for the call, `_from_loop` blocks until it
+has a result, and `_across` awaits it from another event loop.
+
+`actors.system.ActorSystem` derives from this class, and adds the tree of actors and other nodes.
 """
 
 from __future__ import annotations
@@ -57,22 +61,23 @@ class SystemBase:
 
     def __init__(self) -> None:
         self._loop = None
-        self._live = 0
+        self._live = 0  # The number of living actors, without the roots.
         self._counts = {"dead_letters": 0, "late_answers": 0, "failures": 0}
-        self._letters: Counter[str] = Counter()  # dead letters by their reason
-        self._restarts: Counter[type] = Counter()  # by the class of the actor
-        # Called for the metrics of what runs on this system.
+        self._letters: Counter[str] = Counter()  # Counts dead letters by their reason.
+        self._restarts: Counter[type] = Counter()  # Counts restarts by the class of the actor.
+        # Each of these is called at a scrape, to add the metrics of a component.
         self._metric_sources: dict[Source, None] = {}
         self._tasks: dict[asyncio.Task[Any], None] = {}
-        self._step_cells: dict[asyncio.Task[Any] | None, Cell] = {}  # by the task of a hook
-        self._abandoned: set[asyncio.Task[Any]] = set()  # they have ignored their cancellation
+        # The actor of each task that is running a lifecycle step.
+        self._step_cells: dict[asyncio.Task[Any] | None, Cell] = {}
+        self._abandoned: set[asyncio.Task[Any]] = set()  # Tasks that have ignored a cancellation.
         self._made_in = os.getpid()
-        # In a process that was forked from the system's own: all that `forked` has removed.
+        # This is set only in a forked process. It keeps alive what `forked.py` has removed.
         self._left_in_fork: list[Any] | None = None
-        # Called with the cell of each actor that is built, at a spawn or a restart. They may
-        # observe it, see `behaviours`. Compare trio's `Instrument`.
+        # Each of these is called with the cell whenever an instance is built, at a spawn or a
+        # restart, like trio's `Instrument`. It may observe the actor: see `cells.behaviours`.
         self._instruments: tuple[Callable[[Cell], None], ...] = ()
-        self._tracer: Tracer | None = None  # while traces are recorded
+        self._tracer: Tracer | None = None  # Set while traces are recorded.
 
     # --- the event loop ---
 
@@ -110,7 +115,7 @@ class SystemBase:
             raise SystemNotRunning.after_fork(self.name, self._made_in)
 
     def _roots(self) -> Iterator[Cell]:
-        """Return the roots of the trees of actors: of the users' and, if any, of the system's."""
+        """Return the roots of the tree: `/user`, and `/system` if it exists."""
         raise NotImplementedError
 
     def _start_task(
@@ -170,7 +175,7 @@ class SystemBase:
             if result.set_running_or_notify_cancel():
                 try:
                     result.set_result(function(*args))
-                except BaseException as error:  # noqa: BLE001  # raised again in the calling thread
+                except BaseException as error:  # noqa: BLE001  # The calling thread raises it again.
                     result.set_exception(error)
 
         release_loop()
@@ -185,8 +190,10 @@ class SystemBase:
     def _ask_on_loop(
         self, ref: ActorRef[Any], message: Any, timeout: float | None, sender: Cell
     ) -> Any:
-        """Ask an actor, and block the event loop. Raises RuntimeError: a blocked loop could never
-        receive the reply. The process of an actor can, as it gets the reply elsewhere.
+        """Handle an `ask_blocking` that is called on the event loop's thread.
+
+        This raises RuntimeError, because a blocked loop could never receive the reply. The system
+        in an actor's process overrides it, as it can read the reply from its pipe.
         """
         raise RuntimeError(
             "ask_blocking is for the thread dispatcher; here use: await self.ask(...)"
@@ -219,14 +226,13 @@ class SystemBase:
         options: spawning.Options,
     ) -> Cell:
         """Make a child of `parent`, for a caller on any thread."""
-        make = spawning.spawn
-        return spawning.constructed(
-            self._from_loop(make, parent, cls, args, kwargs or None, options)
-        )
+        cell = self._from_loop(spawning.spawn, parent, cls, args, kwargs or None, options)
+        return spawning.constructed(cell)
 
     # --- events ---
 
     def _forget(self, cell: Cell) -> None:
+        """Stop counting an actor that has ended."""
         if self._log.deep:
             self._log.forget(cell)
         if cell._parent is not None:
@@ -255,7 +261,8 @@ class SystemBase:
         self._letters[reason] += 1
         dead_letter = DeadLetter(message, sender, recipient, reason)
         self._log.dead_letter(dead_letter)
-        # Otherwise a subscriber with a full mailbox would make dead letters for ever.
+        # An undelivered event is not published again. A subscriber with a full mailbox would
+        # otherwise cause dead letters without end.
         if not isinstance(message, ActorEvent):
             self.events.publish(dead_letter)
 
@@ -273,11 +280,13 @@ class SystemBase:
             self.events.publish(MailboxHighWater(cell, depth))
 
     def _blocked(self, cell: Cell, seconds: float, messages: int) -> None:
+        """Report a turn that has blocked the event loop."""
         if is_own(cell.path):
             return
         message = current_message(cell)
         message_type = "a hook" if message is None else type(message).__name__
         blocking = BlockingHandler(cell, message_type, seconds, messages)
-        if not cell._cls.__module__.startswith("holon_actors."):  # an engine names its flows itself
+        # An engine logs its own warning, which names the flow instead of the actor.
+        if not cell._cls.__module__.startswith("holon_actors."):
             self._log.blocking(blocking)
         self.events.publish(blocking)

@@ -1,6 +1,7 @@
-"""Watchers that are no actors: code that is notified of the end of an actor.
+"""Lets code that is not an actor watch an actor, and be told when it ends.
 
-The kernel notifies a watcher by the methods of a cell. `Watcher` has those that it needs.
+The kernel expects each watcher to be a cell, but calls only four of a cell's members on it.
+`Watcher` has those four, so that its subclasses can be passed to `ActorRef._add_watcher`.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ class Watcher:
         """Do nothing: only an actor keeps a list of what it watches."""
 
     def forget_watch(self, ref: ActorRef[Any]) -> None:
-        """Do nothing, as `note_watch`."""
+        """Do nothing, as `note_watch` has stored nothing."""
 
     def _signal(self, signal: Signal, sender: Any = None) -> None:
         raise NotImplementedError
@@ -52,7 +53,9 @@ class EndWaiter(Watcher):
 
 def reason_after_shutdown(ref: ActorRef[Any]) -> str:
     """Return how an actor has ended, for a caller whose own system has been shut down."""
-    return (ref._reason or STOPPED) if isinstance(ref, CellBase) else NODE_LOST
+    if isinstance(ref, CellBase):
+        return ref._reason or STOPPED
+    return NODE_LOST
 
 
 async def wait_stopped(ref: ActorRef[Any], timeout_s: float | None) -> str:
@@ -65,7 +68,7 @@ async def wait_stopped(ref: ActorRef[Any], timeout_s: float | None) -> str:
         crossing = asyncio.run_coroutine_threadsafe(wait_stopped(ref, timeout_s), loop)
         return await asyncio.wrap_future(crossing)
     waiter = EndWaiter(loop.create_future())
-    ref._add_watcher(waiter)  # type: ignore[arg-type]  # has the methods of a watcher
+    ref._add_watcher(waiter)  # type: ignore[arg-type]  # A `Watcher` acts as a cell.
     try:
         async with asyncio.timeout(timeout_s):
             return await waiter.reason

@@ -1,8 +1,8 @@
-"""Time limits of pending asks, and of the calls of Raft clients.
+"""Enforces the time limits of pending asks, and of the calls of Raft clients, with few timers.
 
-Asks with the same time limit expire in the order in which they were made. One timer per time limit
-is therefore enough: it is set for the oldest ask. An ask costs one entry in a dictionary instead of
-a timer.
+A timer for each ask would be costly. Asks with the same time limit expire in the order in which
+they were made, so they share a *bucket* with a single timer, which is set for the oldest ask. An
+ask then costs only one entry in a dictionary.
 """
 
 from __future__ import annotations
@@ -18,11 +18,12 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel.ref import ActorRef
 
 
-# The number of time limits that keep their timer while no ask is pending. A caller that computes
-# its limit (the time left until a deadline) has a new one for each ask, and these must not pile up.
-_KEPT = 32
+# The number of buckets that keep their timer while they are empty. A caller that computes its
+# limit, such as the time left until a deadline, needs a new bucket for each ask. Those must not
+# pile up.
+_LASTING_BUCKETS = 32
 
-# Makes the error for the target, the message and the time limit of an ask that has expired.
+# Builds the error of an expired ask from its target, its message and its time limit.
 _ErrorOf = Callable[[Any, Any, float], Exception]
 
 
@@ -33,15 +34,17 @@ class _Bucket:
     _loop: asyncio.AbstractEventLoop
     _timeout_s: float
     _drop: Callable[[float], object]
-    _kept: bool  # stays after its last ask has ended, until the timer fires
+    _is_lasting: bool  # Whether the bucket stays after its last ask, until the timer fires.
     _error_of: _ErrorOf
     _timer: asyncio.TimerHandle | None = None
+    # The deadline, the target and the message of each ask, by the future of its reply.
     pending: dict[asyncio.Future[Any], tuple[float, Any, Any]] = field(default_factory=dict)
 
     def add(self, reply: asyncio.Future[Any], ref: Any, message: Any) -> float:
         """Add an ask, and return its deadline by the loop's clock."""
-        # NaN counts as 0: the event loop's heap of timers would lose its order by it.
-        deadline = self._loop.time() + (self._timeout_s if self._timeout_s > 0 else 0.0)
+        # This test also turns NaN into 0. NaN would break the order of the loop's heap of timers.
+        timeout_s = self._timeout_s if self._timeout_s > 0 else 0.0
+        deadline = self._loop.time() + timeout_s
         self.pending[reply] = (deadline, ref, message)
         if self._timer is None:
             self._timer = self._loop.call_at(deadline, self._expire)
@@ -51,7 +54,7 @@ class _Bucket:
         """Remove an ask that has ended."""
         pending = self.pending
         pending.pop(reply, None)
-        if not self._kept and not pending:
+        if not self._is_lasting and not pending:
             self.cancel()
             self._drop(self._timeout_s)
 
@@ -93,11 +96,11 @@ class AskDeadlines:
         self._buckets: dict[float, _Bucket] = {}
 
     def bucket(self, timeout_s: float) -> _Bucket:
-        """Return the group for asks with this time limit, and make it if needed."""
+        """Return the bucket for asks with this time limit, and create it if needed."""
         bucket = self._buckets.get(timeout_s)
         if bucket is None:
-            kept = len(self._buckets) < _KEPT
-            bucket = _Bucket(self._loop, timeout_s, self._drop, kept, self._error_of)
+            is_lasting = len(self._buckets) < _LASTING_BUCKETS
+            bucket = _Bucket(self._loop, timeout_s, self._drop, is_lasting, self._error_of)
             self._buckets[timeout_s] = bucket
         return bucket
 

@@ -1,8 +1,9 @@
-"""Asks from threads that do not run the system's event loop.
+"""Lets a thread that does not run the system's event loop ask an actor.
 
-The message goes into the mailbox from the calling thread, as with `tell`, so it keeps its place
-among the messages of that thread. The kernel replies to an object with the methods of a future.
-Here that is an `AskFuture`, or a `BlockedAsk` if the thread waits for nothing else.
+The calling thread puts the message into the mailbox itself, as with `tell`, so the ask keeps its
+place among that thread's messages. An asyncio future is not thread-safe, so the reply goes to an
+object with the same methods: an `AskFuture`, which the caller can pass around and cancel, or a
+cheaper `BlockedAsk` if the caller only blocks until the reply arrives.
 """
 
 from __future__ import annotations
@@ -43,21 +44,23 @@ class AskFuture(Future[Any]):
             super().set_exception(exception)
 
     def result(self, timeout: float | None = None) -> Any:
-        """Return the reply, or raise the error. The base class overlooks an error that is false."""
+        """Return the reply, or raise the error. `Future.result` would miss a falsy exception."""
         error = self.exception(timeout)
         if error is None:
             return super().result()
         try:
             raise error
         finally:
-            del error, self  # the traceback refers to this frame
+            del error, self  # The traceback refers to this frame, so they would form a cycle.
 
     def cancel(self) -> bool:
         """End the ask, unless it has ended. The message may still be handled."""
         if not super().cancel():
             return False
-        if self._cancel_lock.acquire(blocking=False):  # the first call only
-            self.set_running_or_notify_cancel()  # for `concurrent.futures.wait`
+        # `concurrent.futures.wait` notices a cancellation only after this call, which may be made
+        # only once. The lock is never released, so it admits the first caller alone.
+        if self._cancel_lock.acquire(blocking=False):
+            self.set_running_or_notify_cancel()
         return True
 
 
@@ -112,7 +115,7 @@ class BlockedAsk:
         try:
             raise error
         finally:
-            del error  # its traceback has this frame
+            del error  # The traceback refers to this frame, so they would form a cycle.
 
 
 def reject_anywhere(system: SystemBase, reply: Any, error: BaseException) -> None:
@@ -120,7 +123,7 @@ def reject_anywhere(system: SystemBase, reply: Any, error: BaseException) -> Non
     has closed.
     """
     if isinstance(reply, AskFuture | BlockedAsk):
-        reject(reply, error)  # type: ignore[arg-type]  # has the methods of a future
+        reject(reply, error)  # type: ignore[arg-type]  # Both classes act as futures.
     else:
         system._on_loop(reject, reply, error)
 
@@ -144,7 +147,8 @@ def wait_for_reply(cell: Cell, message: Any, sender: ActorRef[Any] | None, limit
     if caller is not None:
         cell.system._threads.blocked_asks[caller] = (cell, asking)
     try:
-        post_ask(cell, message, sender, asking)  # a Ctrl-C may come before it returns
+        # This is inside the `try`, because a Ctrl-C may interrupt it after it has posted the ask.
+        post_ask(cell, message, sender, asking)
         return asking.wait(limit_s)
     except queue.Empty:
         status = cell._status()
@@ -162,7 +166,7 @@ def wait_for_future(reply: Future[Any]) -> Any:
     try:
         return reply.result()
     finally:
-        reply.cancel()  # after a Ctrl-C no caller waits for the reply
+        reply.cancel()  # After a Ctrl-C the ask is still pending, but nobody waits for it.
 
 
 def limit_ask(cell: Cell, message: Any, reply: AskFuture, limit_s: float) -> None:
@@ -171,13 +175,15 @@ def limit_ask(cell: Cell, message: Any, reply: AskFuture, limit_s: float) -> Non
         return
     system = cell.system
     bucket = system._asks.bucket(limit_s)
-    bucket.add(reply, cell, message)  # type: ignore[arg-type]  # has the methods of a future
+    bucket.add(reply, cell, message)  # type: ignore[arg-type]  # `AskFuture` acts as a future.
     reply.add_done_callback(lambda ended: system._on_loop(bucket.discard, ended))
 
 
 def ask_in_task(ref: ActorRef[Any], asking: Coroutine[Any, Any, Any]) -> AskFuture:
-    """Run `asking`, an ask of `ref`, on the event loop. It sends its message there in the order in
-    which the calling thread has sent its other messages.
+    """Run `asking`, an ask of `ref`, on the event loop, and return a future for its reply.
+
+    The coroutine takes its first step at once on the loop, so its message keeps its place among
+    the other messages of the calling thread.
     """
     reply = AskFuture()
     system = ref.system
@@ -207,7 +213,7 @@ async def _resolve(reply: AskFuture, asking: Coroutine[Any, Any, Any]) -> None:
     except asyncio.CancelledError:
         reply.cancel()
         raise
-    except Exception as error:  # noqa: BLE001  # raised again for the asker
+    except Exception as error:  # noqa: BLE001  # The future raises it for the asker.
         reply.set_exception(error)
 
 
@@ -218,22 +224,24 @@ def _cancel(reply: Future[Any], task: asyncio.Task[None]) -> None:
 
 def gathered(parts: Sequence[Future[Any]]) -> AskFuture:
     """Return a future for the list of the replies to several asks, or for their first error."""
-    whole = AskFuture()
+    combined = AskFuture()
 
     def part_ended(part: Future[Any]) -> None:
         if part.cancelled():
-            whole.cancel()
-        elif (error := part.exception()) is not None:
-            whole.set_exception(error)
-        elif not whole.done() and all(other.done() for other in parts):
-            whole.set_result([other.result() for other in parts])
+            combined.cancel()
+            return
+        error = part.exception()
+        if error is not None:
+            combined.set_exception(error)
+        elif not combined.done() and all(other.done() for other in parts):
+            combined.set_result([other.result() for other in parts])
 
-    def whole_ended(_: object) -> None:
-        if whole.cancelled():
+    def combined_ended(_: object) -> None:
+        if combined.cancelled():
             for part in parts:
                 part.cancel()
 
-    whole.add_done_callback(whole_ended)
+    combined.add_done_callback(combined_ended)
     for part in parts:
         part.add_done_callback(part_ended)
-    return whole
+    return combined

@@ -1,7 +1,9 @@
-"""The handler of an actor: `become`, `unbecome`, and an observer of its messages.
+"""Replaces the handler of an actor: for `become` and `unbecome`, and to observe its messages.
 
-The dispatcher calls `cell._handler`, so an actor without an observer pays nothing for a message.
-The instance of an observed actor is not changed: `Actor.tell` and `Actor.ask` look at the cell.
+The dispatcher calls `cell._handler`, or the actor's `receive` if that is None. `become` pushes the
+current handler on a stack, and `unbecome` pops it. An *observer*, such as `holon trace`, sees each
+message because its wrapper takes the handler's place. An actor without an observer thus pays
+nothing for a message. `Actor.tell` and `Actor.ask` report sent messages to the cell's observer.
 """
 
 from __future__ import annotations
@@ -19,7 +21,7 @@ Handler: TypeAlias = Callable[[Any, Any], Any]
 
 
 class MessageObserver(Protocol):
-    """Sees the messages of actors, on the thread of each."""
+    """Is shown the messages of actors. Its methods are called on the thread of the actor."""
 
     def handle(self, cell: Cell, handler: Handler, message: Any, sender: Any) -> Any:
         """Call `handler(message, sender)`, and return its result."""
@@ -36,7 +38,7 @@ class _Observed:
 
     observer: MessageObserver
     cell: Cell
-    wrapped: Handler | None  # None: the actor's `receive`
+    wrapped: Handler | None  # None stands for the actor's `receive`.
 
     def __call__(self, message: Any, sender: Any) -> Any:
         handler = self.wrapped or self.cell._actor.receive  # type: ignore[union-attr]
@@ -44,21 +46,21 @@ class _Observed:
 
 
 def observe(cell: Cell, observer: MessageObserver | None) -> None:
-    """Show the messages of the present instance to an observer, or with None no longer."""
-    with cell._dispatcher.lock:  # against a `become` in the actor's thread
+    """Show the messages of the current instance to `observer`. None removes the observer."""
+    with cell._dispatcher.lock:  # The actor's thread may be calling `become`.
         cell._observer = observer
         _install(cell, _installed(cell))
 
 
 def note_sent(cell: Cell, recipient: ActorRef[Any], verb: str, message: Any) -> None:
-    """Show a sent message to the observer, unless another thread has just removed that."""
+    """Show a sent message to the observer, unless another thread has just removed the observer."""
     observer = cell._observer
     if observer is not None:
         observer.sent(cell, recipient, verb, message)
 
 
 def become(cell: Cell, handler: Handler) -> None:
-    """See `Actor.become`."""
+    """Install `handler`, and remember the current one for `unbecome`."""
     behaviours = cell._uncommon().behaviours
     with cell._dispatcher.lock:
         behaviours.append(_installed(cell))
@@ -67,17 +69,19 @@ def become(cell: Cell, handler: Handler) -> None:
 
 
 def unbecome(cell: Cell) -> None:
-    """See `Actor.unbecome`."""
+    """Return to the handler before the last `become`, if there is one."""
     behaviours = cell._uncommon().behaviours
     if behaviours:
-        ended = cell._handler  # its `__del__` may send a message, so it must outlive the lock
+        # Freeing the old handler may run a `__del__` that sends a message, which needs the lock.
+        old_handler = cell._handler
         with cell._dispatcher.lock:
             _install(cell, behaviours.pop())
-        del ended
+        del old_handler
         cell.end_batch()
 
 
 def _installed(cell: Cell) -> Handler | None:
+    """Return the actor's handler, without the wrapper of an observer."""
     handler = cell._handler
     return handler.wrapped if type(handler) is _Observed else handler
 

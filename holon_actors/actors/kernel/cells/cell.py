@@ -1,14 +1,19 @@
-"""The cell: the kernel's side of a living actor. Mailbox, turns and asks.
+"""The cell: the kernel's record of a living actor, which is also that actor's reference.
 
-Rules:
+This module has the way of a message into the mailbox (`tell`, `ask`, `send`), and the parts of a
+*turn*, one go of the actor on the event loop, that do more than handle messages. These rules hold:
+
 - All methods but `tell`, `ask`, `send`, `stop` and `kill` run on the event loop's thread.
-- An actor handles one message at a time. `BUSY` is set while its handler waits.
-- A turn handles messages only while no flag is set. Whatever must come first (a waiting handler,
-  a kernel signal, a lifecycle step) sets a flag and schedules a turn.
-- `Invariant: a cell with messages and no blocking flag is scheduled.` No message is left waiting.
+- An actor handles one message at a time. The flag `BUSY` is set while its handler waits.
+- A turn handles messages only while no flag is set (see `flags`). Whatever must come first, such
+  as a signal or a lifecycle step, sets a flag and schedules a turn.
+- The invariant: a cell with messages and no blocking flag is scheduled, so no message is forgotten.
 
-Not in this module: the cell's fields (`cell_base`), start, failure, restart and stop
-(`transitions`), threads (`thread_cell`), the order in which actors run (`dispatcher`).
+`tell` and `ask` are the hottest code in Holon. They repeat the bodies of small helpers, because
+each call would add to the cost of every message.
+
+The cell's fields are in `cell_base`, its start, failure, restart and stop in
+`lifecycle.transitions`, and the order in which actors run in `dispatcher`.
 """
 
 from __future__ import annotations
@@ -53,29 +58,33 @@ from holon_actors.actors.kernel.running import is_of_holon
 from holon_actors.actors.kernel.signals import Drained, Signal, Terminated
 from holon_actors.actors.kernel.supervision import FailureDecision
 
-# Backpressure: `send` waits here for space in a bounded mailbox.
-
 
 async def wait_for_space(cell: Cell, sender: object) -> None:
-    """Wait until a bounded mailbox has space, or until its actor starts to stop."""
+    """Wait until a bounded mailbox has space, or its actor starts to stop. This is backpressure."""
     senders = cell._uncommon().senders
     cell._attended = True
     # Senders get slots in the order in which they came. A new sender waits if others do. A sender
     # that was woken, but whose slot was taken by a `tell`, goes back to the front.
     newcomer = True
     caller = cell._dispatcher.current
-    while cell.is_alive and ((newcomer and senders) or _is_full(cell)):
+    while cell.is_alive:
+        is_behind_others = newcomer and bool(senders)
+        if not is_behind_others and not _is_full(cell):
+            return
         if cell._flags & WAITING:
             note_request(cell, sender)
-        turn: asyncio.Future[None] = cell.system.loop.create_future()
-        senders.insert(len(senders) if newcomer else 0, turn)
+        slot_is_free: asyncio.Future[None] = cell.system.loop.create_future()
+        if newcomer:
+            senders.append(slot_is_free)
+        else:
+            senders.insert(0, slot_is_free)
         newcomer = False
         if caller is not None:
             caller._awaited = cell
         try:
-            await turn
+            await slot_is_free
         except asyncio.CancelledError:
-            admit_senders(cell)  # this sender may have been given a slot: the next one gets it
+            admit_senders(cell)  # If this sender was given a slot, the next one gets it.
             raise
         finally:
             if caller is not None:
@@ -90,15 +99,16 @@ def _is_full(cell: Cell) -> bool:
 
 def admit_senders(cell: Cell) -> None:
     """Wake as many waiting senders as the mailbox has space for."""
-    rare, queue = cell._rare, cell._queue
+    rare = cell._rare
+    queue = cell._queue
     capacity = capacity_of(queue)
     if rare is None or queue is None or capacity is None:
         return
     free_slots = capacity - len(queue)
     while rare.senders and free_slots > 0:
-        turn = rare.senders.pop(0)
-        if not turn.done():
-            turn.set_result(None)
+        slot_is_free = rare.senders.pop(0)
+        if not slot_is_free.done():
+            slot_is_free.set_result(None)
             free_slots -= 1
 
 
@@ -126,7 +136,7 @@ class Cell(CellBase):
         rejected = queue.append(item)
         if rejected is not None:
             refuse(self, rejected)
-        if self._queue is not queue:  # the actor has ended since, on the event loop's thread
+        if self._queue is not queue:  # The event loop's thread has just ended the actor.
             reject_late(self, queue)
         elif not self._scheduled:
             self._scheduled = True
@@ -150,6 +160,7 @@ class Cell(CellBase):
         reply: asyncio.Future[Any] = asyncio.Future(loop=loop)
         envelope = (message, sender, reply)
         dispatcher = self._dispatcher
+        # An idle actor handles the ask right here, which saves a turn and often the deadline too.
         idle = not (self._flags or self._queue or self._scheduled or self._current is not None)
         if idle and dispatcher.may_run_now():
             dispatcher.run_now(self, envelope)
@@ -201,12 +212,12 @@ class Cell(CellBase):
         if self._flags & WAITING:
             note_request(self, sender)
         limit = self.system.ask_timeout if timeout is None else timeout
-        if not limit > 0:  # the event loop lets an idle actor reply all the same
+        if not limit > 0:  # Even with no time to wait, an idle actor can reply on the event loop.
             return super()._ask_blocking(message, timeout, sender)
         return wait_for_reply(self, message, sender, limit)
 
     def _check_deadlock(self, message: Any) -> None:
-        """Raise `AskDeadlock` if the actor, which asks itself, waits in its handler."""
+        """For an actor that asks itself, raise `AskDeadlock` if its handler is running."""
         if self._flags & BUSY:
             raise AskDeadlock(self.address, type(message).__name__)
 
@@ -227,6 +238,7 @@ class Cell(CellBase):
         return None
 
     def _envelope(self, message: Any, sender: ActorRef[Any] | None) -> Any:
+        """Return the item that `send` queues. A traced cell adds the trace."""
         return message, sender, None
 
     def stop(self, *, drain: bool = False) -> None:
@@ -239,9 +251,9 @@ class Cell(CellBase):
         self.system._on_loop(transitions.kill, self)
 
     def _awaits_itself(self, sender: ActorRef[Any] | None) -> bool:
-        """Return whether the ask comes from the handler that would have to end first.
+        """Return whether the ask comes from this actor's running handler, and so would deadlock.
 
-        An awaitable that the actor runs beside its handler (`pipe_to_self`) may ask the actor.
+        An awaitable that runs beside the handler (`pipe_to_self`) may ask the actor.
         """
         task = asyncio.current_task()
         if sender is self:
@@ -260,14 +272,16 @@ class Cell(CellBase):
         rejected = queue.append(envelope)
         if rejected is not None:
             refuse(self, rejected)
-        if self._queue is not queue:  # as in `tell`
+        if self._queue is not queue:  # The event loop's thread has just ended the actor.
             reject_late(self, queue)
         else:
             self._schedule()
 
     def _post_own(self, message: Any, source: OwnSource, *, repeats: bool = False) -> None:
-        """Queue the message of a timer or a pipe, also in a full mailbox. It is skipped if the
-        source's previous message is still unread, or if its instance has been replaced.
+        """Queue the message of a timer or a pipe, even in a full mailbox.
+
+        The message is skipped if the source's previous message is still unread, or if the instance
+        that owns the source has been replaced. Only the cell in a process uses `repeats`.
         """
         if source.is_queued or source.generation != self.generation:
             return
@@ -280,14 +294,18 @@ class Cell(CellBase):
         self._schedule()
 
     def _take_own(self, item: Any) -> bool:
-        """Note that an own message has left the mailbox. Returns False if it is outdated."""
+        """Note that a timer's or pipe's message has left the mailbox.
+
+        Return False if it was meant for an instance that has been replaced.
+        """
         source: OwnSource = item[3]
         source.is_queued = False
         return source.generation == self.generation
 
     def _hand(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
-        """Do what `tell` does, but let an idle actor handle the message now. For callbacks of the
-        event loop with a small message: a turn would cost as much as its handler.
+        """Like `tell`, but let an idle actor handle the message now.
+
+        This is for callbacks of the event loop, where a turn would cost as much as a small handler.
         """
         dispatcher = self._dispatcher
         if self._idle and dispatcher.may_run_now():
@@ -306,11 +324,12 @@ class Cell(CellBase):
     def tell_all(self, messages: list[Any], sender: ActorRef[Any] | None, *, plain: bool) -> None:
         """Tell many messages. `plain` means that they need no envelopes.
 
-        A deque never rejects a message, so it is extended at once: on the event loop's thread the
-        actor cannot end in between.
+        A deque never rejects a message, so it is extended in one step. The actor cannot end
+        meanwhile, because this runs on the event loop's thread.
         """
         if type(self) is Cell and type(self._queue) is deque:
-            self._queue.extend(messages if plain else zip(messages, repeat(sender), repeat(None)))
+            items = messages if plain else zip(messages, repeat(sender), repeat(None))
+            self._queue.extend(items)
             self._schedule()
         else:
             for message in messages:
@@ -323,19 +342,23 @@ class Cell(CellBase):
             self.tell(message, sender)
             return True
         rare = self._rare
-        if (rare is not None and rare.senders) or queue.append((message, sender, None)) is not None:
+        if rare is not None and rare.senders:
+            return False  # Other senders are waiting, and come first.
+        rejected = queue.append((message, sender, None))
+        if rejected is not None:
             return False
         self._schedule()
         return True
 
     @property
     def _idle(self) -> bool:
-        """True if the actor could handle a message now. `ask` has a copy of this."""
+        """True if the actor could handle a message now. `ask` inlines this test."""
         return not (self._flags or self._queue or self._scheduled or self._current is not None)
 
     def _signal(self, signal: Signal, sender: ActorRef[Any] | None = None) -> None:
-        """Queue a kernel signal: `Terminated` behind the unread messages, as some of them may be of
-        the actor that has ended, all others ahead of them.
+        """Queue a kernel signal ahead of the unread messages.
+
+        `Terminated` goes behind them instead, as the actor that has ended may have sent some.
         """
         if isinstance(signal, Terminated) and (self._queue or self._first is not None):
             self._mark(signal, sender)
@@ -360,7 +383,7 @@ class Cell(CellBase):
             self._schedule()
 
     def _reach(self, marker: tuple[Any, ...]) -> None:
-        """Carry out a signal whose turn among the messages has come."""
+        """Carry out the signal in a marker, now that the messages before it have been handled."""
         signal, sender = marker[:2]
         if isinstance(signal, Drained):
             transitions.request_stop(self)
@@ -386,7 +409,7 @@ class Cell(CellBase):
     # --- turns ---
 
     def gated_turn(self) -> None:
-        """Take a turn with a flag set: a lifecycle step, then signals, before any message."""
+        """Take a turn while a flag is set: do a lifecycle step or handle a signal, if possible."""
         self._scheduled = False
         if self._first is not None:
             with self._dispatcher.lock:
@@ -405,12 +428,14 @@ class Cell(CellBase):
         self._reschedule()
 
     def _next_signal(self) -> Envelope | None:
+        """Take the next signal. Return None if it is a `Terminated` that is no longer wanted."""
         rare = self._uncommon()
         assert rare.signals is not None
         envelope = rare.signals.popleft()
         if not rare.signals:
             self._flags &= ~SIGNALS
-        return envelope if rare.expects(envelope[0]) else None
+        signal = envelope[0]
+        return envelope if rare.expects(signal) else None
 
     def _handle_signal(self) -> None:
         envelope = self._next_signal()
@@ -425,7 +450,7 @@ class Cell(CellBase):
         return self._actor.receive
 
     def after_batch(self) -> None:
-        """End a turn after which there may be more to do than to handle messages."""
+        """Finish a turn that left messages unread, set a flag, or needs `_after_messages`."""
         self._scheduled = False
         if self._flags & BUSY:
             if self._queue:
@@ -438,6 +463,7 @@ class Cell(CellBase):
         self._reschedule()
 
     def _after_messages(self) -> None:
+        """Wake waiting senders, restart the receive timeout, and check the mailbox's length."""
         rare = self._rare
         if rare is not None:
             if rare.senders:
@@ -454,13 +480,14 @@ class Cell(CellBase):
         flags = self._flags
         if flags & BUSY:
             return
-        if flags & CONTROL or (not flags & CLOSED and (flags & SIGNALS or self._queue)):
+        has_work = flags & SIGNALS or self._queue
+        if flags & CONTROL or (has_work and not flags & CLOSED):
             self._schedule()
 
     def end_batch(self) -> None:
-        """End the running turn, as the handler has changed."""
+        """End the running turn after the current message, as the turn has a stale handler."""
         if self._dispatcher.current is self:
-            self._flags |= CONTROL  # no step is due, so this only ends the batch
+            self._flags |= CONTROL  # No lifecycle step is due, so this flag only ends the batch.
 
     # --- other actors ---
 
@@ -479,6 +506,7 @@ class Cell(CellBase):
             self._rare.watchers.pop(watcher, None)
 
     def _unstash(self) -> None:
+        """Move the stashed messages to the front of the mailbox."""
         rare = self._rare
         if rare is None or not rare.stash:
             return
@@ -496,7 +524,7 @@ class Cell(CellBase):
         return self._parent
 
     def _watch(self, ref: ActorRef[Any]) -> None:
-        """Watch an actor for the instance."""
+        """Watch another actor on behalf of the instance."""
         ref._add_watcher(self)
 
     def _unwatch(self, ref: ActorRef[Any]) -> None:
@@ -516,7 +544,7 @@ class Cell(CellBase):
         raise NotImplementedError
 
     def _wait_constructed(self) -> None:
-        """Wait until the constructor has ended there. Raises what it raises."""
+        """Wait for the constructor that `_construct` has started, and raise its error, if any."""
         raise NotImplementedError
 
     async def _call_hook(self, hook: Callable[..., Any], *args: Any) -> None:
@@ -530,7 +558,11 @@ class Cell(CellBase):
         self._task.cancel()
 
     def _reject_vain_requests(self) -> None:
-        """Fail the `ask` and `send` calls of a thread or a process that `is_in_vain` applies to."""
+        """Fail the calls that this actor's thread or process would wait for forever.
+
+        Those are `ask` and `send` calls to an actor that resumes only after this one has stopped:
+        see `ordering.is_in_vain`.
+        """
 
     def _starts_children_elsewhere(self) -> bool:
         """Return whether this is a `Supervisor` in a process, whose children are not ready."""

@@ -1,9 +1,12 @@
-"""The fields of a cell: identity, place in the tree, state, and unread messages, which `cell`
-handles.
+"""Defines the fields of a *cell*, the kernel's record of one actor. `cell.py` adds the behaviour.
 
-All slots of a cell are here, and are few, because an idle actor must be small. Fields that few
-actors need are in `rare_fields`. Only the kernel uses the fields. Other packages use the
-properties and methods of a cell, and the functions of `backlog`.
+A cell has few slots, because a system may have a million idle actors. Fields that most actors never
+need are in a separate `Rare` record, which is created on first use. Only the kernel touches the
+fields. Other packages use the cell's properties and methods, and `inspection.backlog`.
+
+To save more memory, an actor gets its queue only with its second message, as many actors never get
+one. The first message waits in the slot `_first`. Any thread may call `tell`, so the functions at
+the end of this module create and remove the queue under the dispatcher's lock.
 """
 
 from __future__ import annotations
@@ -49,7 +52,7 @@ if TYPE_CHECKING:
 
 
 class CellBase(ActorRef[Any]):
-    """The fields of a cell, and what follows from them."""
+    """The fields of a cell, and the properties that are derived from them."""
 
     __slots__ = (
         "__weakref__",
@@ -84,7 +87,7 @@ class CellBase(ActorRef[Any]):
         "system",
     )
 
-    is_guest: ClassVar[bool] = False  # see `guest_cell`
+    is_guest: ClassVar[bool] = False  # Whether another node has spawned it: see `guest_cell`.
 
     def __init__(
         self,
@@ -100,41 +103,40 @@ class CellBase(ActorRef[Any]):
         self.system = system
         self._parent = parent
         system._uid = self._uid = system._uid + 1
-        self._name = name  # None if not given, see `name`
-        self._cls = cls  # class and arguments are kept for restarts
+        self._name = name  # With None, the property `name` generates one.
+        # The class and its arguments are kept for restarts.
+        self._cls = cls
         self._args = args
         self._kwargs = kwargs
         self._mailbox = mailbox
-        self._policy = policy  # applied to this actor's children
-        # The queue is made with the second message: many actors are idle, or handle one message and
-        # end. The first message waits in `_first`, which is None if there is none. No item of a
-        # queue is None.
+        self._policy = policy  # The strategy that this actor applies to its children.
+        # Until there is a queue, a single message waits in `_first`. None means that the slot is
+        # empty, so a message that is None always travels in an envelope.
         self._queue: Queue | None = None
         self._first: Any = None
         if type(mailbox) is not Unbounded:
             self._queue = make_queue(mailbox, self._key_failed)
         self._dispatcher: Dispatcher = system._dispatcher
-        self._scheduled = False
+        self._scheduled = False  # Whether the dispatcher owes this cell a turn.
         self._flags = 0
         self._state = State.RUNNING
         self._processed = 0
-        self._current: Any = None  # the message that is being handled, as the queue held it
-        self._started_at = 0.0  # when the current message of a BUSY actor started
+        self._current: Any = None  # The message that is being handled, as the queue held it.
+        self._started_at = 0.0  # When a BUSY actor started on its current message.
         # Whether `after_batch` must run after each turn, for a waiting `send` or a receive timer.
         self._attended = False
-        self._replied = False  # the current ask has got its reply, or will get it later
-        self._task: Any = None  # what a BUSY actor is waiting for; has `cancel`
-        self._awaited: Cell | None = (
-            None  # the actor for which its handler waits in `ask` or `send`
-        )
-        self._context: Context | None = None  # of the instance, made when it is first needed
-        self._children: dict[str | int, Cell] | None = None
+        # Whether the handler has sent or deferred the reply to the current ask by itself.
+        self._replied = False
+        self._task: Any = None  # The work that a BUSY actor waits for. It has a `cancel` method.
+        self._awaited: Cell | None = None  # The actor that the handler awaits in `ask` or `send`.
+        self._context: Context | None = None  # The instance's variables, created on first use.
+        self._children: dict[str | int, Cell] | None = None  # By name, or else by uid.
         self._rare: Rare | None = None
-        self._reason: str | None = None  # why the actor has ended, or is to end
+        self._reason: str | None = None  # Why the actor has ended, or is about to end.
         self._actor: Actor | None = None
         # The handler that `become` has set, or None for the actor's `receive`.
         self._handler: Callable[[Any, Any], Any] | None = None
-        self._observer: MessageObserver | None = None  # while `holon trace` covers the actor
+        self._observer: MessageObserver | None = None  # Set while `holon trace` covers the actor.
 
     # --- identity ---
 
@@ -146,7 +148,9 @@ class CellBase(ActorRef[Any]):
         if self._name is not None:
             return self._name
         kind = self._cls.__name__.strip("_").lower()
-        return f"{kind if kind.isascii() else 'actor'}~{self._uid}"
+        if not kind.isascii():
+            kind = "actor"
+        return f"{kind}~{self._uid}"
 
     @property
     def path(self) -> str:
@@ -157,7 +161,7 @@ class CellBase(ActorRef[Any]):
             cell = cell._parent
         return "/" + "/".join(reversed(segments))
 
-    # Where the cell is in the tree of its system. It is not the `path` of a guest.
+    # The cell's place in the tree of this system. A guest's `path` is its place at home instead.
     local_path = path
 
     @property
@@ -180,12 +184,15 @@ class CellBase(ActorRef[Any]):
         children = self._children
         if not children:
             return None
-        found = children.get(name)
-        if found is None and "~" in name:
-            uid = name.rpartition("~")[2]
-            found = children.get(int(uid)) if uid.isdecimal() else None
-            return found if found is not None and found.name == name else None
-        return found
+        child = children.get(name)
+        if child is not None or "~" not in name:
+            return child
+        # A generated name has the form "class~uid".
+        _, _, uid = name.rpartition("~")
+        child = children.get(int(uid)) if uid.isdecimal() else None
+        if child is not None and child.name == name:
+            return child
+        return None
 
     def _ordered_children(self) -> tuple[Cell, ...]:
         """Return the children in start order. For a `Supervisor` that is the order of its list."""
@@ -216,6 +223,7 @@ class CellBase(ActorRef[Any]):
         return ActorStopped(self.address, self._reason or STOPPED, self._failure)
 
     def _become(self, state: State) -> None:
+        """Move to another state. Only a RUNNING actor handles messages."""
         assert state in TRANSITIONS[self._state], f"{self.path}: {self._state} -> {state}"
         self._state = state
         if state is State.RUNNING:
@@ -228,8 +236,8 @@ class CellBase(ActorRef[Any]):
     def _next_context(self) -> Context:
         """Return the context variables of the instance, for its next handler or hook.
 
-        It is a copy, which replaces the previous context: that may still be entered, by the code
-        that starts a task or by an abandoned thread.
+        The result is a copy that replaces the previous context. A context cannot be entered twice,
+        and the code that starts a task, or an abandoned thread, may still be in the previous one.
         """
         previous = self.system._context if self._context is None else self._context
         context = self._context = previous.copy()
@@ -242,13 +250,17 @@ class CellBase(ActorRef[Any]):
         return ActorStopped(self.address, KILLED)
 
     def _restarted_error(self) -> ActorStopped:
-        cause = None if self._rare is None else self._rare.lifecycle.cause
-        return ActorStopped(self.address, "restarted", None if cause is None else cause[0])
+        """Return the error for an ask whose instance is replaced before it has replied."""
+        if self._rare is None or self._rare.lifecycle.cause is None:
+            return ActorStopped(self.address, "restarted")
+        error, _ = self._rare.lifecycle.cause
+        return ActorStopped(self.address, "restarted", error)
 
     def _uncommon(self) -> Rare:
+        """Return the rarely needed fields, and create them on first use."""
         rare = self._rare
         if rare is None:
-            with self._dispatcher.lock:  # the actor's own thread may need it at the same moment
+            with self._dispatcher.lock:  # The actor's thread may need them at the same moment.
                 rare = self._rare
                 if rare is None:
                     rare = self._rare = Rare()
@@ -270,7 +282,8 @@ class CellBase(ActorRef[Any]):
         """Report that the user's key function has raised for a message. The message was queued all
         the same.
         """
-        # Otherwise a subscriber with such a key would cause reports for ever.
+        # Events are left out. If a subscriber's key raised for them, each report would cause
+        # another.
         if not isinstance(message, ActorEvent) and self._state is not State.STOPPED:
             failed = ActorFailed(self, error, message, Directive.RESUME)
             self.system._on_loop(self.system._publish_failure, failed)
@@ -304,7 +317,7 @@ class CellBase(ActorRef[Any]):
 
     @property
     def has_children_elsewhere(self) -> bool:
-        """True if its instance has children in another process, which are no `child_cells`."""
+        """True if the instance has children in another process. `child_cells` lacks those."""
         return False
 
     @property
@@ -419,31 +432,33 @@ class CellBase(ActorRef[Any]):
     @property
     def load(self) -> int:
         """The number of unread messages, and the one that is being handled."""
-        return self.depth + (1 if self._flags & BUSY else 0)
+        if self._flags & BUSY:
+            return self.depth + 1
+        return self.depth
 
     @property
     def has_work(self) -> bool:
         """True if a message is unread, stashed or being handled, or a reply is deferred."""
         rare = self._rare
-        return bool(self.load or (rare is not None and (rare.stash or rare.deferred)))
+        if self.load:
+            return True
+        return rare is not None and bool(rare.stash or rare.deferred)
 
 
-# The unread messages of an actor: the first message, the queue, and messages that found no space.
-#
-# An actor gets its queue with its second message. The very first message waits in a slot of the
-# cell, because many actors never get another. Other threads may call `tell` meanwhile, so the queue
-# is made and removed under the dispatcher's lock.
+# --- the first message and the queue ---
 
 
 def first_queue(cell: Cell, item: Any) -> Queue | None:
-    """Return the queue for an item whose actor had none. Returns None if the item has been dealt
-    with: as the actor's first message, or as a dead letter.
+    """Return the queue to which `item` must be appended, for an actor that had none.
+
+    Return None if the item needs no queue: it is the actor's first message, or the actor has ended.
     """
-    with cell._dispatcher.lock:  # against other threads in here, and the end of the actor
+    # Another thread may be sending too, or the event loop may be ending the actor.
+    with cell._dispatcher.lock:
         ended = cell._state is State.STOPPED
         if not ended:
-            first = cell._first is None and not (cell._flags or cell._processed)
-            if cell._queue is not None or not first:
+            is_first = cell._first is None and not cell._flags and not cell._processed
+            if cell._queue is not None or not is_first:
                 return spill(cell)
             cell._first = item
     if ended:
@@ -458,8 +473,9 @@ def first_queue(cell: Cell, item: Any) -> Queue | None:
 
 
 def spill(cell: Cell) -> Queue:
-    """Return the queue, made if needed, with the first message in it. Call it with the dispatcher's
-    lock held.
+    """Create the queue if needed, move the message in `_first` into it, and return the queue.
+
+    The caller must hold the dispatcher's lock.
     """
     if cell._queue is None:
         cell._queue = deque()
@@ -485,8 +501,9 @@ def take_unread(cell: Cell) -> tuple[Any, Queue | None]:
 
 
 def refuse(cell: Cell, item: Any) -> None:
-    """Reject an item, not always the newest, for which the mailbox has no space. A marker that was
-    the oldest item is due, as no message is left before it.
+    """Reject an item that a full mailbox has no space for. With "drop-old" it is the oldest item.
+
+    A marker is carried out instead: it was the oldest item, so no message is left before it.
     """
     if is_marker(item):
         cell.system._on_loop(cell._reach, item)

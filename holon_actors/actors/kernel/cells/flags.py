@@ -1,15 +1,19 @@
-"""The blocking flags of a cell. While any is set, a turn may not simply handle the next message."""
+"""The bits of `cell._flags`. Each one is a reason why a turn cannot just handle the next message.
+
+They share one integer so that the dispatcher tests them all at once, after every message.
+"""
 
 from __future__ import annotations
 
-BUSY = 1  # a handler or hook is waiting, or a thread is running the actor's code
-SIGNALS = 2  # kernel signals are waiting, and are handled before messages
-CONTROL = 4  # a lifecycle step is due
-PAUSED = 8  # the actor is not RUNNING and handles no messages
-ELSEWHERE = 16  # always set for an actor whose messages are not handled on the event loop
-HELD = 32  # an attached client has paused the actor, see `holding`
-WAITING = 64  # the actor waits for its turn in an ordered start or restart, see `ordering`
+BUSY = 1  # A handler or hook is waiting, or a thread is running the actor's code.
+SIGNALS = 2  # Kernel signals are waiting, and are handled before messages.
+CONTROL = 4  # A lifecycle step is due.
+PAUSED = 8  # The actor's state is not RUNNING.
+ELSEWHERE = 16  # The actor's messages are not handled on the event loop. This is never cleared.
+HELD = 32  # An attached client has paused the actor: see `inspection.holding`.
+WAITING = 64  # The actor waits for its turn in an ordered start: see `lifecycle.ordering`.
 
+# While any of these is set, the actor handles neither messages nor signals.
 CLOSED = PAUSED | HELD | WAITING
 
 # Exceptions that end the program when a handler raises them, after its actor has been dealt with.

@@ -1,7 +1,11 @@
-"""The cell of an actor that passes on many messages at a time, as to another node.
+"""The cell of an actor whose code runs on another node, and which keeps many messages in flight.
 
-It is never BUSY with a message. Like the cell of a thread, it has ELSEWHERE set and takes its own
-turns. Its instance is a proxy, whose hooks start and end the real one.
+Waiting for each message to be handled would cost a round trip per message. So this cell passes
+messages on as long as the connection has free slots, and is never BUSY with one. It has ELSEWHERE
+set, so the dispatcher leaves each turn to `gated_turn`.
+
+The *real instance* is the user's object on the other node. The instance here is only a proxy, whose
+hooks start and end the real one. `placement.cell` adds the connection.
 """
 
 from __future__ import annotations
@@ -29,12 +33,13 @@ from holon_actors.actors.kernel.supervision import Directive
 class ForwardingCell(ProxyCell):
     """Passes messages on while there are `free_slots`. A subclass adds the connection."""
 
-    runs_on_loop = False  # no trace starts here
+    runs_on_loop = False  # The dispatcher starts no traces for this cell.
 
     def __init__(self, *args: Any) -> None:
         super().__init__(*args)
         self._flags = ELSEWHERE
-        self._starter: asyncio.Task[Any] | None = None  # waits for the real instance
+        # The task of the hook that waits for the real instance to start.
+        self._starter: asyncio.Task[Any] | None = None
 
     def __eq__(self, other: object) -> bool:
         # In a simulation, the `GuestCell` with the same address is in this process too.
@@ -73,6 +78,7 @@ class ForwardingCell(ProxyCell):
 
     def _post(self, envelope: Envelope) -> None:
         dispatcher = self._dispatcher
+        # If nothing is ahead of the message, it is passed on at once, which saves a turn.
         if (
             self._flags == ELSEWHERE
             and not self._queue
@@ -91,7 +97,8 @@ class ForwardingCell(ProxyCell):
             super().gated_turn()
             return
         self._scheduled = False
-        if self._queue and (free_slots := self.free_slots) > 0:
+        free_slots = self.free_slots if self._queue else 0
+        if free_slots > 0:
             markers: list[Any] = []
             self._pass_on(self._next_items(free_slots, markers))
             for marker in markers:
@@ -99,10 +106,10 @@ class ForwardingCell(ProxyCell):
         self._after_messages()
         self._reschedule()
 
-    def _next_items(self, most: int, markers: list[Any]) -> Iterator[Any]:
+    def _next_items(self, limit: int, markers: list[Any]) -> Iterator[Any]:
         """Take messages out of the mailbox, up to the first marker, which goes to `markers`."""
         queue = self._queue
-        for _ in range(most):
+        for _ in range(limit):
             if not queue or self._flags != ELSEWHERE:
                 return
             item = queue.popleft()
@@ -122,9 +129,11 @@ class ForwardingCell(ProxyCell):
         flags = self._flags
         if flags & BUSY:
             return
-        if flags & CONTROL or (
-            not flags & CLOSED and (flags & SIGNALS or (self._queue and self.free_slots > 0))
-        ):
+        if flags & CONTROL:
+            self._schedule()
+        elif flags & CLOSED:
+            return
+        elif flags & SIGNALS or (self._queue and self.free_slots > 0):
             self._schedule()
 
     def note_capacity(self) -> None:
@@ -140,11 +149,13 @@ class ForwardingCell(ProxyCell):
             with self._dispatcher.lock:
                 queue = spill(self)
             queue.extendleft(reversed(items))
-            self._processed = max(0, self._processed - sum(not is_marker(each) for each in items))
+            message_count = sum(not is_marker(item) for item in items)
+            self._processed = max(0, self._processed - message_count)
 
     def leave_reply(self) -> None:
         """Keep the end of the proxy's handler from replying to the current ask."""
-        self._replied = self._current[2] is not None
+        reply = self._current[2]
+        self._replied = reply is not None
 
     def stop_if_drained(self) -> None:
         """Carry out `stop(drain=True)` without a real instance, if no message comes before it."""
@@ -178,7 +189,7 @@ class ForwardingCell(ProxyCell):
 
     @property
     def _is_active(self) -> bool:
-        """True if the present instance is not to end, and has not ended."""
+        """True unless the instance has ended, or is about to end for a stop or a restart."""
         return self._reason is None and self._lifecycle.phase is Phase.ACTIVE
 
     @property
@@ -187,7 +198,7 @@ class ForwardingCell(ProxyCell):
         return self._order.position, self._uid
 
     def fail_at(self, error: BaseException, message: Envelope | None) -> None:
-        """Fail for the real instance. `message` is the one that it has failed at, if any."""
+        """Report a failure of the real instance, with the message that caused it, if any."""
         if not self._is_active:
             self.report_error(error, message)
         elif self._flags & BUSY:
@@ -197,9 +208,11 @@ class ForwardingCell(ProxyCell):
             self._reschedule()
 
     def _fail_at(self, error: BaseException, message: Envelope | None) -> None:
-        self._current = message  # a pool looks whether a message was used up
+        # A pool reads `_current` to tell a failed message from a failed start.
+        self._current = message
+        failed_message = None if message is None else message[0]
         try:
-            transitions.fail(self, error, None if message is None else message[0])
+            transitions.fail(self, error, failed_message)
         finally:
             self._current = None
 
@@ -207,12 +220,13 @@ class ForwardingCell(ProxyCell):
         """Publish an error of a real instance that ends anyway."""
         is_stopping = self._reason is not None
         directive = Directive.STOP if is_stopping else Directive.RESTART
-        transitions._report(self, error, None if message is None else message[0], directive)
+        failed_message = None if message is None else message[0]
+        transitions._report(self, error, failed_message, directive)
         if is_stopping:
             transitions._note_error(self, error)
 
     def fail_without_instance(self, error: BaseException) -> None:
-        """Fail as the real instance is out of reach. A decision to resume restarts the actor."""
+        """Fail because the real instance is out of reach. RESUME then acts like RESTART."""
         if self._is_active:
             self._cancel_start()
             mark_abandoned(self)

@@ -1,10 +1,14 @@
-"""The cell of a *guest*: the real instance of an actor that another node has spawned.
+"""The cell of a *guest*: an actor that runs in this system, but that another node has spawned.
 
-It is mixed into a cell of any kind, and differs from that in three ways. It has the address of the
-`ForwardingCell` in the spawning system, its *home*. Home decides about its failures, restarts and
-time limits. And it reports which of home's messages it has handled, as home keeps them until then.
-Messages from this system go directly into its queue, or else a child's `Terminated` would overtake
-that child's last message.
+The spawning system is the guest's *home*. It has the actor's mailbox, in a `ForwardingCell`.
+`GuestCell` is mixed into the cell for a loop, a thread or a process, and changes three things:
+
+- The guest has the address of the cell at home.
+- Home decides about its failures, restarts and time limits.
+- It reports which of home's messages it has handled, because home keeps them until then.
+
+Messages from this system do not travel through home, but go directly into the guest's queue.
+Otherwise a child's `Terminated` would overtake that child's last message.
 """
 
 from __future__ import annotations
@@ -48,13 +52,13 @@ class Home(Protocol):
     stash_capacity: int | None
 
     def progressed(self) -> None:
-        """The `Inbox` may have news."""
+        """Report the messages that the `Inbox` has noted as handled or stashed, if any."""
 
     def started(self) -> None:
         """An instance has returned from its first hook."""
 
     def failed(self, error: BaseException, message: Envelope | None, *, is_late: bool) -> None:
-        """The instance has failed. Unless that `is_late`, as it ends anyway, it now waits."""
+        """The instance has failed, and waits for a decision. `is_late` means it ends anyway."""
 
     def retired(self) -> None:
         """The instance and its children have ended, for a restart."""
@@ -73,10 +77,11 @@ class Home(Protocol):
 
 
 class Inbox(deque[Any], QueueBase):
-    """The queue of a guest, which notes what becomes of the numbered messages of home.
+    """The queue of a guest. It tracks which of home's numbered messages are handled or stashed.
 
-    A message is handled when the next one is taken, or at `finish`. The thread of the actor may
-    take messages while the event loop reads `handled` and `stashed`.
+    A message counts as handled when the next one is taken, or at `finish`. The dispatcher thus
+    needs no extra call per message. The actor's thread may take messages while the event loop reads
+    `handled` and `stashed`.
     """
 
     __slots__ = (
@@ -95,13 +100,14 @@ class Inbox(deque[Any], QueueBase):
     def __init__(self, clock: Callable[[], float], on_news: Callable[[], None]) -> None:
         super().__init__()
         self.capacity = None
-        self.numbers: dict[int, int] = {}  # by the id of an item that is unread or stashed
+        self.numbers: dict[int, int] = {}  # Home's number for each unread or stashed item, by id.
+        # The numbers that have not been reported to home yet.
         self.handled: deque[int] = deque()
         self.stashed: deque[int] = deque()
-        self.longest_s = 0.0  # of the handlers since this was last reset
-        self.current = 0  # the number of the message that is being handled, if it has one
-        self.began = 0.0
-        self.is_announced = False  # `on_news` was called, and has not read the news yet
+        self.longest_s = 0.0  # The time of the slowest handler since the last report.
+        self.current = 0  # The number of the message that is being handled, or 0 if it has none.
+        self.began = 0.0  # When the current message was taken.
+        self.is_announced = False  # Whether `on_news` was called, and its report is still to come.
         self._clock = clock
         self._on_news = on_news
 
@@ -145,17 +151,19 @@ class _Stash(list[Any]):
 
     def append(self, item: Any) -> None:
         super().append(item)
-        if number := self._inbox.keep(item):
+        number = self._inbox.keep(item)
+        if number:
             self._inbox.stashed.append(number)
 
     def pop(self, index: Any = -1) -> Any:
-        item = super().pop(index)  # its handler has failed
+        # The kernel pops a message only if its handler failed after stashing it.
+        item = super().pop(index)
         self._inbox.current = self._inbox.numbers.pop(id(item), 0)
         return item
 
 
 class GuestCell(Cell):
-    """See the module. It is spawned deferred, and `start_instance` gives it an instance."""
+    """The cell of a guest. It is spawned without an instance, and `start_instance` gives it one."""
 
     is_guest = True
 
@@ -163,10 +171,11 @@ class GuestCell(Cell):
         self.home = home
         super().__init__(*args)
         self.inbox = self._queue = Inbox(self._dispatcher.clock, self._announce_news)
-        self.inbox.capacity = home.stash_capacity  # `append` ignores it
+        self.inbox.capacity = home.stash_capacity  # This limits only the stash, not `append`.
         self._uncommon().stash = _Stash(self.inbox)
         self._attended = True
-        self._own_failure: tuple[BaseException, Any] | None = None  # home has not decided yet
+        # The error and the message of a failure about which home has not decided yet.
+        self._own_failure: tuple[BaseException, Any] | None = None
 
     # --- identity ---
 
@@ -233,10 +242,14 @@ class GuestCell(Cell):
 
     def take(self, number: int, item: Any) -> None:
         """Queue a message of home. An idle actor handles an ask at once."""
-        inbox, dispatcher = self.inbox, self._dispatcher
-        is_urgent = item[2] is not None and dispatcher.tracer is None and len(item) == 3
-        if is_urgent and self._idle and dispatcher.may_run_now():
-            inbox.current, inbox.began = number, dispatcher.clock()
+        inbox = self.inbox
+        dispatcher = self._dispatcher
+        reply = item[2]
+        has_trace = len(item) > 3
+        is_plain_ask = reply is not None and not has_trace and dispatcher.tracer is None
+        if is_plain_ask and self._idle and dispatcher.may_run_now():
+            inbox.current = number
+            inbox.began = dispatcher.clock()
             dispatcher.run_now(self, item)
             return
         inbox.numbers[id(item)] = number
@@ -252,8 +265,10 @@ class GuestCell(Cell):
         self._schedule()
 
     def finish_by_reply(self, number: int) -> bool:
-        """Return whether the reply to an ask is the result of a handler that has just returned on
-        the event loop. Its message is then not noted as handled, as the reply reports that.
+        """Return whether the reply to ask `number` also reports its message as handled.
+
+        That is so if the reply is the result of a handler that has just returned on the event loop.
+        The inbox then forgets the message, which saves a separate report.
         """
         is_on_loop = self._dispatcher.current is self and not self._flags & BUSY
         if is_on_loop and self.inbox.current == number and not self._replied:
@@ -266,7 +281,7 @@ class GuestCell(Cell):
         self._mark(Drained())
 
     def put_back(self, envelope: Envelope) -> None:
-        """See `ProxyCell`. Only a guest in a process calls this."""
+        """Like `ProxyCell.put_back`, but keep home's number. Only for a guest in a process."""
         self.inbox.keep(envelope)
         super().put_back(envelope)  # type: ignore[misc]
 
@@ -305,8 +320,12 @@ class GuestCell(Cell):
         return [opened(item) for item in self._take_unread(is_message)]
 
     def _take_unread(self, is_wanted: Callable[[Any], bool]) -> list[Any]:
-        inbox, stash = self.inbox, self._uncommon().stash
-        items = [*stash, *(deque.popleft(inbox) for _ in range(len(inbox)))]
+        """Remove and return the wanted items of the stash and the inbox. The rest become unread."""
+        inbox = self.inbox
+        stash = self._uncommon().stash
+        items = list(stash)
+        # `Inbox.popleft` would note each message as handled.
+        items += [_popleft(inbox) for _ in range(len(inbox))]
         stash.clear()
         inbox.extendleft(item for item in reversed(items) if not is_wanted(item))
         return list(filter(is_wanted, items))
@@ -327,8 +346,10 @@ class GuestCell(Cell):
 
     def _next_signal(self) -> Envelope | None:
         envelope = super()._next_signal()
-        if envelope is not None and isinstance(envelope[0], Terminated):
-            self.home.unwatch(envelope[0].ref)
+        if envelope is not None:
+            signal = envelope[0]
+            if isinstance(signal, Terminated):
+                self.home.unwatch(signal.ref)
         return envelope
 
     # --- the lifecycle, as home orders it ---
@@ -340,15 +361,17 @@ class GuestCell(Cell):
 
     def start_instance(self, cause: BaseException | None) -> None:
         """Give a retired guest its next instance. `cause` is the error of a restart."""
-        own, self._own_failure = self._own_failure, None
+        own_failure, self._own_failure = self._own_failure, None
         set_shutdown(self, None)
         if cause is not None:
-            transitions.set_cause(self, *own or (cause, None))
+            error, message = own_failure or (cause, None)
+            transitions.set_cause(self, error, message)
         transitions._start_instance(self)
 
     def retire(self, cause: BaseException) -> None:
         """End the instance for a restart, after its current message."""
-        transitions.set_cause(self, *self._own_failure or (cause, None))
+        error, message = self._own_failure or (cause, None)
+        transitions.set_cause(self, error, message)
         transitions._retire(self)
 
     def resume(self) -> None:
@@ -362,11 +385,11 @@ class GuestCell(Cell):
         if self.is_ending and not self.has_stopped:
             set_shutdown(self, seconds)
             if self._flags & BUSY:
-                set_timer(self, math.inf, start_limit)  # cancels the present timer
+                set_timer(self, math.inf, start_limit)  # This only cancels the running timer.
                 start_limit(self)
 
     def release(self) -> None:
-        """Stop without home, within the time limit that it has given."""
+        """Stop without an order from home, within the time limit that home gave at the start."""
         transitions.stop(self, STOPPED)
         if self._limit.shutdown_s is None:
             self.limit(self.home.shutdown_s)
@@ -384,7 +407,8 @@ class GuestCell(Cell):
         if not is_late:
             self._own_failure = (error, message)
         has_message = message is not None or self._current is not None
-        self.home.failed(error, (message, None, None) if has_message else None, is_late=is_late)
+        envelope = (message, None, None) if has_message else None
+        self.home.failed(error, envelope, is_late=is_late)
         return True
 
     def _publish_failure(self, failed: ActorFailed) -> None:

@@ -1,8 +1,11 @@
-"""Delivers an item of the mailbox, and deals with the outcome: a result, a wait, or a failure.
+"""Calls the handler for an item of the mailbox, and deals with its result, wait or failure.
 
-A handler that waits gets a task, which keeps its actor BUSY. The task then also handles the
-messages behind the first, while the flags allow it. A busy actor therefore does not pay for a task
-per message.
+A handler that returns an awaitable gets a task, which keeps its actor BUSY. That task goes on to
+handle the following messages while the flags allow it, so a busy actor does not pay for a task per
+message.
+
+This code runs for every message. It reads items by position instead of calling helpers: an
+envelope is `(message, sender, reply)`, and `mailbox.py` describes the longer tuples.
 """
 
 from __future__ import annotations
@@ -32,22 +35,28 @@ if TYPE_CHECKING:
 
 
 def deliver(cell: Cell, item: Any) -> bool:
-    """Deliver any item that was taken from the mailbox, on the event loop. Returns False if the
-    handler has failed, which ends the turn. Loops over many items inline this for plain messages.
+    """Deliver any kind of item that was taken from the mailbox, on the event loop.
+
+    Return False if the handler has failed, which ends the turn. `Dispatcher._run` and `_drive`
+    inline this for plain messages, to save the calls.
     """
     envelope = open_item(cell, item)
     if envelope is None:
         return True
     if is_traced(item):
-        from holon_actors.actors.kernel.inspection.traced import handle  # noqa: PLC0415  # rarely used
+        # Imported here, as few messages belong to a trace.
+        from holon_actors.actors.kernel.inspection.traced import handle  # noqa: PLC0415
 
-        return handle(cell, envelope, item[3])
+        trace = item[3]
+        return handle(cell, envelope, trace)
     return call_handler(cell, envelope)
 
 
 def open_item(cell: Cell, item: Any) -> Envelope | None:
-    """Make an item the current one, and return its envelope. Returns None if it is not for the
-    handler: a marker, which is carried out, or the own message of an earlier instance.
+    """Make an item the current one, and return its envelope.
+
+    Return None if the item is not for the handler. A marker is carried out here, and a message from
+    a timer or pipe of an earlier instance is dropped.
     """
     cell._current = item
     if type(item) is not tuple:
@@ -57,7 +66,9 @@ def open_item(cell: Cell, item: Any) -> Envelope | None:
     if is_marker(item):
         cell._reach(item)
         return None
-    return None if is_own_message(item) and not cell._take_own(item) else opened(item)
+    if is_own_message(item) and not cell._take_own(item):
+        return None
+    return opened(item)
 
 
 def call_handler(
@@ -69,7 +80,7 @@ def call_handler(
         result = (handler or cell.handler())(message, sender)
         if result is not None or reply is not None:
             conclude(cell, envelope, result)
-    except BaseException as error:  # noqa: BLE001  # the handler's, see `failed`
+    except BaseException as error:  # noqa: BLE001  # `failed` deals with any error of a handler.
         cell._scheduled = False
         failed(cell, envelope, error)
         return False
@@ -88,38 +99,40 @@ def conclude(cell: Cell, item: Any, result: Any) -> None:
             if cell._flags & CONTROL:
                 limit_if_ending(cell)
         elif cell._queue:
-            cell.end_batch()  # the turn runs in a context that the task's copy has replaced
+            # The turn must end, because it runs in the context that the task's copy has replaced.
+            cell.end_batch()
     else:
         reply(cell, enveloped(item), result)
 
 
 def reply(cell: Cell, envelope: Envelope, result: Any) -> None:
-    """Reply to an ask with the handler's result, unless it gets a reply in another way (`reply`,
-    `defer_reply`).
-    """
-    reply = envelope[2]
+    """Reply to an ask with the handler's result, unless the handler has replied or deferred."""
+    future = envelope[2]
     if cell._replied:
         cell._replied = False
-    elif reply is not None:
-        if reply.done():
-            cell.system._late_reply(cell, envelope[0])
+    elif future is not None:
+        message = envelope[0]
+        if future.done():
+            cell.system._late_reply(cell, message)
         else:
-            reply.set_result(result)
+            future.set_result(result)
+            # A message class as a reply is probably a mistake for one of its instances.
             if type(result) is type and "__wire_name__" in vars(result):
-                cell.system._log.class_as_reply(cell, result, envelope[0])
+                cell.system._log.class_as_reply(cell, result, message)
 
 
 async def _drive(cell: Cell, item: Any, awaitable: Awaitable[Any]) -> None:
     """Finish a waiting handler, then handle further messages while the flags allow it."""
     envelope = enveloped(item)
     error: BaseException | None = None
-    uncommon: Any = None  # an item of four parts, which ends the task
+    # A marker, an own message or a traced message ends the task, and is left to `deliver`.
+    special_item: Any = None
     task = cell._task = asyncio.current_task()
     try:
         dispatcher = cell._dispatcher
         result = await dispatcher.watched(cell, awaitable)
         if cell._task is not task:
-            return  # it was abandoned, see `shutdown_limit`
+            return  # The cell has abandoned this task: see `lifecycle.shutdown_limit`.
         reply(cell, envelope, result)
         queue = cell._queue
         for _ in range(dispatcher.batch):
@@ -130,9 +143,9 @@ async def _drive(cell: Cell, item: Any, awaitable: Awaitable[Any]) -> None:
             cell._started_at = dispatcher.clock()
             cell._processed += 1
             if type(item) is tuple and len(item) != 3:
-                uncommon = item
+                special_item = item
                 break
-            message, sender, answer = envelope
+            message, sender, future = envelope
             result = cell.handler()(message, sender)
             if result is not None and hasattr(result, "__await__"):
                 result = await dispatcher.watched(cell, result)
@@ -140,27 +153,30 @@ async def _drive(cell: Cell, item: Any, awaitable: Awaitable[Any]) -> None:
                     return
             elif dispatcher.times is not None:
                 dispatcher.times.note(cell._cls, 1, dispatcher.clock() - cell._started_at)
-            if answer is not None:
+            if future is not None:
                 reply(cell, envelope, result)
-    except BaseException as raised:  # noqa: BLE001  # the handler's, see `failed`
+    except BaseException as raised:  # noqa: BLE001  # `failed` deals with any error of a handler.
         if cell._task is not task:
             return
         is_cancelled = isinstance(raised, asyncio.CancelledError)
         error = _interrupted(cell, envelope, raised) if is_cancelled else raised
-    _after_task(cell, envelope, error, uncommon)
+    _after_task(cell, envelope, error, special_item)
 
 
-def _after_task(cell: Cell, envelope: Envelope, error: BaseException | None, uncommon: Any) -> None:
+def _after_task(
+    cell: Cell, envelope: Envelope, error: BaseException | None, special_item: Any
+) -> None:
+    """Free the cell after `_drive`, and deal with the error or the item that ended the task."""
     cell._task = None
     cell._flags &= ~BUSY
     try:
         if error is not None and not isinstance(error, asyncio.CancelledError):
             failed(cell, envelope, error)
             return
-        if uncommon is not None and not deliver(cell, uncommon):
+        if special_item is not None and not deliver(cell, special_item):
             return
     finally:
-        if not cell._flags & BUSY:  # else the handler of `uncommon` has started to wait
+        if not cell._flags & BUSY:  # If it is BUSY again, the handler of `special_item` is waiting.
             cell._current = None
     cell._after_messages()
     cell._reschedule()
@@ -169,22 +185,26 @@ def _after_task(cell: Cell, envelope: Envelope, error: BaseException | None, unc
 
 
 def _interrupted(cell: Cell, envelope: Envelope, cancelled: BaseException) -> BaseException | None:
-    """Return the meaning of a CancelledError: None after a kill or a time limit, the error itself
-    if the task was cancelled from outside, or `HandlerCancelled` if the handler raised it.
+    """Decide what a CancelledError from a handler means, and return the error to go on with.
+
+    That is None after a kill or a time limit, the CancelledError itself if other code cancelled the
+    task, and `HandlerCancelled` if the task was not cancelled and the handler merely raised it.
     """
-    is_wanted = cell._reason == KILLED or cell._limit.cancelled is cell._task
-    if not is_wanted and not cancelled_from_outside():
-        return _leaked(cell, envelope[0], cancelled)
+    message, _, future = envelope[:3]
+    is_by_kernel = cell._reason == KILLED or cell._limit.cancelled is cell._task
+    if not is_by_kernel and not cancelled_from_outside():
+        return _leaked(cell, message, cancelled)
     cell._replied = False
-    if is_wanted:
-        reject(envelope[2], cell._interruption())
+    if is_by_kernel:
+        reject(future, cell._interruption())
         return None
-    reject(envelope[2], ActorStopped(cell.address, KILLED))
+    reject(future, ActorStopped(cell.address, KILLED))
     transitions.stop(cell, KILLED)
     return cancelled
 
 
 def _leaked(cell: Cell, message: Any, cancelled: BaseException) -> HandlerCancelled:
+    """Return the error for a handler that raised CancelledError without being cancelled."""
     error = HandlerCancelled(cell.address, type(message).__name__)
     error.__cause__ = cancelled
     return error
@@ -201,7 +221,8 @@ def failed(cell: Cell, item: Any, error: BaseException) -> None:
     cell._replied = False
     if transitions.own_strategy(cell) is None or cell.is_guest:
         reject(reply, error)
-    else:  # of a `Component`, whose callers expect only documented errors
+    else:
+        # This is a `Component`, whose callers expect only its documented errors.
         reject(reply, ActorStopped(cell.address, "restarted", error))
     _unstash_failing(cell)
     transitions.fail(cell, error, message)
@@ -221,6 +242,6 @@ def _unstash_failing(cell: Cell) -> None:
 
 def exited(cell: Cell, message: Any, error: BaseException) -> HandlerExited:
     """Return the error that asker and supervisor get for a SystemExit."""
-    seen = HandlerExited(cell.address, type(message).__name__, error)
-    seen.__cause__ = error
-    return seen
+    wrapped = HandlerExited(cell.address, type(message).__name__, error)
+    wrapped.__cause__ = error
+    return wrapped

@@ -1,12 +1,17 @@
 """The cell of a pool with `size=PerNode(n)`, whose workers come and go with their hosts.
 
-As in every pool, a message goes directly into the mailbox of a worker. But it is marked as the
-pool's, and so it can move to another worker (`_backlog`). The pool's own mailbox has the messages
-that no worker has: while there is no host, and for a moment after a worker has ended.
+As in every pool, a message goes directly into the mailbox of a worker. Here it goes as a *pooled*
+item (see `mailbox.py`), which carries its number in the order of arrival, and may later move to
+another worker. The pooled items in all mailboxes are the *backlog*. The pool's own mailbox has the
+messages without a worker: while there is no host, and for a moment after a worker has ended.
 
-- By key, messages move only when their worker has ended or cannot start. One that is ending still
-  gets the new messages of its keys, or they could overtake those that its host returns.
-- A broadcast never moves.
+When messages move depends on the routing:
+
+- With "consistent-hash", only when their worker has ended or cannot start. A worker that is still
+  ending keeps getting the messages of its keys. Otherwise new messages could overtake the unread
+  ones that its host returns.
+- With "broadcast", never.
+- With any other routing, the backlog is shared out evenly whenever the workers change.
 - With any other routing, the backlog is levelled whenever the workers change.
 """
 
@@ -14,6 +19,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from dataclasses import replace
@@ -47,14 +53,15 @@ from holon_actors.actors.kernel.supervision import Directive
 from holon_actors.errors import ConfigError
 from holon_actors.trace_context import current_trace
 
+# Returns a pooled item's number in the order of arrival.
 _arrival = itemgetter(4)
 
 
-# Moves the unread messages of a pool between the mailboxes of its workers.
+# --- moving messages between mailboxes ---
 #
-# Only *pooled* items move (see `envelopes`). What was sent to a worker's own reference keeps its
-# place. Moved items were accepted before, so the capacity of a mailbox does not apply to them. Each
-# function passes over a queue once, and only the event loop's thread may call it.
+# Only pooled items move. A message that was sent to a worker's own reference keeps its place. Moved
+# items were accepted before, so the capacity of a mailbox does not apply to them. Only the event
+# loop's thread may call these functions.
 
 
 def take_pooled(queue: Queue) -> list[Any]:
@@ -68,71 +75,87 @@ def by_arrival(items: Iterable[Any]) -> list[Any]:
 
 
 def level(queues: Sequence[Queue], more: list[Any]) -> None:
-    """Give the queues equal shares of their pooled items and of `more`. A queue gives up only what
-    exceeds its share, and that evenly from its whole length, so no worker gets only the newest.
+    """Give the queues equal shares of their pooled items and of the items in `more`.
+
+    A queue gives up only what exceeds its share. Those items are picked evenly from its whole
+    length, so that no worker gets only the newest messages.
     """
     counts = [sum(map(is_pooled, in_any_order(queue))) for queue in queues]
-    share, rest = divmod(sum(counts) + len(more), len(queues))
-    fullest = set(sorted(range(len(queues)), key=counts.__getitem__, reverse=True)[:rest])
-    missing = [share + (n in fullest) - count for n, count in enumerate(counts)]
+    share, remainder = divmod(sum(counts) + len(more), len(queues))
+    # A shortfall is negative if the queue has more than its share.
+    shortfalls = [share - count for count in counts]
+    # The fullest queues keep the remainder, so that as few items as possible move.
+    fullest_first = sorted(range(len(queues)), key=counts.__getitem__, reverse=True)
+    for index in fullest_first[:remainder]:
+        shortfalls[index] += 1
     moving = list(more)
-    for queue, count, lack in zip(queues, counts, missing, strict=True):
-        if lack < 0:
-            moving += extract(queue, _evenly(-lack, count))
-    for queue, items in zip(queues, _dealt(by_arrival(moving), missing), strict=True):
+    for queue, count, shortfall in zip(queues, counts, shortfalls, strict=True):
+        if shortfall < 0:
+            moving += extract(queue, _evenly(-shortfall, count))
+    for queue, items in zip(queues, _dealt(by_arrival(moving), shortfalls), strict=True):
         merge(queue, items)
 
 
-def _evenly(wanted: int, count: int) -> Callable[[Any], bool]:
-    """Return a test that accepts `wanted` of the next `count` pooled items, at even distances."""
+def _evenly(picks: int, count: int) -> Callable[[Any], bool]:
+    """Return a test that accepts `picks` of the next `count` pooled items, at even distances."""
     credit = 0
 
     def accepts(item: Any) -> bool:
         nonlocal credit
         if not is_pooled(item):
             return False
-        due, credit = divmod(credit + wanted, count)
+        due, credit = divmod(credit + picks, count)
         return due > 0
 
     return accepts
 
 
 def _dealt(items: list[Any], counts: list[int]) -> list[list[Any]]:
-    """Deal the items in turn, until each hand has its count."""
+    """Deal the items round-robin, like cards, until each hand has its count.
+
+    Each pass deals by slices to all hands that still need items, until the smallest one is full.
+    """
     hands: list[list[Any]] = [[] for _ in counts]
-    start = dealt = 0
-    for count in sorted({count for count in counts if count > 0}):
-        takers = [hand for hand, most in zip(hands, counts, strict=True) if most >= count]
-        end = start + (count - dealt) * len(takers)
-        for n, hand in enumerate(takers):
-            hand += items[start + n : end : len(takers)]
-        start, dealt = end, count
+    start = 0
+    hand_size = 0
+    for next_size in sorted({count for count in counts if count > 0}):
+        takers = [hand for hand, count in zip(hands, counts, strict=True) if count >= next_size]
+        end = start + (next_size - hand_size) * len(takers)
+        for offset, hand in enumerate(takers):
+            hand += items[start + offset : end : len(takers)]
+        start = end
+        hand_size = next_size
     return hands
 
 
 def merge(queue: Queue, items: list[Any]) -> None:
-    """Put pooled items, sorted `by_arrival`, where they would be had they come here at once. The
-    messages of one key thus stay in order.
+    """Insert pooled items, sorted `by_arrival`, among a queue's items in the order of arrival.
+
+    The messages of one key thus stay in order.
     """
     if not items:
         return
-    reorders = isinstance(queue, QueueBase) and queue.reorders
-    present = by_arrival(take_pooled(queue)) if reorders else extract(queue, lambda item: True)
-    queue.extendleft(reversed(list(_merged(present, items))))
+    if isinstance(queue, QueueBase) and queue.reorders:
+        present = by_arrival(take_pooled(queue))
+    else:
+        present = extract(queue, lambda item: True)
+    merged = list(_merged(present, items))
+    queue.extendleft(reversed(merged))
 
 
 def _merged(present: list[Any], items: list[Any]) -> Iterator[Any]:
-    at = 0
+    """Yield `present`, with each of `items` ahead of the pooled items that arrived after it."""
+    incoming = deque(items)
     for item in present:
         if is_pooled(item):
-            while at < len(items) and _arrival(items[at]) < _arrival(item):
-                yield items[at]
-                at += 1
+            while incoming and _arrival(incoming[0]) < _arrival(item):
+                yield incoming.popleft()
         elif is_marker(item) and isinstance(item[0], Drained):
-            yield from items[at:]
-            at = len(items)
+            # The worker stops at this marker, so it would never handle an item behind it.
+            yield from incoming
+            incoming.clear()
         yield item
-    yield from items[at:]
+    yield from incoming
 
 
 class Host(Protocol):
@@ -147,18 +170,20 @@ class Host(Protocol):
 
 
 class NodePoolCell(PoolCell):
-    """See the module. A subclass finds the hosts, and calls `note_hosts` and `take_back`."""
+    """A pool with `PerNode`. A subclass finds the hosts, and calls `note_hosts` and `take_back`."""
 
     def __init__(self, *args: Any) -> None:
         super().__init__(*args)
         self._flags = ELSEWHERE
         self._arrivals = itertools.count()
-        self._places: dict[Cell, tuple[Host, int]] = {}  # of all workers, until they have ended
-        self._staffed: dict[Host, None] = {}  # the hosts that have got their workers
-        self._ending: dict[Cell, Worker] = {}
-        self._routed: tuple[Worker, ...] = ()  # the workers when the backlog was last shared
+        # The host of each worker that has not ended, and the worker's number on that host.
+        self._places: dict[Cell, tuple[Host, int]] = {}
+        self._staffed: dict[Host, None] = {}  # The hosts that have been given their workers.
+        self._ending: dict[Cell, Worker] = {}  # The workers that have started to stop.
+        self._routed: tuple[Worker, ...] = ()  # The workers when the backlog was last shared.
         self._is_update_due = False
-        self._is_drained = False  # only the workers' own messages are left
+        # Whether a draining pool's messages are all handled, and the workers were told to drain.
+        self._is_drained = False
 
     # --- for the subclass to define ---
 
@@ -167,7 +192,7 @@ class NodePoolCell(PoolCell):
         raise NotImplementedError
 
     def _worker_kind(self, host: Any) -> Callable[..., Cell]:
-        """Return what makes the cell of a worker that is tied to a host."""
+        """Return the factory for the cell of a worker that is tied to `host`."""
         raise NotImplementedError
 
     # --- the cell of the pool itself, whose handler gets no message ---
@@ -184,7 +209,9 @@ class NodePoolCell(PoolCell):
 
     def _reschedule(self) -> None:
         flags = self._flags
-        if not flags & BUSY and (flags & CONTROL or (flags & SIGNALS and not flags & CLOSED)):
+        if flags & BUSY:
+            return
+        if flags & CONTROL or (flags & SIGNALS and not flags & CLOSED):
             self._schedule()
 
     @property
@@ -194,7 +221,9 @@ class NodePoolCell(PoolCell):
 
     def _status(self) -> tuple[int, str]:
         depth = self.depth + sum(cell.depth for cell in tuple(self._places))
-        return depth, f"running {self.size} workers" if self.size else "waiting for a host"
+        if not self.size:
+            return depth, "waiting for a host"
+        return depth, f"running {self.size} workers"
 
     # --- messages ---
 
@@ -215,14 +244,18 @@ class NodePoolCell(PoolCell):
             elif self._routing == "broadcast":
                 _broadcast(workers, self._pooled(envelope))
             else:
-                self._pick(workers, envelope[0])[0].cell._post(self._pooled(envelope))
+                message = envelope[0]
+                (worker,) = self._pick(workers, message)
+                worker.cell._post(self._pooled(envelope))
 
     def _pooled(self, envelope: Envelope) -> Any:
+        """Return the pooled item for a message: its envelope, trace and arrival number."""
         trace = None if self.system._tracer is None else current_trace.get()
         sampled = trace if trace is not None and trace.sampled else None
-        return envelope + (sampled, next(self._arrivals))  # noqa: RUF005  # for speed
+        return envelope + (sampled, next(self._arrivals))  # noqa: RUF005  # This is faster.
 
     def _give_up(self, item: Any, recipient: Cell, reason: str, error: BaseException) -> None:
+        """Fail an ask with `error`, or make a tell a dead letter for `reason`."""
         message, sender, reply = opened(item)
         if reply is not None:
             reject_anywhere(self.system, reply, error)
@@ -234,7 +267,7 @@ class NodePoolCell(PoolCell):
             await self.system._across(self, self.send, message, sender)
             return
         envelope = (message, sender, None)
-        while True:  # once more if the workers have changed during the wait for space
+        while True:  # Choose again if the workers change during the wait for space.
             if self._draining or self._reason is not None:
                 raise self._nobody_left()
             with self._lock:
@@ -260,8 +293,10 @@ class NodePoolCell(PoolCell):
     async def _enter(
         self, cell: Cell, envelope: Envelope, workers: tuple[Worker, ...] | None
     ) -> bool:
-        """Put a message into a mailbox when that has space. Returns False if its actor has ended
-        first, or if `workers`, among which it was chosen, are no longer those of the pool.
+        """Put a message into the mailbox of `cell` as soon as there is space.
+
+        Return False if the actor ends first, or if `workers`, among which `cell` was chosen, are no
+        longer the pool's workers.
         """
         if not cell.has_backpressure:
             if cell.has_stopped:
@@ -269,15 +304,18 @@ class NodePoolCell(PoolCell):
             Cell._post(cell, self._pooled(envelope))
             return True
         while True:
-            await wait_for_space(cell, envelope[1])
+            _, sender, _ = envelope
+            await wait_for_space(cell, sender)
             queue = cell._queue
             if queue is None or not cell.is_alive:
-                await transitions.until_gone(cell)  # by key, it would be chosen again until then
+                # Until the worker is gone, "consistent-hash" would only choose it again.
+                await transitions.until_gone(cell)
                 return False
             if workers is not None and (self._workers is not workers or self._draining):
-                admit_senders(cell)  # the slot goes to the next sender
+                admit_senders(cell)  # The free slot goes to the next sender.
                 return False
-            if queue.append(self._pooled(envelope)) is None:  # else a thread has taken the slot
+            # The append fails if another thread has taken the slot.
+            if queue.append(self._pooled(envelope)) is None:
                 cell._schedule()
                 return True
 
@@ -285,14 +323,16 @@ class NodePoolCell(PoolCell):
 
     def _update_routing(self) -> None:
         members = tuple(self._members.values())
-        workers = tuple(each for each in members if each.cell not in self._unable) or members
+        able = tuple(worker for worker in members if worker.cell not in self._unable)
+        workers = able or members
         if self._routing == "consistent-hash":
             workers = (*self._ending.values(), *workers)
         with self._lock:
             if workers != self._workers:
                 self._workers = workers
             if self._is_shared:
-                self.note_hosts()  # once for all workers of a host
+                # Share the backlog later, and so only once for all workers of a host.
+                self.note_hosts()
             if not self._is_shared or not self._routed:
                 self._share_backlog()
         self._end_futile_waits()
@@ -303,11 +343,14 @@ class NodePoolCell(PoolCell):
         return self._routing not in ("consistent-hash", "broadcast")
 
     def _share_backlog(self) -> None:
-        """Give the workers the messages that have none, and level the backlog if that applies."""
+        """Give each message without a worker to one, and even out the mailboxes if allowed."""
         with self._lock:
             workers = self._workers
-            has_changed, self._routed = workers is not self._routed, workers
-            if not workers or self._reason is not None or not (has_changed or self._queue):
+            has_changed = workers is not self._routed
+            self._routed = workers
+            if not workers or self._reason is not None:
+                return
+            if not has_changed and not self._queue:
                 return
             items = self._take_unserved(workers)
             if self._is_shared:
@@ -324,16 +367,19 @@ class NodePoolCell(PoolCell):
     def _take_unserved(self, workers: tuple[Worker, ...]) -> list[Any]:
         """Take the messages that have no worker, or one that is no longer among `workers`."""
         items = take_pooled(_queue_of(self))
-        takers = {worker.cell for worker in workers}
-        for cell in () if self._routing == "broadcast" else (*self._ending, *self._unable):
-            if cell not in takers:
-                items += take_pooled(_queue_of(cell))
+        if self._routing != "broadcast":
+            takers = {worker.cell for worker in workers}
+            for cell in (*self._ending, *self._unable):
+                if cell not in takers:
+                    items += take_pooled(_queue_of(cell))
         return by_arrival(items)
 
     def _share_by_key(self, workers: tuple[Worker, ...], items: list[Any]) -> None:
         shares: dict[Cell, list[Any]] = {}
         for item in items:
-            shares.setdefault(self._pick(workers, item[0])[0].cell, []).append(item)
+            message = item[0]
+            (worker,) = self._pick(workers, message)
+            shares.setdefault(worker.cell, []).append(item)
         for cell, share in shares.items():
             merge(_queue_of(cell), share)
 
@@ -363,11 +409,14 @@ class NodePoolCell(PoolCell):
         self._is_update_due = False
         if self._reason is not None or self._is_drained:
             return
-        # Without members, a host whose workers have stopped is better than none.
-        self._staffed = {host: None for host in self._staffed if self._members and not host.is_gone}
+        if self._members:
+            self._staffed = {host: None for host in self._staffed if not host.is_gone}
+        else:
+            # The pool has no worker left, so even hosts whose workers have stopped get new ones.
+            self._staffed = {}
         try:
             self._staff([host for host in self._eligible_hosts() if host not in self._staffed])
-        except Exception as error:  # noqa: BLE001  # of `spawn`, which has no caller here
+        except Exception as error:  # noqa: BLE001  # `spawn` has no caller here to raise it to.
             self._publish_failure(ActorFailed(self, error, None, Directive.RESUME))
         self._share_backlog()
 
@@ -379,25 +428,31 @@ class NodePoolCell(PoolCell):
         return size.count
 
     def _surplus(self) -> list[Cell]:
-        return [cell for cell in self._members if self._places[cell][1] >= self._size]
+        surplus = []
+        for cell in self._members:
+            _, number = self._places[cell]
+            if number >= self._size:
+                surplus.append(cell)
+        return surplus
 
     def _fill(self, *, is_deferred: bool = False) -> None:
         hosts = dict.fromkeys((*self._staffed, *self._eligible_hosts()))
         self._staff([host for host in hosts if not host.is_gone])
 
     def _staff(self, hosts: list[Host]) -> None:
-        """Give each host the workers that it lacks. A key goes by the node and the number there."""
+        """Give each host the workers that it lacks."""
         if not hosts:
             return
         present = {self._places[cell]: cell for cell in (*self._removed, *self._members)}
-        names = (name for n in itertools.count(1) if self._child(name := f"worker-{n}") is None)
+        all_names = (f"worker-{number}" for number in itertools.count(1))
+        free_names = (name for name in all_names if self._child(name) is None)
         try:
             for host in hosts:
                 self._staffed[host] = None
                 for number in range(self._size):
                     cell = present.get((host, number))
                     if cell is None:
-                        self._add_worker(host, number, next(names))
+                        self._add_worker(host, number, next(free_names))
                     elif cell in self._removed:
                         self._admit(self._removed[cell])
         finally:
@@ -406,6 +461,7 @@ class NodePoolCell(PoolCell):
     def _add_worker(self, host: Host, number: int, name: str) -> None:
         cell = self._spawn_worker(replace(self._options, name=name, cell=self._worker_kind(host)))
         self._places[cell] = (host, number)
+        # "consistent-hash" assigns keys by this name, so they follow the node and the number there.
         self._members[cell] = Worker(cell, f"{host.node}/{number}")
 
     def _child_stops(self, child: Cell) -> None:
@@ -415,7 +471,8 @@ class NodePoolCell(PoolCell):
         super()._child_stops(child)
 
     def _last_worker_stops(self, child: Cell) -> None:
-        if self._is_drained or not self._places[child][0].is_gone:
+        host, _ = self._places[child]
+        if self._is_drained or not host.is_gone:
             super()._last_worker_stops(child)
 
     # --- draining ---
@@ -430,13 +487,16 @@ class NodePoolCell(PoolCell):
             self.system._on_loop(self._drain_when_handled)
 
     def _drain_when_handled(self) -> None:
-        """Drain the workers once the pool's messages are handled. Until then, any worker may be
-        needed for those of another, and hosts may join. One that cannot start is not waited for.
+        """Drain the workers once the pool's messages are handled.
+
+        Until then, any worker may have to take over another's messages, and hosts may join. The
+        pool does not wait for a worker that cannot start.
         """
         system = self.system
         if self._reason is not None:
             return
-        if self._queue or any(_has_pooled(c) for c in self._places if c not in self._unable):
+        able_cells = (cell for cell in self._places if cell not in self._unable)
+        if self._queue or any(map(_has_pooled, able_cells)):
             context = system._context.copy()
             system.loop.call_later(IDLE_CHECK_S, self._drain_when_handled, context=context)
         elif self._members or self._removed:
@@ -452,8 +512,11 @@ def _queue_of(cell: Cell) -> Queue:
 
 
 def _has_pooled(cell: Cell) -> bool:
+    """Return whether a worker has any of the pool's messages, in flight or in its mailbox."""
     assert isinstance(cell, ForwardingCell)
-    return any(map(is_pooled, cell.in_flight)) or any(map(is_pooled, in_any_order(_queue_of(cell))))
+    if any(map(is_pooled, cell.in_flight)):
+        return True
+    return any(map(is_pooled, in_any_order(_queue_of(cell))))
 
 
 def _broadcast(workers: tuple[Worker, ...], item: Any) -> None:
@@ -464,20 +527,20 @@ def _broadcast(workers: tuple[Worker, ...], item: Any) -> None:
             worker.cell._post(item)
         return
     parts = [AskFuture() for _ in workers]
-    whole = gathered(parts)
+    combined = gathered(parts)
     system = workers[0].cell.system
-    whole.add_done_callback(partial(system._on_loop, _pass_outcome, reply))
+    combined.add_done_callback(partial(system._on_loop, _pass_outcome, reply))
     for worker, part in zip(workers, parts, strict=True):
         copy: Any = (message, sender, part, *rest)
         worker.cell._post(copy)
-    system._on_loop(reply.add_done_callback, lambda _: whole.cancel())
+    system._on_loop(reply.add_done_callback, lambda _: combined.cancel())
 
 
-def _pass_outcome(reply: Any, whole: Future[Any]) -> None:
-    if whole.cancelled() or reply.done():
+def _pass_outcome(reply: Any, combined: Future[Any]) -> None:
+    if combined.cancelled() or reply.done():
         return
-    error = whole.exception()
+    error = combined.exception()
     if error is None:
-        reply.set_result(whole.result())
+        reply.set_result(combined.result())
     else:
         reply.set_exception(error)

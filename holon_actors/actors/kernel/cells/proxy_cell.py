@@ -2,7 +2,7 @@
 
 A `ProxyCell` has the mailbox, the supervision and the time limits. Its instance is a proxy, which
 passes on one message at a time and waits. A `HostedCell` runs the real instance at the other end.
-A dispatcher derives from both, and adds the connection between them.
+`process.cell` and `process_child.system` derive from the two, and add the connection between them.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from holon_actors.actors.kernel.supervision import Strategy
 
 @lru_cache(maxsize=2048)
 def proxy_named(proxy: type, name: str) -> type:
-    """Return a class of proxies that has the name of the actor's class, as metrics go by that."""
+    """Return a subclass of `proxy` named like the actor's class, which metrics use as a label."""
     return type(name, (proxy,), {"__module__": proxy.__module__})
 
 
@@ -37,13 +37,17 @@ class ProxyCell(Cell):
         """Put the message that is being handled back at the head of the mailbox."""
         with self._dispatcher.lock:
             queue = spill(self)
-        queue.extendleft((self._current if is_own_message(self._current) else envelope,))
-        if envelope[2] is not None:
-            self._replied = True  # the end of this handler must not reply
+        # The message of a timer or pipe keeps its source, so that a restart still drops it.
+        item = self._current if is_own_message(self._current) else envelope
+        queue.extendleft((item,))
+        reply = envelope[2]
+        if reply is not None:
+            self._replied = True  # The proxy's handler must not reply when it returns.
 
     def put_aside(self) -> None:
         """Stash the message that is being handled, until `_unstash`."""
-        stash, capacity = self._uncommon().stash, self.capacity
+        stash = self._uncommon().stash
+        capacity = self.capacity
         if capacity is not None and len(stash) >= capacity:
             refuse(self, self._current)
         else:
@@ -58,7 +62,7 @@ class ProxyCell(Cell):
             self._reschedule()
 
     def lose_instance(self) -> None:
-        """Note that the real instance is gone, so that none is left that could be resumed."""
+        """Note that the real instance is gone, so that the supervisor cannot resume it."""
         self._actor = None
 
     def is_cancelled_to_end(self) -> bool:
@@ -76,12 +80,14 @@ class HostedCell(Cell):
     __slots__ = ()
 
     def build(self, uid: int, upstream: Strategy) -> None:
-        """Become the only child of the parent, and make the instance. `upstream` passes its
-        failures on. Raises what the constructor raises.
+        """Become the only child of the parent cell, and construct the instance.
+
+        `upstream` is the strategy that passes failures on to the `ProxyCell`. Raises what the
+        constructor raises.
         """
         assert self._parent is not None
         self.renumber(uid)
-        self._attended = True  # `_after_messages` is called after each turn
+        self._attended = True  # `_after_messages` must run after each turn.
         self._parent._policy = upstream
         self._parent._children = {self.name: self}
         self.system._live += 1
@@ -101,13 +107,14 @@ class HostedCell(Cell):
         return bool(self._queue or self._first is not None or self._flags & SIGNALS)
 
     def drop_unread(self, envelope: Envelope | None) -> None:
-        """Drop the unread message, which is a signal if it is not in the mailbox."""
+        """Drop the one message that has not been started, from the mailbox or from the signals."""
         self._first = None
         while self._queue:
             self._queue.popleft()
         rare = self._uncommon()
         if rare.signals and envelope is not None:
-            rare.signals = deque(other for other in rare.signals if other[0] is not envelope[0])
+            dropped = envelope[0]
+            rare.signals = deque(queued for queued in rare.signals if queued[0] is not dropped)
             if not rare.signals:
                 self._flags &= ~SIGNALS
 
@@ -127,4 +134,4 @@ class HostedCell(Cell):
         return not all(pipe.done() for pipe in self._uncommon().pipes)
 
     def _shutdown_of_class(self) -> float | None:
-        return math.inf  # the `ProxyCell` has the time limit
+        return math.inf  # The `ProxyCell` enforces the time limit.

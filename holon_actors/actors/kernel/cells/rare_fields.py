@@ -1,8 +1,9 @@
 """State that few actors need at any time, kept outside of the cell to make an idle actor small.
 
-`Rare` has the messages and the work of an actor, and three records that one module each writes:
-`LifecycleRecord` (`transitions`), `OrderRecord` (`ordering`) and `LimitRecord` (`shutdown_limit`).
-Other modules of the kernel may read them.
+A cell creates its `Rare` record when it first needs a stash, a timer, a watcher or the like. `Rare`
+also holds three records that each belong to one module of `lifecycle/`: `LifecycleRecord` to
+`transitions`, `OrderRecord` to `ordering`, and `LimitRecord` to `shutdown_limit`. Only that module
+writes the record. Other modules of the kernel may read it.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
 
 START_TIMEOUT_S = 10.0
 
-# The number of marks of arrival that are kept. If there are more, every other one is removed.
+# The most entries in `Rare.marks`. Beyond that, every other entry is removed.
 _MARKS = 64
 
 
@@ -38,8 +39,8 @@ class Phase(enum.Enum):
     """How far a restart has come with the old instance."""
 
     ACTIVE = "active"
-    RETIRING = "retiring"  # its handler, its `restarting` hook or its children are awaited
-    RETIRED = "retired"  # there is no instance, and the next one waits for its turn
+    RETIRING = "retiring"  # The cell waits for the handler, the `restarting` hook or the children.
+    RETIRED = "retired"  # There is no instance, and the next one waits for its turn.
 
 
 @dataclass(slots=True, eq=False, repr=False)
@@ -49,31 +50,33 @@ class LifecycleRecord:
     # The steps that are due, in order, when CONTROL is set. A stop replaces them.
     steps: tuple[Callable[[], None], ...] = ()
     phase: Phase = Phase.ACTIVE
-    is_new: bool = False  # it has not had an instance yet
-    generation: int = 0  # the number of instances that were replaced
-    cause: tuple[BaseException, Any] | None = None  # the error, and the failed message
-    error: BaseException | None = None  # the failure that ended the actor
+    is_new: bool = False  # The actor has never had an instance.
+    generation: int = 0  # The number of instances that were replaced.
+    # The error and the failed message that the hooks of the next restart get.
+    cause: tuple[BaseException, Any] | None = None
+    error: BaseException | None = None  # The failure that ended the actor.
     restarts: int = 0
-    past: tuple[float, ...] = ()  # times of this actor's restarts, within the window
-    # Times of the children's restarts, for strategies that count the group.
+    past: tuple[float, ...] = ()  # The times of this actor's restarts within the strategy's window.
+    # The times of the children's restarts, for strategies that count them together.
     group_past: tuple[float, ...] = ()
-    own_strategy: Strategy | None = None  # applies instead of the parent's
-    temporary: bool = False  # never restarted, whatever the strategy decides
-    escalated: bool = False  # failed, and its parent fails for it
+    own_strategy: Strategy | None = None  # If set, it applies instead of the parent's strategy.
+    temporary: bool = False  # The actor is never restarted, whatever the strategy decides.
+    escalated: bool = False  # The actor has failed, and has passed the failure on to its parent.
     escalated_children: tuple[Cell, ...] = ()
-    stops_children: bool = False  # its step waits until they have stopped
-    ended: tuple[asyncio.Future[None], ...] = ()  # resolved when this actor has ended
+    stops_children: bool = False  # The actor is waiting for its children to stop.
+    ended: tuple[asyncio.Future[None], ...] = ()  # These are resolved when the actor has ended.
 
 
 @dataclass(slots=True, eq=False, repr=False)
 class OrderRecord:
     """The place of an actor in the ordered starts and restarts of its siblings."""
 
-    restart: OrderedRestart | None = None  # until the new instance is to start
-    is_start_overdue: bool = False  # later siblings no longer wait until it is ready
-    position: float = math.inf  # among the children of a `Supervisor`
-    start_timeout_s: float = START_TIMEOUT_S  # for each of its children
-    observers: tuple[asyncio.Future[None], ...] = ()  # resolved at its next change
+    restart: OrderedRestart | None = None  # The restart that is going to start the next instance.
+    is_start_overdue: bool = False  # Later siblings no longer wait until this actor is ready.
+    position: float = math.inf  # The actor's index in the list of its `Supervisor`.
+    start_timeout_s: float = START_TIMEOUT_S  # How long each child may delay the next one.
+    # These are resolved when the actor's state or readiness next changes.
+    observers: tuple[asyncio.Future[None], ...] = ()
 
     def notify_observers(self) -> None:
         """Wake the ordered restarts that wait for this actor."""
@@ -87,35 +90,34 @@ class OrderRecord:
 class LimitRecord:
     """The time limit of a stop or a restart."""
 
-    shutdown_s: float | None = None  # of its `Child`
+    shutdown_s: float | None = None  # The `shutdown` that the actor's `Child` specifies.
     shutdown_timer: asyncio.TimerHandle | None = None
-    is_lifted: bool = False  # only `ref.stop()` waits for the actor, so the timer only warns
+    is_lifted: bool = False  # Only `ref.stop()` waits for the actor, so the timer merely warns.
     is_overdue: bool = False
-    cancelled: object = None  # the task that was cancelled so that it can stop or restart
-    has_abandoned_code: bool = False  # a handler or hook of this instance may still be running
+    cancelled: object = None  # The task that was cancelled so that the actor can stop or restart.
+    has_abandoned_code: bool = False  # A handler or hook of this instance may still be running.
 
 
 @dataclass(slots=True, eq=False, repr=False)
 class Rare:
     """The rarely needed state of a cell. Dictionaries with None as values are ordered sets."""
 
-    # Messages
-    # The handlers before each `become`, the latest last.
+    # The handler that was in place before each `become`, the latest last.
     behaviours: list[Callable[[Any, Any], Any] | None] = field(default_factory=list)
     stash: list[Envelope] = field(default_factory=list)
     signals: deque[Envelope] | None = None
-    # Waiting in `send`, first come first served.
+    # A future for each caller that waits in `send` for space, in the order in which they came.
     senders: list[asyncio.Future[None]] = field(default_factory=list)
     deferred: dict[DeferredReply, None] = field(default_factory=dict)
-    # The number of the newest message at a time, and the time, see `arrival`.
+    # Each mark is the number of the newest message, and the time of that count. See `arrival`.
     marks: list[tuple[int, float]] = field(default_factory=list)
-    # Timers and outside work, cancelled when the instance ends
+    # Timers and pipes are cancelled when the instance ends.
     timers: dict[Cancellable, None] = field(default_factory=dict)
     pipes: dict[asyncio.Task[Any], None] = field(default_factory=dict)
     receive_timeout: ReceiveTimer | None = None
-    # Those of which the actor is the owner or the listener. True: they end with the instance.
+    # The event subscriptions that end with the actor. Those marked True end at a restart too.
     subscriptions: dict[Subscription, bool] | None = None
-    # Actors that are notified of this actor's end, and actors whose end it is notified of
+    # `watchers` are told when this actor ends. This actor is told when one in `watching` ends.
     watchers: dict[Cell, None] = field(default_factory=dict)
     watching: dict[Any, None] = field(default_factory=dict)
     groups: dict[str, None] = field(default_factory=dict)
@@ -139,12 +141,14 @@ class Rare:
         """Return the time of the first mark that covers message `number`, or None. The message
         arrived by that time, and after the mark before.
         """
-        return next((came for latest, came in self.marks if latest >= number), None)
+        return next((marked_at for latest, marked_at in self.marks if latest >= number), None)
 
     def expects(self, signal: Signal) -> bool:
-        """Return whether a signal is still wanted. A `Terminated` is not, if the actor no longer
-        watches its sender.
+        """Return whether a signal is still wanted.
+
+        A `Terminated` is wanted only while the actor watches its subject, and ends that watch.
         """
         if not isinstance(signal, Terminated):
             return True
+        # All values are None, so any other default tells that the key was missing.
         return self.watching.pop(signal.ref, self) is None

@@ -1,10 +1,15 @@
-"""Actors on threads, for handlers that block.
+"""Runs an actor's code in a thread of its own, for handlers that block.
 
-The thread and its inbox are those of a Pykka `ThreadingActor`, which is removed from Pykka's
-registry at once, as programs may stop all actors there. Mailbox, lifecycle and all decisions
-stay with the cell on the event loop. The cell sends work to the thread: a batch of messages, or a
-hook. The thread takes each message from the cell's mailbox when it is ready for it, so that
-messages it has not started are still unread when the actor is stopped.
+The mailbox, the lifecycle and all decisions stay with the cell on the event loop. The cell sends
+*work* to the thread: a batch of messages, a hook or the constructor. It is BUSY until the thread
+reports back. The thread takes each message from the cell's mailbox only when it is ready for it,
+so messages that it has not started are still unread if the actor is stopped.
+
+A thread cannot be cancelled. After a kill or a time limit the cell *abandons* it instead: the cell
+ignores the thread's result, and continues with a new thread.
+
+The thread is that of a Pykka `ThreadingActor`. It is removed from Pykka's registry at once, because
+a program that uses Pykka itself may stop all actors there.
 """
 
 from __future__ import annotations
@@ -63,11 +68,10 @@ class Threads:
     __slots__ = ("_alive", "_changed", "_ending", "blocked_asks")
 
     def __init__(self) -> None:
-        self._ending: deque[threading.Thread] = deque(
-            maxlen=64
-        )  # only the latest can still be running
-        self._alive: dict[threading.Thread, str] = {}
-        self._changed: Callable[[], object] | None = None
+        # The threads that have run their last callback. Only the latest can still be running.
+        self._ending: deque[threading.Thread] = deque(maxlen=64)
+        self._alive: dict[threading.Thread, str] = {}  # The path of each thread's actor.
+        self._changed: Callable[[], object] | None = None  # Wakes `wait_ended`.
         # For each actor that waits in `ask_blocking`: the actor that it has asked, and the ask.
         self.blocked_asks: dict[Cell, tuple[Cell, BlockedAsk]] = {}
 
@@ -75,7 +79,7 @@ class Threads:
         """Start a thread for the actor at `path`."""
         try:
             return _Worker.start(path, self)
-        finally:  # Pykka also registers an actor whose thread cannot start
+        finally:  # Pykka registers an actor even if its thread cannot start.
             for ref in pykka.ActorRegistry.get_by_class(_Worker):
                 pykka.ActorRegistry.unregister(ref)
 
@@ -98,9 +102,9 @@ class Threads:
                 await ended.wait()
                 ended.clear()
         finally:
-            self._changed = None  # the loop may close before an abandoned thread ends
+            self._changed = None  # The loop may close before an abandoned thread ends.
         for thread in self._ending:
-            thread.join()  # does not block, as the thread has run its last callback
+            thread.join()  # This returns at once, as the thread has run its last callback.
 
     def alive(self) -> list[str]:
         """Return the paths of the actors whose threads are still running."""
@@ -108,8 +112,7 @@ class Threads:
 
 
 class _ThreadWork:
-    """Work in a thread, with the method of a task that the cell calls. A thread cannot be
-    cancelled, only abandoned.
+    """Work that runs in the thread. It stands in for the cell's task, and `cancel` abandons it.
 
     The thread holds the lock while it checks `abandoned` and takes a message. A message that was
     taken is handled. The others stay unread.
@@ -120,7 +123,7 @@ class _ThreadWork:
     def __init__(self, abandon: Callable[[], None]) -> None:
         self._abandon = abandon
         self.abandoned = False
-        self.last = False  # the actor is to end after the current message
+        self.last = False  # Whether the actor must end after the current message.
         self.lock = threading.Lock()
 
     def cancel(self) -> None:
@@ -133,8 +136,10 @@ def _close_coroutine(outcome: tuple[Any, Any] | None) -> None:
     """Close a coroutine returned by an abandoned handler, to avoid Python's warning about
     coroutines that were never awaited.
     """
-    if outcome is not None and isinstance(outcome[1], Coroutine):
-        outcome[1].close()
+    if outcome is not None:
+        _, result = outcome
+        if isinstance(result, Coroutine):
+            result.close()
 
 
 def _close_result(done: Future[Any]) -> None:
@@ -163,7 +168,7 @@ class ThreadCell(Cell):
         self._end_batch()
 
     def _end_batch(self) -> None:
-        """Have the thread take no further message, also before the event loop ends the actor."""
+        """Keep the thread from taking another message, even before the event loop has acted."""
         work = self._task
         if isinstance(work, _ThreadWork):
             work.last = True
@@ -220,7 +225,8 @@ class ThreadCell(Cell):
         """End the wait for the thread after a kill or a time limit. It may continue to run."""
         item, self._current = self._current, None
         if item is not None:
-            reject(opened(item)[2], self._interruption())
+            reply = opened(item)[2]
+            reject(reply, self._interruption())
         self._task = None
         self._flags &= ~BUSY
         self._replied = False
@@ -245,7 +251,7 @@ class ThreadCell(Cell):
     def _construct(self) -> None:
         self._construction = construction = Construction()
         self._become(State.STARTING)
-        context = copy_context()  # that of the caller of `spawn`, as on the event loop
+        context = copy_context()  # As on the event loop, the constructor sees its caller's context.
 
         def build(running: _ThreadWork) -> None:
             context.run(construction.run, partial(hooks.build, self))
@@ -257,7 +263,7 @@ class ThreadCell(Cell):
     def _constructed(self, construction: Construction, _: object = None) -> None:
         """Start the actor, or deal with the exception of its constructor."""
         if construction.settled:
-            return  # by a `spawn` that has waited on the event loop
+            return  # `spawn` was waiting on the event loop, and has called this already.
         self._task = None
         self._flags &= ~BUSY
         if construction.error is None:
@@ -272,7 +278,8 @@ class ThreadCell(Cell):
         self._reschedule()
 
     def _wait_constructed(self) -> None:
-        construction = self._construction  # stays until the end: a kill ends the wait
+        # The field stays set during the wait, so that a kill can find it and end the wait.
+        construction = self._construction
         assert construction is not None
         if not self._dispatcher.on_loop:
             construction.wait()
@@ -297,8 +304,8 @@ class ThreadCell(Cell):
         """Handle messages until a flag blocks, the batch is full, or a message needs the event
         loop.
 
-        Returns that last message with its handler's exception or awaitable, a marker with None, or
-        None.
+        Return None, or the item that needs the event loop together with its result. That result is
+        the handler's exception or awaitable, or None if the item is a marker.
         """
         queue = self._queue
         for _ in range(BATCH):
@@ -324,13 +331,14 @@ class ThreadCell(Cell):
         return None
 
     def _handle(self, item: Any, running: _ThreadWork) -> tuple[Any, Any] | None:
+        """Call the handler. Return the envelope with an exception or awaitable, or else None."""
         self._started_at = self.system.clock()
         message, sender, reply = envelope = opened(item)
         try:
             result = self.handler()(message, sender)
             if result is not None and hasattr(result, "__await__"):
                 return envelope, result
-        except Exception as error:  # noqa: BLE001  # for the asker and the supervisor
+        except Exception as error:  # noqa: BLE001  # The asker and the supervisor get it.
             return envelope, error
         except BaseException as error:  # noqa: BLE001
             # Pykka would end all threads for this exception, and asyncio the loop. Here it ends one
@@ -339,8 +347,8 @@ class ThreadCell(Cell):
         if reply is not None and not running.abandoned:
             replied, self._replied = self._replied, False
             if not replied:
-                # Not `reply`: when it ran on the loop, `_replied` would already belong to a later
-                # message.
+                # `handling.reply` cannot be used: by the time it ran on the loop, `_replied` would
+                # belong to a later message.
                 self.system._on_loop(self._answer, message, reply, result)
         return None
 
@@ -371,7 +379,7 @@ class ThreadCell(Cell):
 
     async def _call_hook(self, hook: Callable[..., Any], *args: Any) -> None:
         done: Future[Any] = Future()
-        of_task = self._context
+        task_context = self._context
         context = self._next_context()
 
         def call() -> None:
@@ -379,7 +387,7 @@ class ThreadCell(Cell):
                 return
             try:
                 done.set_result(context.run(call_as, self, hook, *args))
-            except BaseException as error:  # noqa: BLE001  # raised again where the hook is awaited
+            except BaseException as error:  # noqa: BLE001  # The `await` below raises it again.
                 done.set_exception(for_future(error))
 
         self._worker.tell(call)
@@ -388,11 +396,11 @@ class ThreadCell(Cell):
         except asyncio.CancelledError:
             if not done.done():
                 mark_abandoned(self)
-                self._replace_thread()  # the hook blocks the old one
+                self._replace_thread()  # The hook still blocks the old thread.
             done.add_done_callback(_close_result)
             raise
         if hasattr(result, "__await__"):
-            self._context = of_task  # in which the hook continues
+            self._context = task_context  # An async hook continues in this task.
             await result
 
     def _release_dispatcher(self) -> None:

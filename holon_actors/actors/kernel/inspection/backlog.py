@@ -1,9 +1,9 @@
-"""The state of an actor for snapshots and error messages: unread messages, their age, the current
-message.
+"""Reads what an actor is doing, and what waits in its mailbox, for snapshots and error messages.
 
-Nothing is recorded per message. If messages are left after a turn, the number of the newest one and
-the time are recorded as a mark. The time at which a message arrived is taken from these marks, and
-is exact to within one turn of the event loop.
+Tools show the age of the oldest unread message, but a timestamp on each message would slow down
+every `tell`. Instead, messages are numbered by their position. If a turn leaves messages unread,
+the cell records a *mark*: the number of the newest message, and the time. A message's arrival time
+is that of the first mark that covers it, which is exact to within one turn of the event loop.
 """
 
 from __future__ import annotations
@@ -52,8 +52,8 @@ def oldest_arrival(cell: Cell) -> float | None:
         return None if cell._first is None else cell._dispatcher.now
     reordering = _reordering(cell)
     number = _taken(cell) + 1 if reordering is None else reordering.first_arrival()
-    came = None if cell._rare is None else cell._rare.arrival(number)
-    return cell._dispatcher.now if came is None else came
+    arrived_at = None if cell._rare is None else cell._rare.arrival(number)
+    return cell._dispatcher.now if arrived_at is None else arrived_at
 
 
 def _taken(cell: Cell) -> int:
@@ -93,15 +93,21 @@ def unread_items(cell: Cell) -> tuple[Any, ...]:
     """Return the unread items: the signals that are due, then the messages."""
     rare = cell._rare
     signals = () if rare is None or rare.signals is None else tuple(rare.signals)
-    first = () if cell._first is None else (cell._first,)
-    # A tuple of a deque is made in one step, so that no other thread can change it meanwhile.
-    return (*signals, *first, *(() if cell._queue is None else tuple(cell._queue)))
+    first_message = () if cell._first is None else (cell._first,)
+    # `tuple` copies a deque in one step, so no other thread can change it meanwhile.
+    queued = () if cell._queue is None else tuple(cell._queue)
+    return (*signals, *first_message, *queued)
 
 
 def is_deferred(cell: Cell, answer: object = None) -> bool:
-    """Return whether the actor has deferred its reply to the ask of `answer`, or else to any."""
-    deferred = () if cell._rare is None else cell._rare.deferred
-    return any(answer is None or reply._envelope[2] is answer for reply in deferred)
+    """Return whether the actor owes a deferred reply: to the future `answer`, or to any ask."""
+    if cell._rare is None:
+        return False
+    for reply in cell._rare.deferred:
+        future = reply._envelope[2]
+        if answer is None or future is answer:
+            return True
+    return False
 
 
 class Holdings(NamedTuple):
@@ -118,7 +124,7 @@ class Holdings(NamedTuple):
 
 
 def holdings(cell: Cell) -> Holdings:
-    """Return the present `Holdings` of an actor."""
+    """Return the current settings of an actor, and its stash, timers, watches and groups."""
     rare = cell._rare or Rare()
     return Holdings(
         mailbox=cell._mailbox,
@@ -142,5 +148,5 @@ def walk(root: Cell, levels: int | None = None) -> Iterator[Cell]:
         cell, level = pending.pop()
         yield cell
         if cell.child_cells and (levels is None or level < levels):
-            below = cell._ordered_children()
-            pending.extend((child, level + 1) for child in reversed(below))
+            children = cell._ordered_children()
+            pending.extend((child, level + 1) for child in reversed(children))

@@ -1,8 +1,8 @@
-"""Holds an actor, and lets it handle one message at a time, for `/system/admin`.
+"""Pauses an actor and steps it through its messages, for clients of `/system/admin`.
 
-A held actor keeps its mailbox and its place in the tree. It can be stopped and restarted, and stays
-held after a restart. Messages to a pool go to its workers, so those are held with it. All
-functions run on the event loop's thread.
+A *held* actor has the flag HELD, so it starts no message. It keeps its mailbox and its place in the
+tree. It can be stopped and restarted, and stays held after a restart. Messages to a pool go to its
+workers, so holding a pool holds them too. All functions run on the event loop's thread.
 """
 
 from __future__ import annotations
@@ -24,16 +24,16 @@ def is_held(cell: Cell) -> bool:
 
 
 def hold(cell: Cell) -> None:
-    """Let the actor start no further message. The one that it is at goes on."""
-    for each in {cell, *mailboxes_of(cell)}:
-        each._flags |= HELD
+    """Keep the actor from starting another message. Its current handler continues."""
+    for affected in {cell, *mailboxes_of(cell)}:
+        affected._flags |= HELD
 
 
 def let_go(cell: Cell) -> None:
     """Let the actor handle its messages again."""
-    for each in dict.fromkeys((cell, *mailboxes_of(cell))):
-        each._flags &= ~HELD
-        each._reschedule()
+    for affected in dict.fromkeys((cell, *mailboxes_of(cell))):
+        affected._flags &= ~HELD
+        affected._reschedule()
 
 
 def mailboxes_of(cell: Cell) -> list[Cell]:
@@ -46,9 +46,9 @@ def mailboxes_of(cell: Cell) -> list[Cell]:
 
 
 def can_step(cell: Cell) -> bool:
-    """Return whether a held actor is at no message and at no step of its lifecycle."""
+    """Return whether a held actor is free: it runs no handler, and no lifecycle step is pending."""
     if isinstance(cell, PoolRef) and cell.depth:
-        return False  # no worker could take the message
+        return False  # The pool has these messages itself because it has no worker for them.
     return not cell._flags & (BUSY | CONTROL | PAUSED | WAITING)
 
 
@@ -59,7 +59,7 @@ def handle_next(cell: Cell) -> Any:
     while True:
         if cell._flags & SIGNALS:
             envelope = cell._next_signal()
-            if envelope is None:  # no longer wanted
+            if envelope is None:  # The signal is no longer wanted.
                 continue
             _begin(cell, envelope)
             return envelope[0]
@@ -68,7 +68,7 @@ def handle_next(cell: Cell) -> Any:
         if not queue:
             return None
         item = queue.popleft()
-        if is_marker(item):  # a signal that was due behind the messages before it
+        if is_marker(item):
             cell._reach(item)
             if not can_step(cell):
                 return item[0]
@@ -84,5 +84,8 @@ def _begin(cell: Cell, item: Any) -> None:
     if isinstance(cell, ThreadCell):
         cell._run_in_thread(partial(cell._handle_one, item), cell._batch_done)
         return
-    cell._dispatcher.run_now(cell, item if is_pooled(item) else opened(item))
-    cell._processed -= 1  # `run_now` counts, too, and signals do not count
+    if not is_pooled(item):
+        item = opened(item)
+    cell._dispatcher.run_now(cell, item)
+    # `run_now` has counted the item, but `handle_next` counts messages itself, and not signals.
+    cell._processed -= 1

@@ -1,4 +1,4 @@
-"""The log records of the kernel, limited in number.
+"""Writes the kernel's log records, and keeps a flood of them from drowning the log.
 
 Each record is also published as an event with all details. The log is for people: at most
 `_PER_SECOND` records of a kind are written in a second, and the next record of the kind is preceded
@@ -25,8 +25,8 @@ if TYPE_CHECKING:
 
 
 _PER_SECOND = 10
-# The actors of these packages serve Holon's own protocols. Those of the others, such as the proxy
-# of a process actor, have the mailbox of a user's actor.
+# The actors in these packages serve Holon's own protocols, so users cannot change their mailboxes.
+# Other packages are left out because their actors, such as proxies, have a user's mailbox.
 _OWN_PACKAGES = tuple(
     f"holon_actors.{name}."
     for name in ("runtime", "serving", "mesh", "distributed", "viz", "integrations", "cli")
@@ -64,8 +64,8 @@ class KernelLog:
     def __init__(self, system: str, clock: Callable[[], float]) -> None:
         self._system = system
         self._clock = clock
-        self._throttles: dict[str, Throttle] = {}  # by kind of record
-        # The number of unread messages at the last warning, by uid of the actor.
+        self._throttles: dict[str, Throttle] = {}  # There is one for each kind of record.
+        # For each actor with a long mailbox, by uid: its length at the last warning.
         self.deep: dict[int, int] = {}
 
     def dead_letter(self, dead_letter: DeadLetter) -> None:
@@ -85,7 +85,8 @@ class KernelLog:
 
     def _class_sent(self, cls: type, dead_letter: DeadLetter) -> None:
         if self._admit("classes sent as messages", logging.WARNING):
-            address, advice = dead_letter.recipient.address, instance_advice(cls)
+            address = dead_letter.recipient.address
+            advice = instance_advice(cls)
             _logger.warning("dead letter: type to %s (unhandled): %s", address, advice)
 
     def class_as_reply(self, cell: Cell, cls: type, message: object) -> None:
@@ -121,7 +122,8 @@ class KernelLog:
                 failed.directive.value,
             )
             if _tells_more(error):
-                # Printing an error calls its methods, and not every log handler survives that.
+                # Formatting an error runs its methods, which may raise, and some log handlers let
+                # that escape. The plain text below is the fallback.
                 with suppress(Exception):
                     short = short_error(error)
                     log("", exc_info=(type(short), short, error.__traceback__))
@@ -141,13 +143,16 @@ class KernelLog:
     def blocking(self, blocking: BlockingHandler) -> None:
         """Log a handler that has blocked the event loop, after it has returned."""
         if self._admit("blocking handlers", logging.WARNING):
+            among = ""
+            if blocking.messages > 1:
+                among = f" (the last of {blocking.messages} messages)"
             _logger.warning(
                 "%s blocked the event loop for %.3f s handling %s%s; "
                 'use an async handler or dispatcher="thread"',
                 blocking.ref.address,
                 blocking.seconds,
                 blocking.message_type,
-                "" if blocking.messages <= 1 else f" (the last of {blocking.messages} messages)",
+                among,
             )
 
     def blocking_flow(self, name: str, seconds: float) -> None:
@@ -156,7 +161,8 @@ class KernelLog:
             _logger.warning(
                 "flow %(blocking_flow)r blocked the event loop for %(seconds).3f s; "
                 'use isolation="thread" or "process"',
-                {"blocking_flow": name, "seconds": seconds},  # for `SystemLogLine.blocking_flow`
+                # `SystemLogLine.blocking_flow` reads the flow's name from these arguments.
+                {"blocking_flow": name, "seconds": seconds},
             )
 
     def stuck(self, path: str, message_type: str, seconds: float, where: str) -> None:
@@ -225,6 +231,7 @@ class KernelLog:
             self._log_left_out(kind, throttle.drain(), logging.INFO)
 
     def _admit(self, kind: str, level: int) -> bool:
+        """Return whether a record of this kind may be written now."""
         throttle = self._throttles.get(kind)
         if throttle is None:
             throttle = self._throttles[kind] = Throttle(_PER_SECOND)

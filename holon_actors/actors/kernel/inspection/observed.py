@@ -1,6 +1,7 @@
-"""Switches measuring and traces on and off: a dispatcher changes its class.
+"""Switches the timing of handlers, and the starting of traces, on and off.
 
-So the plain dispatcher pays nothing for either.
+A flag that the dispatcher checked in each turn would slow down systems that use neither. So the
+dispatcher object changes its class instead, to a subclass that does the extra work.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-# Called for each turn, where the look-up by super() would take a good part of the time.
+# This is called in every turn, where a look-up through `super()` would be a noticeable cost.
 _run = Dispatcher._run
 
 
@@ -30,7 +31,7 @@ def _starts_traces(cell: Cell) -> TypeGuard[TracedCell]:
 
 
 class _TracingDispatcher(Dispatcher):
-    """A dispatcher that lets traces start with some of the messages."""
+    """A dispatcher that starts a trace whenever `tracer.left`, a count of messages, runs out."""
 
     __slots__ = ()
 
@@ -49,7 +50,7 @@ class _TracingDispatcher(Dispatcher):
         return handled
 
     def run_now(self, cell: Cell, envelope: Envelope) -> None:
-        """Handle one message of an idle actor now. If it belongs to a trace, it takes a turn."""
+        """Handle an ask of an idle actor now. An ask in a trace is queued for a turn instead."""
         if not _starts_traces(cell) or not cell.run_traced(envelope, self.tracer):
             super().run_now(cell, envelope)
 
@@ -66,8 +67,8 @@ class _MeteredTracingDispatcher(MeteredDispatcher, _TracingDispatcher):
     __slots__ = ()
 
 
-# By whether handlers are measured, and whether traces are wanted. The dispatcher of a simulation is
-# none of these, and stays as it is.
+# The class of dispatcher for each pair (is measuring, is tracing). The dispatcher of a simulation
+# has none of these classes, and is left as it is.
 _KINDS: dict[tuple[bool, bool], type[Dispatcher]] = {
     (False, False): Dispatcher,
     (True, False): MeteredDispatcher,
@@ -78,8 +79,10 @@ _KINDS: dict[tuple[bool, bool], type[Dispatcher]] = {
 
 def _adapt(dispatcher: Dispatcher) -> None:
     if type(dispatcher) in _KINDS.values():
-        wanted = dispatcher.times is not None, dispatcher.tracer is not None
-        dispatcher.__class__ = _KINDS[wanted]  # they have no fields
+        is_measuring = dispatcher.times is not None
+        is_tracing = dispatcher.tracer is not None
+        # The class can be swapped because all of them have the same slots.
+        dispatcher.__class__ = _KINDS[is_measuring, is_tracing]
 
 
 def measure(dispatcher: Dispatcher) -> HandlerTimes:
@@ -91,6 +94,6 @@ def measure(dispatcher: Dispatcher) -> HandlerTimes:
 
 
 def use_tracer(dispatcher: Dispatcher, tracer: Tracer | None) -> None:
-    """Let traces start, or with None no more."""
+    """Have the dispatcher start traces with `tracer`. None switches that off."""
     dispatcher.tracer = tracer
     _adapt(dispatcher)

@@ -1,4 +1,8 @@
-"""What a simulation does to a cell: a turn of a single message, and a crash."""
+"""The two things that a simulation does to a cell from inside the kernel.
+
+A real turn handles a batch of messages. `single_turn` handles only one, so that the simulation can
+choose which actor runs after each message. `crash` ends actors as the death of their process would.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +18,7 @@ from holon_actors.actors.kernel.mailbox import Envelope
 from holon_actors.actors.kernel.reasons import NODE_LOST
 from holon_actors.actors.kernel.signals import Terminated
 
-# Messages between two checks of the length of a mailbox.
+# The length of a mailbox is checked once in this many messages.
 _LOOK_EVERY = 64
 
 
@@ -32,7 +36,12 @@ def single_turn(cell: Cell, record: Callable[[Cell, Envelope], None]) -> None:
 
 def _handle_one(cell: Cell, record: Callable[[Cell, Envelope], None]) -> None:
     queue = cell._queue
-    item = queue.popleft() if queue else take_first(cell) if queue is None else None
+    if queue is None:
+        item = take_first(cell)
+    elif queue:
+        item = queue.popleft()
+    else:
+        item = None
     envelope = None if item is None else open_item(cell, item)
     if envelope is None:
         cell.after_batch()
@@ -60,8 +69,9 @@ def _reports_turns(cell: Cell) -> bool:
 
 
 def crash(cell: Cell, is_outside: Callable[[Any], bool]) -> None:
-    """Mark an actor and its children as stopped, without running any of their code. Inform the code
-    outside of the node that waits for them directly, without the network.
+    """Mark an actor and its children as stopped, without running any of their code.
+
+    Code outside of the node that waits for them directly, and not over the network, is woken.
     """
     for child in tuple(cell.child_cells):
         crash(child, is_outside)

@@ -1,12 +1,13 @@
-"""Traces of messages: a span for each handler, with the trace of the message's sender.
+"""Records a span for each handled message that belongs to a trace.
 
-While tracing is off, nothing here is used. `actors.tracing` starts them: then the cells of the
-users' actors get a subclass whose `tell` looks for a trace in the context of the caller. The
-envelope of a message in a trace has the trace as a fourth part. `handling.deliver` passes it to
-`handle`. Other messages pay for one look at a context variable.
+While tracing is off, nothing here is used. `actors.tracing` switches it on by changing the class of
+the user's cells to `TracedCell` or `TracedThreadCell`. Their `tell` looks for a trace in the
+caller's context, and adds it to the envelope as a fourth part. `handling.deliver` passes such a
+message to `handle`, which runs the handler in a child span. Other messages pay for one look at a
+context variable.
 
-The dispatcher (`observed`) starts a trace with a message now and then.
-Actors on threads are in `_traced_threads`. Those in processes are in `actors.tracing`.
+New traces are sampled. `tracer.left` counts down the messages until the next one, and the
+dispatcher in `observed` then starts a trace with a message that has none.
 """
 
 from __future__ import annotations
@@ -29,21 +30,23 @@ from holon_actors.trace_context import TraceContext, current_trace
 
 T = TypeVar("T")
 
+# The size at which the tracer's cache of span labels is emptied.
 _LABELS_MAX = 10_000
 
-# To look up the method each time would take four times as long as to call it.
+# Looking these methods up each time would take four times as long as calling them.
 _trace_here = current_trace.get
 _set_trace = current_trace.set
 
 
 class TracedCell(Cell):
-    """A cell whose messages may belong to a trace. A plain one turns into it and back, so it has no
-    fields.
+    """A cell whose messages may belong to a trace.
+
+    A plain cell changes its class to this one and back, so it may add no fields.
     """
 
     __slots__ = ()
 
-    runs_on_loop: ClassVar[bool] = True  # the dispatcher starts its traces
+    runs_on_loop: ClassVar[bool] = True  # If True, the dispatcher starts traces for this cell.
 
     def tell(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
         if _trace_here() is not None:
@@ -74,7 +77,7 @@ class TracedCell(Cell):
     def _post(self, envelope: Envelope) -> None:
         trace = current_trace.get()
         if trace is not None and trace.sampled and not is_pooled(envelope) and self._has_queue():
-            envelope = (*envelope, trace)  # type: ignore[assignment]  # see the module
+            envelope = (*envelope, trace)  # type: ignore[assignment]  # It gets a fourth part.
         super()._post(envelope)
 
     def _envelope(self, message: Any, sender: ActorRef[Any] | None) -> Any:
@@ -84,8 +87,9 @@ class TracedCell(Cell):
         return message, sender, None, trace
 
     def run_traced(self, envelope: Envelope, tracer: Tracer) -> bool:
-        """Put an ask that could be handled at once into the mailbox, if it belongs to a trace or
-        starts one. Returns whether it was.
+        """Queue an ask for a turn if it belongs to a trace or starts one, and return whether so.
+
+        The ask could be handled at once, but only a turn records spans.
         """
         trace = current_trace.get()
         if trace is None:
@@ -95,15 +99,16 @@ class TracedCell(Cell):
             trace = tracer.begin()
             if trace is None:
                 return False
-            trace.span_id = ""  # no span is above that of the message
+            trace.span_id = ""  # The message's span is the root, so it has no parent.
         if not trace.sampled or not self._has_queue():
             return False
-        super()._post((*envelope, trace))  # type: ignore[arg-type]  # see the module
+        super()._post((*envelope, trace))  # type: ignore[arg-type]  # It gets a fourth part.
         return True
 
     def start_traces(self, tracer: Tracer) -> int:
-        """Handle the next messages, and let a trace start with each that is in none, as long as the
-        tracer wants more. Returns how many it were. Called ahead of a turn, which does the rest.
+        """Handle messages while the tracer wants new traces, and start one for each that has none.
+
+        Return the number of messages. This runs just before a turn, which handles the rest.
         """
         for count in range(BATCH):
             if tracer.left > 0 or self._flags or not self._has_queue() or not self._queue:
@@ -118,29 +123,32 @@ class TracedCell(Cell):
             tracer.left -= 1
             self._processed += 1
             if is_traced(item):
-                handle(self, envelope, item[3])
+                trace = item[3]
+                handle(self, envelope, trace)
             else:
                 _handle(self, envelope, tracer, tracer.begin(), "")
         return BATCH
 
     def traced(self, awaitable: Awaitable[T], tracer: Tracer) -> Awaitable[T]:
-        """Return what a handler waits for, in a trace that starts with its message if it is time
-        for one. For the messages that the task of a waiting handler takes without a turn.
+        """Return a handler's awaitable, wrapped in a new trace if one is due.
+
+        This samples the messages that the task of a waiting handler takes without a turn.
         """
         if type(awaitable) is _Wait:
             return awaitable
         tracer.left -= 1
         if tracer.left >= 0:
             return awaitable
-        message_type = type(opened(self._current)[0])
-        started = tracer.begin()
-        if started is None:
+        message = opened(self._current)[0]
+        span = tracer.begin()
+        if span is None:
             return awaitable
-        return _Wait(self, message_type, tracer, started, "", self._started_at, awaitable)
+        return _Wait(self, type(message), tracer, span, "", self._started_at, awaitable)
 
     def _has_queue(self) -> bool:
-        """Make the queue, as an actor's very first message has no place for a trace. Returns False
-        if the actor has ended.
+        """Create the queue if needed, as the slot `_first` has no place for a trace.
+
+        Return False if the actor has ended.
         """
         if self._queue is None:
             with self._dispatcher.lock:
@@ -150,69 +158,69 @@ class TracedCell(Cell):
         return True
 
 
-def handle(cell: Cell, envelope: Envelope, above: TraceContext) -> bool:
+def handle(cell: Cell, envelope: Envelope, parent: TraceContext) -> bool:
     """Handle a message that belongs to a trace, and record its span. See `handling.deliver`."""
     cell._current = envelope
     tracer = cell.system._tracer
-    if tracer is None or not tracer.admits(above):  # or traces have ended since it was sent
+    if tracer is None or not tracer.admits(parent):  # Tracing may have ended since it was sent.
         return call_handler(cell, envelope)
-    return _handle(cell, envelope, tracer, above.child(tracer.rng), above.span_id)
+    return _handle(cell, envelope, tracer, parent.child(tracer.rng), parent.span_id)
 
 
 def _handle(
-    cell: Cell, envelope: Envelope, tracer: Tracer, own: TraceContext | None, parent_id: str
+    cell: Cell, envelope: Envelope, tracer: Tracer, span: TraceContext | None, parent_id: str
 ) -> bool:
-    """Handle a message as the span `own`, if there is one."""
-    handler = None if own is None else partial(_traced, cell, tracer, own, parent_id)
+    """Handle a message, within `span` unless that is None."""
+    handler = None if span is None else partial(_traced, cell, tracer, span, parent_id)
     return call_handler(cell, envelope, handler)
 
 
 def _traced(
-    cell: Cell, tracer: Tracer, own: TraceContext, parent_id: str, message: Any, sender: Any
+    cell: Cell, tracer: Tracer, span: TraceContext, parent_id: str, message: Any, sender: Any
 ) -> Any:
     """Call the handler within a trace, and return what it returns."""
     started = tracer.clock()
-    before = _trace_here()
-    _set_trace(own)
+    outer_span = _trace_here()
+    _set_trace(span)
     try:
         result = cell.handler()(message, sender)
     except BaseException as error:
-        record_message(cell, type(message), tracer, own, parent_id, started, error)
+        record_message(cell, type(message), tracer, span, parent_id, started, error)
         raise
     finally:
-        _set_trace(before)
+        _set_trace(outer_span)
     if result is not None and hasattr(result, "__await__"):
-        return _Wait(cell, type(message), tracer, own, parent_id, started, result)
-    record_message(cell, type(message), tracer, own, parent_id, started, None)
+        return _Wait(cell, type(message), tracer, span, parent_id, started, result)
+    record_message(cell, type(message), tracer, span, parent_id, started, None)
     return result
 
 
 class _Wait:
-    """What a handler waits for within a trace."""
+    """Wraps a handler's awaitable, so that it runs within its span and ends that span."""
 
-    __slots__ = ("_awaitable", "_own", "_span")
+    __slots__ = ("_awaitable", "_record_args", "_span")
 
     def __init__(
         self,
         cell: Cell,
         message_type: type,
         tracer: Tracer,
-        own: TraceContext,
+        span: TraceContext,
         parent_id: str,
         started: float,
         awaitable: Awaitable[Any],
     ) -> None:
-        self._span = cell, message_type, tracer, own, parent_id, started
-        self._own = own
+        self._record_args = (cell, message_type, tracer, span, parent_id, started)
+        self._span = span
         self._awaitable = awaitable
 
     def __await__(self) -> Generator[Any, Any, Any]:
         return self._finish().__await__()
 
     async def _finish(self) -> Any:
-        """Wait, in a task that also handles messages of other traces."""
-        before = _trace_here()
-        _set_trace(self._own)
+        """Await within the span, and then restore the previous one: the task has more messages."""
+        outer_span = _trace_here()
+        _set_trace(self._span)
         error: BaseException | None = None
         try:
             return await self._awaitable
@@ -220,15 +228,15 @@ class _Wait:
             error = raised
             raise
         finally:
-            _set_trace(before)
-            record_message(*self._span, error)
+            _set_trace(outer_span)
+            record_message(*self._record_args, error)
 
 
 def record_message(
     cell: Cell,
     message_type: type,
     tracer: Tracer,
-    own: TraceContext,
+    span: TraceContext,
     parent_id: str,
     started: float,
     error: BaseException | None,
@@ -239,10 +247,12 @@ def record_message(
     if labels is None:
         if len(tracer.labels) >= _LABELS_MAX:
             tracer.labels.clear()
-        kind = getattr(cell, "_kind", cell._cls.__name__)  # a process actor has a proxy here
+        # For a process actor, `_cls` is the proxy, and `_kind` names the user's class.
+        kind = getattr(cell, "_kind", cell._cls.__name__)
         title = f"{kind} {message_type.__name__}"
         labels = tracer.labels[key] = title, {"actor": cell.path}
-    tracer.record(own, parent_id, labels[0], "message", started, error, labels[1])
+    title, attributes = labels
+    tracer.record(span, parent_id, title, "message", started, error, attributes)
 
 
 class TracedThreadCell(TracedCell, ThreadCell):
@@ -253,31 +263,33 @@ class TracedThreadCell(TracedCell, ThreadCell):
     runs_on_loop = False
 
     def _handle(self, item: Any, running: _ThreadWork) -> tuple[Any, Any] | None:
-        """Handle a message in the thread. Of a handler that waits, the span ends where the event
-        loop takes over.
-        """
+        """Handle a message in the thread. An async handler's span ends when the loop takes over."""
         tracer = self.system._tracer
         envelope = opened(item)
-        above = item[3] if is_traced(item) else None
-        own = None if tracer is None else _own_span(tracer, above)
-        if tracer is None or own is None:
+        parent = None
+        if is_traced(item):
+            _, _, _, parent = item
+        span = None if tracer is None else _span_for(tracer, parent)
+        if tracer is None or span is None:
             return super()._handle(envelope, running)
         started = tracer.clock()
-        tokens = current_trace.set(own), current_tracer.set(tracer)
+        trace_token = current_trace.set(span)
+        tracer_token = current_tracer.set(tracer)
         try:
             outcome = super()._handle(envelope, running)
         finally:
-            current_trace.reset(tokens[0])
-            current_tracer.reset(tokens[1])
-        error = outcome[1] if outcome and isinstance(outcome[1], BaseException) else None
-        parent_id = "" if above is None else above.span_id
-        record_message(self, type(envelope[0]), tracer, own, parent_id, started, error)
+            current_trace.reset(trace_token)
+            current_tracer.reset(tracer_token)
+        _, result = outcome or (None, None)
+        error = result if isinstance(result, BaseException) else None
+        parent_id = "" if parent is None else parent.span_id
+        record_message(self, type(envelope[0]), tracer, span, parent_id, started, error)
         return outcome
 
 
-def _own_span(tracer: Tracer, above: TraceContext | None) -> TraceContext | None:
+def _span_for(tracer: Tracer, parent: TraceContext | None) -> TraceContext | None:
     """Return the span of a message, or None if it is not recorded."""
-    if above is not None:
-        return above.child(tracer.rng) if tracer.admits(above) else None
+    if parent is not None:
+        return parent.child(tracer.rng) if tracer.admits(parent) else None
     tracer.left -= 1
     return tracer.begin() if tracer.left < 0 else None

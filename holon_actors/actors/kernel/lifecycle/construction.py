@@ -1,9 +1,9 @@
-"""The constructor of an actor on a thread, which runs in that thread while `spawn` waits.
+"""Lets `spawn` wait for the constructor of an actor on a thread, without a deadlock.
 
-`spawn` waits because it raises what the constructor raises. On the event loop it must not wait for
-a constructor that needs the event loop itself, as both would wait for ever. Each function that
-blocks its thread until the event loop has done something therefore calls `release_loop` first. This
-ends the wait of a `spawn` on the event loop, and the supervisor then gets the exception.
+The constructor runs in the actor's thread. `spawn` waits for it, in order to raise its error. But
+if `spawn` blocks the event loop, and the constructor needs that loop, both would wait forever. So
+every function that blocks its thread on the event loop calls `release_loop` first. `spawn` then
+returns early, and a later error of the constructor goes to the supervisor.
 """
 
 from __future__ import annotations
@@ -22,17 +22,17 @@ class Construction:
 
     def __init__(self) -> None:
         self._ended = False
-        self._progress = threading.Event()  # it has ended, or needs the event loop
+        self._progress = threading.Event()  # Set when the constructor ends or needs the event loop.
         self._settled = threading.Event()
         self.error: BaseException | None = None
-        self.supervised = False  # no caller waits: an exception is for the supervisor
+        self.supervised = False  # True once `spawn` has returned, so the supervisor gets the error.
 
     def run(self, build: Callable[[], object]) -> None:
         """Call the constructor, in the actor's thread."""
         token = _running.set(self)
         try:
             build()
-        except BaseException as error:  # noqa: BLE001  # for `spawn` or the supervisor
+        except BaseException as error:  # noqa: BLE001  # `spawn` or the supervisor gets it.
             self.error = error
         finally:
             _running.reset(token)
@@ -59,8 +59,9 @@ class Construction:
 
 
 def release_loop() -> None:
-    """Call this before a wait for the event loop. If this is the constructor of an actor on a
-    thread, a `spawn` that waits for it on the event loop returns.
+    """End the wait of a `spawn` that blocks the event loop for the calling constructor, if any.
+
+    Call this before blocking a thread until the event loop has done something.
     """
     construction = _running.get()
     if construction is not None:

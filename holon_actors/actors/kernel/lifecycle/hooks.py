@@ -1,4 +1,9 @@
-"""Runs the steps of an actor's lifecycle: its constructor, and its hooks in tasks."""
+"""Runs the user's code in an actor's lifecycle: the constructor, and hooks such as `started`.
+
+A hook may be async, so it runs as part of a *step*: a coroutine in a task that keeps the cell BUSY.
+If a hook ignores its cancellation at a time limit, the cell abandons the step and goes on. Should
+the hook return after all, `_Abandoned` ends the step before it can change the cell.
+"""
 
 from __future__ import annotations
 
@@ -25,13 +30,15 @@ def build(cell: Cell) -> Actor:
     """Make the actor's instance. Raises what its constructor raises."""
     cls = cell._cls
     actor = cls.__new__(cls)
-    actor._cell = cell  # before __init__, which may use self.ref or self.spawn
+    actor._cell = cell  # This comes before `__init__`, which may use `self.ref` or `self.spawn`.
     cell._handler = None
     if cls.__init__ is not object.__init__ or cell._args or cell._kwargs:
         generation = cell.generation
-        # In a copy, as the context is that of the caller of `spawn`.
-        copy_context().run(call_as, cell, actor.__init__, *cell._args, **cell._kwargs or {})  # type: ignore[misc]
-        if cell.generation != generation:  # it has blocked its thread, and was replaced
+        # The constructor runs in a copy of the context, so that it cannot change the caller's.
+        kwargs = cell._kwargs or {}
+        copy_context().run(call_as, cell, actor.__init__, *cell._args, **kwargs)  # type: ignore[misc]
+        if cell.generation != generation:
+            # The constructor blocked its thread for so long that another instance has replaced it.
             detach(actor, cell)
             raise _Abandoned
     cell._actor = actor
@@ -45,20 +52,20 @@ def run_step(cell: Cell, step: Coroutine[Any, Any, None]) -> None:
     """Keep the cell BUSY with a step, in the context of its instance."""
     cell._flags |= BUSY
     task = cell.system._start_task(_as_step(cell, step), cell._next_context())
-    if not task.done():  # the event loop may start tasks eagerly
+    if not task.done():  # An event loop with eager tasks may have finished the step already.
         cell._task = task
 
 
 async def _as_step(cell: Cell, step: Coroutine[Any, Any, None]) -> None:
     task = asyncio.current_task()
-    cells = cell.system._step_cells
-    cells[task] = cell
+    step_cells = cell.system._step_cells
+    step_cells[task] = cell
     try:
         await step
     except _Abandoned:
         return
     finally:
-        if cells.pop(task, None) is not None:
+        if step_cells.pop(task, None) is not None:  # An abandoned step has no entry any more.
             cell._task = None
             cell._flags &= ~BUSY
             cell._reschedule()
@@ -71,7 +78,7 @@ async def run_hook(cell: Cell, hook: Callable[..., Any], *args: Any) -> BaseExce
     error = None
     try:
         await cell._call_hook(hook, *args)
-    except BaseException as raised:  # the hook's, for the caller to judge
+    except BaseException as raised:  # The caller decides what the hook's error means.
         if isinstance(raised, asyncio.CancelledError) and cancelled_from_outside():
             _check_not_abandoned(cell)
             raise

@@ -1,12 +1,16 @@
-"""The order of starts and restarts: children stop from the last to the first, and then start from
-the first to the last, each when the previous one is ready.
+"""Starts and restarts siblings in order, because later ones may depend on earlier ones.
 
-An `OrderedRestart` owns an actor until it starts the new instance (`OrderRecord.restart`). A later
-one takes the actor over in whatever phase it is, and the earlier one then skips it. The first
-start of a `Supervisor`'s children is a restart of actors that have no instance yet.
+The old instances stop from the last sibling to the first. The new ones then start from the first
+to the last, each when the previous one is *ready*: its first hook has returned, and if it is a
+`Supervisor`, its children are ready too. The first start of a `Supervisor`'s children is treated as
+a restart of actors that have no instance yet.
 
-Actors that wait for each other could block this order until a time limit. `note_request` and
-`waits_in_vain` recognize the usual cases at once.
+An `OrderedRestart` *owns* an actor until it starts the new instance (`OrderRecord.restart`). A
+later restart takes the actor over in whatever phase it is, and the earlier one then skips it.
+
+Actors that wait for each other could block this order until a time limit. For example, a handler
+that must finish before its actor stops may ask a sibling that resumes only after the restart. Such
+a request is *in vain*. `note_request` and `waits_in_vain` recognize the usual cases at once.
 """
 
 from __future__ import annotations
@@ -29,7 +33,10 @@ if TYPE_CHECKING:
 
 
 class OrderedRestart:
-    """Replaces the instances of some siblings. `retire` and `start` initiate that for one."""
+    """Replaces the instances of some siblings in order.
+
+    `retire(cell)` begins to end one old instance, and `start(cell)` begins to start the new one.
+    """
 
     def __init__(
         self,
@@ -48,13 +55,14 @@ class OrderedRestart:
         self._take_over()
 
     def _take_over(self) -> None:
-        """Own the actors, and let them take no further message. Those before a busy one continue,
-        as its handler may need them.
+        """Own the actors, and keep them from taking further messages.
+
+        The healthy siblings before a busy actor continue, because its handler may need them.
         """
         may_pause = True
         for cell in reversed(self._cells):
             order = cell._order
-            if order.restart is not None:  # its backoff still applies
+            if order.restart is not None:  # The backoff of the earlier restart still applies.
                 self._start_at = max(self._start_at, order.restart._start_at)
             order.restart = self
             order.notify_observers()
@@ -93,13 +101,11 @@ class OrderedRestart:
         timeout_s = cell._parent._order.start_timeout_s
         is_awaited = partial(self._delays, following)
         lifecycle = cell._lifecycle
-        before = (lifecycle.generation, lifecycle.phase)
+        instance_before = (lifecycle.generation, lifecycle.phase)
         if not await self._wait_while(cell, is_awaited, self._loop.time() + timeout_s):
             cell.system._log.start_overdue(cell, f"is not ready after {timeout_s:g} s")
-            if (
-                lifecycle.generation,
-                lifecycle.phase,
-            ) == before:  # a newer instance has not had its time yet
+            # If the actor has restarted meanwhile, its new instance has not had its time yet.
+            if (lifecycle.generation, lifecycle.phase) == instance_before:
                 cell._order.is_start_overdue = True
         if cell._cls._orders_children:
             for child in cell._ordered_children():
@@ -108,11 +114,12 @@ class OrderedRestart:
                 await self._wait_until_ready(successor or child, following)
 
     def _delays(self, following: Cell, cell: Cell) -> bool:
+        """Return whether `following` must still wait for `cell` to start."""
         is_starting = cell.is_alive and not _is_running(cell)
         return is_starting and not cell._order.is_start_overdue and self._owns(following)
 
     async def _wait_while(
-        self, cell: Cell, holds: Callable[[Cell], bool], deadline: float = math.inf
+        self, cell: Cell, condition: Callable[[Cell], bool], deadline: float = math.inf
     ) -> bool:
         """Wait until a condition about an actor no longer holds. Returns False at the deadline."""
         rare = cell._uncommon()
@@ -123,16 +130,16 @@ class OrderedRestart:
             is_late = True
             rare.order.notify_observers()
 
-        if not holds(cell):
+        if not condition(cell):
             return True
         timer = None if deadline == math.inf else self._loop.call_at(deadline, expire)
         try:
-            while holds(cell) and not is_late:
+            while condition(cell) and not is_late:
                 await next_change(cell)
         finally:
             if timer is not None:
                 timer.cancel()
-        return not holds(cell)
+        return not condition(cell)
 
 
 def set_position(cell: Cell, position: int) -> None:
@@ -150,7 +157,9 @@ def succeed(new: Cell, old: Cell) -> None:
     siblings = new._parent._children
     assert siblings is not None
     new._order.position = place(old)
-    for key in [key for key, each in siblings.items() if place(each) > place(new)]:
+    later_keys = [key for key, sibling in siblings.items() if place(sibling) > place(new)]
+    # Inserting the later siblings again moves them behind the new actor.
+    for key in later_keys:
         siblings[key] = siblings.pop(key)
 
 
@@ -175,10 +184,10 @@ def next_change(cell: Cell) -> asyncio.Future[None]:
 
 def _may_start(cell: Cell) -> bool:
     """Return False for an actor that stops, or that an ancestor is about to stop."""
-    for each in _line(cell):
-        if each._flags & BUSY and each._current is not None:
-            return True  # this ancestor first finishes its handler, which may need the actor
-        if each._reason or each._lifecycle.stops_children:
+    for ancestor in _with_ancestors(cell):
+        if ancestor._flags & BUSY and ancestor._current is not None:
+            return True  # This ancestor finishes its handler first, which may need the actor.
+        if ancestor._reason or ancestor._lifecycle.stops_children:
             return False
     return True
 
@@ -196,7 +205,10 @@ def is_ready(cell: Cell) -> bool:
 
 async def wait_until_ready(cell: Cell) -> None:
     """Wait until `is_ready`, or until the actor stops."""
-    while cell.is_alive and (starting := _first_not_ready(cell)) is not None:
+    while cell.is_alive:
+        starting = _first_not_ready(cell)
+        if starting is None:
+            return
         await next_change(starting)
 
 
@@ -204,12 +216,13 @@ def _first_not_ready(cell: Cell) -> Cell | None:
     """Return the actor that keeps `cell` from being ready: a descendant, or `cell` itself."""
     children = cell._ordered_children() if cell._cls._orders_children else ()
     for child in children:
-        if (found := _first_not_ready(child)) is not None:
-            return found
+        starting = _first_not_ready(child)
+        if starting is not None:
+            return starting
     return None if is_ready(cell) else cell
 
 
-def _line(cell: Cell) -> Iterator[Cell]:
+def _with_ancestors(cell: Cell) -> Iterator[Cell]:
     """Yield an actor and its ancestors."""
     ancestor: Cell | None = cell
     while ancestor is not None:
@@ -219,18 +232,19 @@ def _line(cell: Cell) -> Iterator[Cell]:
 
 def _restarts_with(cell: Cell, target: Cell) -> bool:
     """Return whether the restart of `target` also replaces or stops `cell`."""
-    if target.is_guest:  # the `OrderedRestart` is at its home
+    if target.is_guest:  # The `OrderedRestart` of a guest is in another system.
         return target._lifecycle.phase is Phase.RETIRING and target._is_above(cell)
     restart = None if target._rare is None else target._rare.order.restart
-    return restart is not None and any(
-        each._rare is not None and each._rare.order.restart is restart for each in _line(cell)
+    if restart is None:
+        return False
+    return any(
+        ancestor._rare is not None and ancestor._rare.order.restart is restart
+        for ancestor in _with_ancestors(cell)
     )
 
 
 def waits_in_vain(cell: Cell) -> bool:
-    """Return whether the handler of an actor that is to stop waits in `ask` or `send` for an actor
-    that continues only afterwards.
-    """
+    """Return whether a stopping actor's handler awaits an actor that resumes only later."""
     return cell._awaited is not None and is_in_vain(cell, cell._awaited)
 
 
@@ -240,8 +254,9 @@ def is_in_vain(cell: Cell, target: Cell) -> bool:
 
 
 def continue_awaited(cell: Cell) -> None:
-    """Let a healthy actor handle messages until its turn to stop, if the handler of one that stops
-    before it already waits for it.
+    """Let the actor that `cell` awaits handle messages, if it is paused for the same restart.
+
+    That actor is healthy, and stops only after `cell`, so it can still reply.
     """
     target = cell._awaited
     if target is not None and _restarts_with(cell, target) and target._state is State.RUNNING:
@@ -249,19 +264,21 @@ def continue_awaited(cell: Cell) -> None:
 
 
 def note_request(target: Cell, sender: Any) -> None:
-    """Note that a caller is about to wait in `ask` or `send` for an actor that is WAITING. Raises
-    `ActorStopped` if that actor continues only after the caller has stopped.
+    """Avoid a deadlock when a caller is about to `ask` or `send` to an actor that is WAITING.
+
+    If possible, the target is allowed to continue or to start early. Raises `ActorStopped` if it
+    can continue only after the caller has stopped.
     """
     caller: Any = running_cell(target.system) or sender
     if not isinstance(caller, CellBase) or caller is target:
         return
-    _note_request_of(caller, target)  # type: ignore[arg-type]  # every `CellBase` is a `Cell`
+    _note_request_of(caller, target)  # type: ignore[arg-type]  # Every `CellBase` is a `Cell`.
 
 
 def _note_request_of(caller: Cell, target: Cell) -> None:
     is_ending = caller.is_ending
     if _restarts_with(caller, target):
-        if target._state is State.RUNNING:  # the old instance serves until its turn
+        if target._state is State.RUNNING:  # The old instance can reply until its turn to stop.
             target.system._on_loop(_continue, target)
         elif is_ending:
             raise target._restarted_error()
@@ -276,11 +293,11 @@ def _continue(cell: Cell) -> None:
 
 
 def _stop_waiting_for(caller: Cell, target: Cell) -> None:
-    """Let `target` start, if it waits until `caller` or an ancestor of that is ready."""
+    """Let `target` start, if it waits for `caller` or one of its ancestors to be ready."""
     parent = target._parent
     if parent is None or not parent._is_above(caller):
         return
-    for cell in _line(caller):
+    for cell in _with_ancestors(caller):
         if cell is parent:
             return
         order = cell._order

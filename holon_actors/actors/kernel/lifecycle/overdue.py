@@ -1,5 +1,8 @@
-"""Starts the time limit of a stop or a restart, and ends the code that exceeds it.
-`shutdown_limit` has the rules and the state of the limit.
+"""Enforces the time limit of a stop or a restart, so that one stuck actor cannot block the rest.
+
+A timer runs while the stop or restart waits for the actor's code. When it fires, the actor is
+*overdue*, and that code is cancelled. Code that still runs `GRACE_S` later is *abandoned*: the cell
+goes on without it. `shutdown_limit` explains which limit applies, and keeps its state.
 """
 
 from __future__ import annotations
@@ -42,7 +45,7 @@ def limit_if_ending(cell: Cell) -> None:
 
 
 def enforce_limit(cell: Cell) -> None:
-    """Limit a requested stop from now on, as more than the request waits for it."""
+    """Apply the limit to a stop that the program requested, as the kernel now waits for it."""
     if not restore_limit(cell):
         return
     if cell._flags & BUSY:
@@ -53,17 +56,20 @@ def enforce_limit(cell: Cell) -> None:
 
 
 def start_limit(cell: Cell) -> None:
+    """Start the timer, unless it is running."""
     if cell._limit.shutdown_timer is None:
         set_timer(cell, shutdown_s(cell), _overdue)
 
 
 def limit_next_phase(cell: Cell) -> None:
+    """Set the timer for the next phase of a stop or a restart: the children, or the last hook."""
     limit = cell._limit
     if cell._state is State.STOPPED:
         return
     if limit.is_overdue:
         set_timer(cell, max(shutdown_s(cell), GRACE_S), _overdue)
     elif limit.shutdown_s is None:
+        # Without the limit of a `Child`, which covers all phases, each phase gets the full time.
         set_timer(cell, shutdown_s(cell), _overdue)
     else:
         start_limit(cell)
@@ -75,13 +81,13 @@ def _overdue(cell: Cell) -> None:
     seconds = shutdown_s(cell)
     was_cancelled = _is_cancelled_by_limit(cell)
     if lifecycle.stops_children and cell._limit.shutdown_s is None:
-        return  # its children have their own limits
+        return  # The children have their own limits.
     if seconds == math.inf and not was_cancelled:
         return
     log = cell.system._log
     if cell._limit.is_lifted:
-        what = f"has not stopped within {seconds:g} s: its handler or hook is still running"
-        log.stop_overdue(cell, f"{what}; `shutdown=` sets a limit, and `kill()` ends it now")
+        problem = f"has not stopped within {seconds:g} s: its handler or hook is still running"
+        log.stop_overdue(cell, f"{problem}; `shutdown=` sets a limit, and `kill()` ends it now")
         return
     mark_overdue(cell)
     if lifecycle.stops_children:
@@ -98,13 +104,14 @@ def _overdue(cell: Cell) -> None:
             finish(cell)
     elif cell._task is not None:
         if seconds:
-            what = f"has not stopped within {seconds:g} s: its handler or hook is cancelled"
-            log.stop_overdue(cell, f"{what}; `shutdown=` sets this time")
+            problem = f"has not stopped within {seconds:g} s: its handler or hook is cancelled"
+            log.stop_overdue(cell, f"{problem}; `shutdown=` sets this time")
         set_timer(cell, GRACE_S, _overdue)
         _cancel_overdue(cell)
 
 
 def _cancel_overdue(cell: Cell) -> None:
+    """Cancel the running code. A restart goes on after that, while a stop becomes a kill."""
     if cell._reason is None:
         cancel_task(cell)
     else:
@@ -121,8 +128,9 @@ def _is_cancelled_by_limit(cell: Cell) -> bool:
 
 
 def _limit_killed(cell: Cell) -> None:
-    """Abandon the code of a subtree that an ancestor's time limit has killed, if it still runs a
-    moment later. Its own limits may be much longer.
+    """Give the code in a killed subtree `GRACE_S` to end, and have it abandoned after that.
+
+    An ancestor's time limit has killed these actors, and their own limits may be much longer.
     """
     for child in youngest_first(cell):
         _limit_killed(child)
@@ -139,10 +147,12 @@ def abandon(root: Cell) -> None:
     """
     for child in youngest_first(root):
         abandon(child)
-    if root._task is None or (root._state is State.STOPPING and root._children):
-        return  # ends by itself, now that its children are gone
+    waits_for_children = root._state is State.STOPPING and bool(root._children)
+    if root._task is None or waits_for_children:
+        return  # The actor ends by itself once its children are gone.
     if root._current is not None:
-        reject(opened(root._current)[2], ActorStopped(root.address, KILLED))
+        reply = opened(root._current)[2]
+        reject(reply, ActorStopped(root.address, KILLED))
     if isinstance(root._task, asyncio.Task):
         root.system._abandon_task(root._task)
     if root.is_alive:

@@ -1,14 +1,14 @@
-"""The time limit of a stop or a restart.
+"""Decides how long an actor may take to stop or restart, and keeps the state of that limit.
 
-An actor that stops or restarts has up to three phases: its current handler or hook, its children,
-and its last hook. The `shutdown` of a `Child` is for all phases together. Any other actor has its
-time for each phase of its own code, as its children have their own limits.
+An actor that stops or restarts waits in up to three phases: for its current handler or hook, for
+its children, and for its last hook. The `shutdown` of a `Child` covers all phases together. Any
+other limit applies to each phase of the actor's own code, and its children have their own limits.
 
-A stop that the program has requested has no default limit, only a warning, until a restart, a kill
-or the stop of the parent waits for it too.
+If the program itself requests a stop, the default limit is *lifted*, and only logs a warning. It
+applies again once a restart, a kill or the parent's stop waits for the actor too.
 
-When the time is over, the code is cancelled. If it still runs a moment later, it is abandoned: the
-cell continues without it, and it can no longer change the cell.
+When the time is over, `overdue` cancels the code. Code that still runs a moment later is
+*abandoned*: the cell continues without it, and it can no longer change the cell.
 """
 
 from __future__ import annotations
@@ -29,27 +29,28 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel.cells.cell import Cell
 
 
-DEFAULT_S = 10.0  # as for the shutdown of a system
-GRACE_S = 1.0  # for `finally` blocks after a cancellation
+DEFAULT_S = 10.0  # This equals the default timeout of `ActorSystem.shutdown`.
+GRACE_S = 1.0  # The time for `finally` blocks after a cancellation.
 
 
 def shutdown_s(cell: Cell) -> float:
     """Return the time that an actor has to stop."""
-    given = _given_s(cell)
-    if given is not None:
-        return given
+    configured_s = _configured_s(cell)
+    if configured_s is not None:
+        return configured_s
     # The shutdown of a system has its own timeout, and so have Holon's components.
     is_exempt = cell.system._shutdown is not None or cell._is_internal()
     return math.inf if is_exempt else DEFAULT_S
 
 
-def _given_s(cell: Cell) -> float | None:
-    given = cell._limit.shutdown_s
-    return cell._shutdown_of_class() if given is None else given
+def _configured_s(cell: Cell) -> float | None:
+    """Return the `shutdown` of the actor's `Child`, or else of its class, or None."""
+    configured_s = cell._limit.shutdown_s
+    return cell._shutdown_of_class() if configured_s is None else configured_s
 
 
 def set_shutdown(cell: Cell, seconds: float | None) -> None:
-    """Give an actor the `shutdown` of its `Child`, or with None that of its class again."""
+    """Give an actor the `shutdown` of its `Child`. With None, that of its class applies again."""
     cell._limit.shutdown_s = seconds
 
 
@@ -58,7 +59,7 @@ def lift_limit(cell: Cell) -> None:
     limit = cell._limit
     is_running = limit.shutdown_timer is not None or limit.is_overdue
     is_restarting = cell._lifecycle.phase is not Phase.ACTIVE
-    limit.is_lifted = _given_s(cell) is None and not (is_running or is_restarting)
+    limit.is_lifted = _configured_s(cell) is None and not (is_running or is_restarting)
 
 
 def restore_limit(cell: Cell) -> bool:
@@ -71,7 +72,7 @@ def restore_limit(cell: Cell) -> bool:
 
 
 def set_timer(cell: Cell, seconds: float, expired: Callable[[Cell], None]) -> None:
-    """Call `expired` after some seconds, in place of an earlier timer."""
+    """Call `expired(cell)` after `seconds`, replacing any earlier timer. `math.inf` sets none."""
     limit = cell._limit
     if limit.shutdown_timer is not None:
         limit.shutdown_timer.cancel()
@@ -131,7 +132,8 @@ def abandon_task(cell: Cell) -> None:
     cell.system._abandon_task(cell._task)
     mark_abandoned(cell)
     if cell._current is not None:
-        reject(opened(cell._current)[2], cell._interruption())
+        reply = opened(cell._current)[2]
+        reject(reply, cell._interruption())
     cell._current = None
     cell._task = None
     cell._awaited = None

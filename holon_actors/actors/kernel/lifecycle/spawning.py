@@ -1,5 +1,8 @@
-"""Spawning an actor. The constructor runs in the call of `spawn`, so the caller gets its
-exception.
+"""Creates an actor: checks its name and the limits, adds its cell to the tree, and constructs it.
+
+The constructor runs within the call of `spawn`, so the caller gets its exception. A *deferred*
+actor is different: it gets a cell now and an instance later, from an ordered start. Programs
+may spawn actors by the million, so the usual case shares its default values and makes few calls.
 """
 
 from __future__ import annotations
@@ -35,9 +38,9 @@ class Options:
     mailbox: Mailbox | None = None
     dispatcher: str | Remote = "loop"
     supervision: Strategy | None = None
-    cell: Callable[..., Cell] | None = None  # overrides the kind of cell of the dispatcher
-    is_deferred: bool = False  # it gets its instance from an ordered start
-    own_strategy: Strategy | None = None  # of a `Component`
+    cell: Callable[..., Cell] | None = None  # Creates the cell, in place of the dispatcher's class.
+    is_deferred: bool = False  # Whether the actor gets its instance later, from an ordered start.
+    own_strategy: Strategy | None = None  # A `Component` has this instead of its parent's strategy.
 
 
 _DEFAULT = Options()
@@ -105,6 +108,7 @@ def spawn(
 
 
 def _cell_kind(system: ActorSystem, dispatcher: Any) -> Callable[..., Cell]:
+    """Return the factory for the cell. A `Remote` supplies its own, and the platform the others."""
     if type(dispatcher) is str or not hasattr(type(dispatcher), "_cell_kind"):
         return system._platform.cell_kind(dispatcher)
     kind: Callable[..., Cell] = dispatcher._cell_kind(system)
@@ -123,10 +127,10 @@ def constructed(cell: Cell) -> Cell:
 def check_class(cls: Any) -> None:
     """Raise TypeError if `cls` is not a class of actors, and suggest what to write."""
     if not isinstance(cls, type) or not hasattr(cls, "_has_started_hook"):
-        raise TypeError(_reason_against(cls))
+        raise TypeError(_wrong_class_text(cls))
 
 
-def _reason_against(cls: Any) -> str:
+def _wrong_class_text(cls: Any) -> str:
     name = cls.__name__ if isinstance(cls, type) else type(cls).__name__
     if isinstance(cls, type):
         return f"spawn({name}): {name} is not derived from Actor; write class {name}(Actor)"

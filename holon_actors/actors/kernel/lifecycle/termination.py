@@ -1,4 +1,9 @@
-"""The end of an actor or of an instance: cancel timers, fail open asks, notify watchers."""
+"""Cleans up after an actor has ended, or after a restart has discarded its instance.
+
+Nobody may be left waiting. `finish` ends the whole actor: it cancels timers and pipes, fails the
+open asks, turns unread messages into dead letters, and notifies watchers. `leave_instance` ends
+only what the old instance owned, and keeps the mailbox for the new one.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +33,7 @@ def finish(cell: Cell) -> None:
     letters.
     """
     if cell._state is State.STOPPED:
-        return  # was abandoned at a shutdown, and has ended by itself since
+        return  # A shutdown abandoned the actor, and its code has returned only now.
     system = cell.system
     reason = cell._reason = cell._reason or STOPPED
     cell._become(State.STOPPED)
@@ -55,7 +60,8 @@ def _leave_parent(cell: Cell) -> None:
     parent = cell._parent
     if parent is None or not parent._children:
         return
-    parent._children.pop(cell._uid if cell._name is None else cell._name, None)
+    key = cell._uid if cell._name is None else cell._name
+    parent._children.pop(key, None)
 
 
 def _notify_end(cell: Cell, rare: Rare, reason: str) -> None:
@@ -75,19 +81,20 @@ def _notify_end(cell: Cell, rare: Rare, reason: str) -> None:
 
 
 def _reject_unread(cell: Cell) -> None:
-    first, queue = take_unread(cell)
+    first_item, queue = take_unread(cell)
     rare = cell._rare
-    if queue or first is not None or rare is not None:
-        ended = cell._ended_error()
-        if rare is not None:
-            for item in rare.stash:
-                _reject(cell, opened(item), ended)
-        if first is not None:
-            _reject(cell, opened(first), ended)
-        if queue is not None:
-            _reject_queue(cell, queue, ended)
-        if rare is not None:
-            _release_waiting(rare, ended)
+    if not queue and first_item is None and rare is None:
+        return
+    ended = cell._ended_error()
+    if rare is not None:
+        for item in rare.stash:
+            _reject(cell, opened(item), ended)
+    if first_item is not None:
+        _reject(cell, opened(first_item), ended)
+    if queue is not None:
+        _reject_queue(cell, queue, ended)
+    if rare is not None:
+        _release_waiting(rare, ended)
 
 
 def _reject_queue(cell: Cell, queue: Queue, ended: ActorStopped) -> None:
@@ -123,8 +130,8 @@ def _release_waiting(rare: Rare, ended: ActorStopped) -> None:
     rare.stash.clear()
     for reply in tuple(rare.deferred):
         reply._abandon(ended)
-    for turn in rare.senders:
-        _resolve(turn)  # `send` sees that the actor has ended, and raises
+    for sender in rare.senders:
+        _resolve(sender)  # The woken `send` sees that the actor has ended, and raises.
 
 
 def leave_instance(cell: Cell) -> None:
@@ -141,7 +148,8 @@ def leave_instance(cell: Cell) -> None:
     for reply in tuple(rare.deferred):
         reply._abandon(cell._restarted_error())
     if rare.signals:
-        rare.signals = deque(each for each in rare.signals if isinstance(each[0], Terminated))
+        # Only `Terminated` outlives the instance. The other signals are about things that it owned.
+        rare.signals = deque(queued for queued in rare.signals if isinstance(queued[0], Terminated))
         if not rare.signals:
             cell._flags &= ~SIGNALS
 
@@ -167,16 +175,18 @@ def _cancel_subscriptions(rare: Rare, *, only_owned: bool) -> None:
 
 
 def release_callers(cell: Cell) -> None:
-    """Fail the `ask` and `send` calls that wait for an actor that has started to stop. Its children
-    may be among the callers, and it waits for them.
+    """Fail the `ask` and `send` calls that wait for an actor that has started to stop.
+
+    The actor waits for its children to stop, and they may be among the callers.
     """
     ended = cell._ended_error()
     rare = cell._uncommon()
     for item in (*rare.stash, *(cell._queue or ())):
-        if (reply := opened(item)[2]) is not None:
+        reply = opened(item)[2]
+        if reply is not None:
             reject_anywhere(cell.system, reply, ended)
-    for turn in rare.senders:
-        _resolve(turn)
+    for sender in rare.senders:
+        _resolve(sender)
 
 
 def _resolve(future: asyncio.Future[None]) -> None:

@@ -1,13 +1,16 @@
-"""The lifecycle of an actor: start, failure, restart, stop, kill.
+"""Takes an actor through its lifecycle: start, failure, restart, stop and kill.
 
-`supervision` makes the decisions, `ordering` has the order among siblings, and `overdue` the
-time limits.
+`supervision` decides what a failure leads to, `ordering` keeps the order among siblings, and
+`overdue` enforces the time limits. This module carries the decisions out, one *step* at a time.
 
 A step that runs a hook, or waits for children, is a coroutine in a task, and keeps the cell BUSY. A
 stop that needs neither is done at once. Steps do not interrupt each other. What becomes due during
 a step is kept in `cell._reason` (a stop) or `LifecycleRecord.steps`, with CONTROL set, and
 `advance` carries it out when the cell is free. A stop replaces all other steps. Only a kill or a
 time limit cancels the step that is running.
+
+A restart first *retires* the old instance: `_retire`, `_call_restarting`, `_leave` and `_retired`
+follow each other. Then `_start_instance` builds the new one.
 """
 
 from __future__ import annotations
@@ -110,10 +113,13 @@ def advance(cell: Cell) -> None:
         and rare.lifecycle.steps
         and not cell._flags & BUSY
     ):
-        step, rare.lifecycle.steps = rare.lifecycle.steps[0], rare.lifecycle.steps[1:]
+        steps = rare.lifecycle.steps
+        step = steps[0]
+        rare.lifecycle.steps = steps[1:]
         step()
     if cell._flags & BUSY:
-        if cell._reason is not None or (rare is not None and rare.lifecycle.steps):
+        has_steps = rare is not None and rare.lifecycle.steps != ()
+        if cell._reason is not None or has_steps:
             cell._flags |= CONTROL
     elif cell._reason is not None and cell.is_alive:
         _start_stop(cell)
@@ -123,7 +129,8 @@ def discard(cell: Cell) -> None:
     """Remove an actor whose constructor has raised."""
     cell._reason = STOPPED
     if cell._children and cell._name is not None and cell._parent is not None:
-        # Children that the constructor has spawned must end first. The name is free at once.
+        # Children that the constructor has spawned must end first. The cell waits for them under
+        # its uid, so that its name is free at once.
         siblings = cell._parent._children
         assert siblings is not None
         siblings[cell._uid] = siblings.pop(cell._name)
@@ -139,7 +146,7 @@ def fail(cell: Cell, error: BaseException, message: Any = None) -> None:
     message, or None.
     """
     if not cell.is_alive or cell._state is State.FAILED:
-        return  # the supervisor has decided already
+        return  # The supervisor has decided already.
     parent = cell._parent
     lifecycle = cell._lifecycle
     if parent is None or cell._reason is not None:
@@ -150,9 +157,10 @@ def fail(cell: Cell, error: BaseException, message: Any = None) -> None:
     cell._become(State.FAILED)
     if cell._pass_failure(error, message):
         return
-    if cell._order.restart is not None:  # it restarts anyway, with a sibling
+    if cell._order.restart is not None:  # The actor is about to restart with a sibling anyway.
         cell._flags |= WAITING
-        _report(cell, error, message, Directive.STOP if lifecycle.temporary else Directive.RESTART)
+        directive = Directive.STOP if lifecycle.temporary else Directive.RESTART
+        _report(cell, error, message, directive)
         return
     decision = _decide(cell, parent, error)
     directive = decision.directive
@@ -160,7 +168,8 @@ def fail(cell: Cell, error: BaseException, message: Any = None) -> None:
         # The constructor of the new instance raised, so there is no instance to resume.
         directive = Directive.STOP
     elif directive is Directive.RESUME and cell._limit.has_abandoned_code:
-        directive = Directive.RESTART  # or the instance would run two handlers at once
+        # If it resumed, the instance would run a new handler beside the abandoned one.
+        directive = Directive.RESTART
     _report(cell, error, message, directive)
     match directive:
         case Directive.RESUME:
@@ -180,8 +189,9 @@ def _restart_failed(cell: Cell, error: BaseException, message: Any, delay_s: flo
     assert parent is not None
     cell._lifecycle.cause = (error, message)
     siblings = [cell]
-    if not (own_strategy(cell) or parent._policy).restarts_only_the_failed:
-        siblings = [each for each in parent._ordered_children() if own_strategy(each) is None]
+    strategy = own_strategy(cell) or parent._policy
+    if not strategy.restarts_only_the_failed:
+        siblings = [child for child in parent._ordered_children() if own_strategy(child) is None]
     restart_group(siblings, cell, error, delay_s)
 
 
@@ -189,14 +199,16 @@ def _decide(cell: Cell, parent: Cell, error: BaseException) -> FailureDecision:
     """Ask the parent's strategy, and count the restart."""
     if cell._lifecycle.temporary:
         return FailureDecision(Directive.STOP)
-    policy, system = own_strategy(cell) or parent._policy, cell.system
-    decision = judge(policy, error, _past(cell, parent), system.clock(), system.rng)
+    strategy = own_strategy(cell) or parent._policy
+    system = cell.system
+    decision = judge(strategy, error, _past(cell, parent), system.clock(), system.rng)
     return _count(cell, parent, parent._review(cell, decision))
 
 
 def count_restart(ended: Cell) -> FailureDecision:
     """Count the replacement of an actor that has ended without a failure, like any restart."""
-    parent, system = ended._parent, ended.system
+    parent = ended._parent
+    system = ended.system
     assert parent is not None
     decision = judge_restart(parent._policy, _past(ended, parent), system.clock(), system.rng)
     return _count(ended, parent, decision)
@@ -208,12 +220,15 @@ def inherit_restarts(new: Cell, ended: Cell) -> None:
 
 
 def _past(cell: Cell, parent: Cell) -> tuple[float, ...]:
-    policy = own_strategy(cell) or parent._policy
-    return cell._lifecycle.past if policy.counts_per_child else parent._lifecycle.group_past
+    """Return the times of the earlier restarts that count against the limit of `cell`."""
+    strategy = own_strategy(cell) or parent._policy
+    return cell._lifecycle.past if strategy.counts_per_child else parent._lifecycle.group_past
 
 
 def _count(cell: Cell, parent: Cell, decision: FailureDecision) -> FailureDecision:
-    if (own_strategy(cell) or parent._policy).counts_per_child:
+    """Store the decision's restart times where `_past` finds them, and return the decision."""
+    strategy = own_strategy(cell) or parent._policy
+    if strategy.counts_per_child:
         cell._lifecycle.past = decision.past
     else:
         parent._lifecycle.group_past = decision.past
@@ -223,13 +238,13 @@ def _count(cell: Cell, parent: Cell, decision: FailureDecision) -> FailureDecisi
 def resume(cell: Cell) -> None:
     """Keep the instance and continue. Children that escalated their failure continue too."""
     cell._become(State.RUNNING)
-    own = cell._lifecycle
-    escalated, own.escalated_children = own.escalated_children, ()
+    escalated = cell._lifecycle.escalated_children
+    cell._lifecycle.escalated_children = ()
     for child in escalated:
         if _awaits_decision(child):
             lifecycle = child._lifecycle
             lifecycle.escalated = False
-            if child._actor is None:  # no instance to resume, as in `fail`
+            if child._actor is None:  # Its constructor raised, so there is no instance to resume.
                 stop(child, FAILED)
             elif child._limit.has_abandoned_code and lifecycle.error is not None:
                 _restart_failed(child, lifecycle.error, None, 0.0)
@@ -265,17 +280,17 @@ def _escalate(cell: Cell, parent: Cell, error: BaseException) -> None:
     lifecycle.escalated = True
     lifecycle.error = error
     if parent._parent is None:
-        stop(cell, FAILED)  # there is no supervisor above the top-level actors
+        stop(cell, FAILED)  # There is no supervisor above the top-level actors.
         return
     if parent._lifecycle.phase is not Phase.ACTIVE:
-        return  # the parent restarts anyway
+        return  # The parent is restarting anyway.
     parent._lifecycle.escalated_children += (cell,)
     if parent._flags & BUSY:
         due(parent, partial(_fail_for, parent, cell, error))
         enforce_limit(parent)
-        start_limit(parent)  # its handler may wait for this child
+        start_limit(parent)  # The parent's handler may be waiting for this child.
     else:
-        fail(parent, error)  # if it has failed already, the decision about it applies
+        fail(parent, error)  # If the parent has failed already, that decision covers this child.
 
 
 def _fail_for(parent: Cell, child: Cell, error: BaseException) -> None:
@@ -298,7 +313,8 @@ def restart_group(
 ) -> None:
     """Restart the siblings that the strategy restarts with `failed`. Temporary ones stop."""
     assert failed._parent is not None
-    affected = set((own_strategy(failed) or failed._parent._policy).affected(siblings, failed))
+    strategy = own_strategy(failed) or failed._parent._policy
+    affected = set(strategy.affected(siblings, failed))
     cells = [
         cell
         for cell in siblings
@@ -309,9 +325,13 @@ def restart_group(
     for cell in cells:
         lifecycle = cell._lifecycle
         lifecycle.cause = lifecycle.cause or (error, None)
-    earlier = [cell for cell in siblings[: siblings.index(cells[0])] if cell.is_alive]
-    is_listed = failed._parent._cls._orders_children
-    restart(cells, delay_s, after=earlier[-1] if earlier and is_listed else None)
+    # Below a `Supervisor`, the restart also waits until the previous sibling is ready.
+    first_index = siblings.index(cells[0])
+    earlier = [cell for cell in siblings[:first_index] if cell.is_alive]
+    previous = None
+    if earlier and failed._parent._cls._orders_children:
+        previous = earlier[-1]
+    restart(cells, delay_s, after=previous)
 
 
 def _waits_for_its_turn(cell: Cell) -> bool:
@@ -326,8 +346,9 @@ def _waits_for_its_turn(cell: Cell) -> bool:
 
 
 def restart(cells: Sequence[Cell], delay_s: float = 0.0, *, after: Cell | None = None) -> None:
-    """Give siblings new instances, in order, once `after` is ready. Each has a cause, unless it
-    is deferred.
+    """Give siblings new instances, in order, once the actor `after` is ready.
+
+    Each cell must have its `LifecycleRecord.cause` set, unless it has never had an instance.
     """
     if cells:
         ordered = OrderedRestart(cells, delay_s, retire=_retire, start=_start_instance)
@@ -367,7 +388,7 @@ def _call_restarting(cell: Cell) -> None:
         cell._become(State.RESTARTING)
     old, cell._actor = cell._actor, None
     due(cell, partial(_leave, cell, old))
-    if old is not None:  # None after a constructor that raised
+    if old is not None:  # There is no instance if the constructor raised.
         run_step(cell, _restarting(cell, old))
         limit_next_phase(cell)
 
@@ -375,9 +396,10 @@ def _call_restarting(cell: Cell) -> None:
 async def _restarting(cell: Cell, old: Actor) -> None:
     cause = cell._lifecycle.cause
     assert cause is not None
-    error = await run_hook(cell, old.restarting, *cause)
-    if error is not None:  # the old instance ends anyway, so the error is only reported
-        _report(cell, error, cause[1], Directive.RESTART)
+    cause_error, message = cause
+    error = await run_hook(cell, old.restarting, cause_error, message)
+    if error is not None:  # The old instance ends anyway, so the error is only reported.
+        _report(cell, error, message, Directive.RESTART)
 
 
 def end_instance(cell: Cell) -> None:
@@ -404,7 +426,7 @@ def _retired(cell: Cell) -> None:
     lifecycle.phase = Phase.RETIRED
     lifecycle.escalated = False
     lifecycle.escalated_children = ()
-    lifecycle.group_past = ()  # the children of the new instance have a new limit
+    lifecycle.group_past = ()  # The children of the new instance start with a fresh limit.
     lifecycle.error = None
     cell._context = None
     cell._become(State.FAILED)
@@ -425,9 +447,9 @@ def _start_instance(cell: Cell) -> None:
 
 
 async def _restarted(cell: Cell, error: BaseException, message: Any) -> None:
-    again = await run_hook(cell, _build_and_call, cell, "restarted", error)
-    if again is not None:
-        fail(cell, again, message)
+    new_error = await run_hook(cell, _build_and_call, cell, "restarted", error)
+    if new_error is not None:
+        fail(cell, new_error, message)
         return
     lifecycle = cell._lifecycle
     lifecycle.restarts += 1
@@ -494,7 +516,8 @@ def kill(cell: Cell) -> None:
     for child in youngest_first(cell):
         kill(child)
     # An actor that waits for its children has nothing else to cancel.
-    if cell._task is not None and not (cell._state is State.STOPPING and cell._children):
+    waits_for_children = cell._state is State.STOPPING and bool(cell._children)
+    if cell._task is not None and not waits_for_children:
         cell._cancel_task()
     if cell.is_alive:
         _note_stop(cell)
@@ -504,7 +527,8 @@ def _start_stop(cell: Cell) -> None:
     cell._become(State.STOPPING)
     if cell._rare is not None:
         cell._rare.lifecycle.steps = ()
-    if cell._children or (cell._actor is not None and cell._cls._has_stopped_hook):
+    runs_stopped_hook = cell._actor is not None and cell._cls._has_stopped_hook
+    if cell._children or runs_stopped_hook:
         if cell._children:
             cell._lifecycle.stops_children = True
             release_callers(cell)
@@ -521,12 +545,12 @@ async def _stop(cell: Cell) -> None:
             limit_next_phase(cell)
         actor = cell._actor
         error = None if actor is None else await run_hook(cell, actor.stopped)
-        if error is not None:  # the actor ends all the same, so the error is only reported
+        if error is not None:  # The actor ends all the same, so the error is only reported.
             _note_error(cell, error)
             _report(cell, error, None, Directive.STOP)
     except asyncio.CancelledError:
         if cell._reason != KILLED:
-            # A supervisor would start a killed child again that it has stopped for a failure.
+            # FAILED must stay. A `Supervisor` restarts a permanent child that ends as KILLED.
             cell._reason = FAILED if cell._reason == FAILED else KILLED
             raise
         task = asyncio.current_task()
@@ -544,10 +568,10 @@ async def stop_children(cell: Cell) -> None:
     lifecycle.stops_children = True
     is_ordered = cell._cls._orders_children or not cell._policy.restarts_only_the_failed
     try:
-        while cell._children:  # the old instance may spawn another meanwhile
+        while cell._children:  # The old instance may spawn another child meanwhile.
             for child in youngest_first(cell):
                 if cell._limit.is_lifted and cell._keeps_children():
-                    request_stop(child)  # the reference of a pool stands for its workers
+                    request_stop(child)  # Stopping a pool counts as stopping each of its workers.
                 else:
                     stop(child, STOPPED)
                 if is_ordered:
@@ -562,6 +586,7 @@ async def stop_children(cell: Cell) -> None:
 
 
 async def until_gone(cell: Cell) -> None:
+    """Wait until the actor has ended, including its last hook."""
     if cell._state is not State.STOPPED:
         gone = cell.system.loop.create_future()
         cell._lifecycle.ended += (gone,)
