@@ -1,7 +1,11 @@
 """Remote children: actors whose instance runs on another node, with `dispatcher=Remote(...)`.
 
-The spawning system is the actor's *home*, and has its reference, mailbox and supervision (`cell`).
-`hosts` finds the eligible nodes. A `stay` is the time of an actor on one of them, where the
-instance is a *guest* (`guests`). `wire` has the envelopes between the two. Nothing here is imported
-until a system spawns such an actor, or is asked to host one.
+The spawning system is the actor's *home*. It keeps the reference, the mailbox and the supervision
+(`cell`). The node that runs the instance is the *host*, where the actor is a *guest*. A *stay* is
+the actor's time on one host. Home sends *orders*, and the host sends *reports* (`wire`).
+
+At home, `hosts` finds the eligible nodes, `host_link` represents one of them, and `home_side`
+drives a stay. On the host, `home_link` represents one home, and `host_side` serves a stay.
+`service` ties the parts to a system. Nothing here is imported until a system spawns or hosts such
+an actor.
 """

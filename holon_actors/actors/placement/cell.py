@@ -1,4 +1,10 @@
-"""The cell of a remote child in the system that spawned it, and the proxy that is its instance."""
+"""The cell of a remote child at *home*, the system that spawned it.
+
+The cell has the actor's mailbox and supervision, so both survive the loss of the *host* that runs
+its code. The kernel treats the actor like any other, with a `_Proxy` as its instance. The proxy's
+hooks choose a host, and start or end the real instance there. They do that through a `Stay`, which
+represents the actor's time on one host: see `home_side.py`.
+"""
 
 from __future__ import annotations
 
@@ -32,9 +38,10 @@ if TYPE_CHECKING:
 
 
 class Pin(NamedTuple):
-    """Ties a cell to one host. When that is lost or shuts down, the cell stops without a failure.
+    """Ties a pool's worker to one host. If the host goes away, the worker stops without a failure.
+
     `on_end` gets the cell when it has ended for any reason, and may take its unread messages.
-    `arguments` are those that its pool has packed.
+    `arguments` are the constructor's arguments, which the pool has packed once for all workers.
     """
 
     host: HostLink
@@ -69,18 +76,20 @@ class _Proxy(Actor):
         self._cell.pass_current()
 
     async def restarting(self, error: BaseException, message: Any) -> None:
-        if (stay := self._cell.stay) is not None:
+        stay = self._cell.stay
+        if stay is not None:
             await stay.retire(error)
 
     async def stopped(self) -> None:
-        if (stay := self._cell.stay) is not None:
+        stay = self._cell.stay
+        if stay is not None:
             await stay.stop(is_killed=self._cell.stop_reason == KILLED)
 
 
 class RemoteCell(ForwardingCell):
     """The cell of an actor with `dispatcher=Remote(...)`. It has at most one `stay` at a time."""
 
-    def __init__(  # those of every cell, and two more
+    def __init__(
         self,
         spec: Remote,
         pin: Pin | None,
@@ -93,18 +102,22 @@ class RemoteCell(ForwardingCell):
         mailbox: Mailbox,
         policy: Strategy,
     ) -> None:
-        """Raises `ConfigError` or `CodecError`."""
+        """Take `spec`, `pin` and the arguments of any cell. Raises `ConfigError`, `CodecError`."""
         check_remote(system, spec, cls)
-        self._arguments = (
-            wire.packed_arguments(system, args, kwargs or {}) if pin is None else pin.arguments
-        )
+        if pin is None:
+            self._arguments = wire.packed_arguments(system, args, kwargs or {})
+        else:
+            self._arguments = pin.arguments
         self._strategy = wire.packed_strategy(policy)
-        self.spec, self.pin, self.hosted_class = spec, pin, cls
+        self.spec = spec
+        self.pin = pin
+        self.hosted_class = cls
         self.stay: Stay | None = None
-        # The watches of the instance, which outlive a host, by the address that it has written.
+        # The instance's watches are kept here, so that they outlive a host. The two dictionaries
+        # map between each watched actor and its address as the host has written it.
         self._watched: dict[str, ActorRef[Any]] = {}
         self._watched_as: dict[ActorRef[Any], str] = {}
-        self._has_no_host = False  # all candidates have replied
+        self._has_no_host = False  # True once all candidates have replied, and none is eligible.
         proxy = proxy_named(_Proxy, cls.__name__)
         super().__init__(system, parent, name, proxy, (), None, mailbox, policy)
         self._hosts = system._placement.hosts(spec, cls, self)
@@ -123,11 +136,15 @@ class RemoteCell(ForwardingCell):
 
     @property
     def load(self) -> int:
-        return self.depth + (0 if self.stay is None else len(self.stay.window.in_flight))
+        if self.stay is None:
+            return self.depth
+        return self.depth + len(self.stay.window.in_flight)
 
     @property
     def has_work(self) -> bool:
-        return bool(self.depth) or (self.stay is not None and self.stay.has_work)
+        if self.depth:
+            return True
+        return self.stay is not None and self.stay.has_work
 
     def _status(self) -> tuple[int, str]:
         if self.stay is None or not self.stay.is_accepted:
@@ -156,9 +173,10 @@ class RemoteCell(ForwardingCell):
         with self.starting():
             while True:
                 if self.stay is not None and self.stay.host.is_leaving:
-                    await self.stay.wait_closed()  # it still has the unread messages
+                    await self.stay.wait_closed()  # The old host still has the unread messages.
                 try:
-                    if await (self.stay or await self._open_stay()).start(cause):
+                    stay = self.stay or await self._open_stay()
+                    if await stay.start(cause):
                         return
                 except Exception:
                     await self._recall_pooled()
@@ -166,11 +184,13 @@ class RemoteCell(ForwardingCell):
 
     async def _recall_pooled(self) -> None:
         """After a failed start, get back the messages that the pool may give to other workers."""
-        if (stay := self.stay) is not None:
-            window = stay.window
-            if any(map(is_pooled, (*window.in_flight.values(), *window.stashed.values()))):
-                await stay.wait_closed()
-                self.lose_instance()
+        stay = self.stay
+        if stay is None:
+            return
+        items = (*stay.window.in_flight.values(), *stay.window.stashed.values())
+        if any(map(is_pooled, items)):
+            await stay.wait_closed()
+            self.lose_instance()
 
     async def _open_stay(self) -> Stay:
         if self.pin is None:
@@ -178,9 +198,11 @@ class RemoteCell(ForwardingCell):
                 host = await self._hosts.choose(self._found_no_host)
             finally:
                 self._has_no_host = False
-        elif (host := self.pin.host).is_gone:
-            transitions.stop(self, STOPPED)
-            await self.system.loop.create_future()  # the stop cancels this
+        else:
+            host = self.pin.host
+            if host.is_gone:
+                transitions.stop(self, STOPPED)
+                await self.system.loop.create_future()  # The stop cancels this endless wait.
         opening = wire.Opening(
             self,
             self._parent_ref(),
@@ -193,7 +215,7 @@ class RemoteCell(ForwardingCell):
         )
         try:
             self.stay = Stay(self, host, opening)
-        except Exception:  # the arguments exceed the limits of this link
+        except Exception:  # The arguments exceed the limits of this link.
             self.lose_instance()
             raise
         return self.stay
@@ -242,10 +264,11 @@ class RemoteCell(ForwardingCell):
         self.stay.pass_on(items)
 
     def pass_current(self) -> None:
-        """Pass on the item that the proxy has got."""
+        """Pass on the message or signal that the proxy's handler was called with."""
         envelope = self.current_item
-        if isinstance(envelope[0], Terminated) and envelope[0].ref in self._watched_as:
-            self._pass_notification(envelope[0])
+        message = envelope[0]
+        if isinstance(message, Terminated) and message.ref in self._watched_as:
+            self._pass_notification(message)
             return
         self.leave_reply()
         if self.stay is None:
@@ -269,7 +292,8 @@ class RemoteCell(ForwardingCell):
     def watch_address(self, text: str) -> None:
         """Watch an actor for the instance. Raises `InvalidAddress`."""
         ref = self._watched.get(text) or self.system._remote.addresses.resolve(text)
-        self._watched[text], self._watched_as[ref] = ref, text
+        self._watched[text] = ref
+        self._watched_as[ref] = text
         ref._add_watcher(self)
 
     def unwatch_address(self, text: str) -> None:
@@ -281,6 +305,7 @@ class RemoteCell(ForwardingCell):
 
     def _pass_notification(self, signal: Terminated) -> None:
         if self.stay is None:
+            # Keep the signal for the next host, as a marker: see `kernel/mailbox.py`.
             self.note_watch(signal.ref)
             self.put_back_all([(signal, signal.ref, None, None)])
         else:

@@ -1,4 +1,9 @@
-"""Where an actor goes, and how many of its messages may be in flight. Pure."""
+"""The two decisions of placement, without any I/O.
+
+`Loads` chooses the host for a new actor. `Window` decides how many of an actor's messages may be
+*in flight*: sent to the host, but not yet reported as handled. More messages in flight hide the
+network's latency, but all of them are lost if the host is.
+"""
 
 from __future__ import annotations
 
@@ -6,10 +11,10 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-WINDOW_MIN = 2  # one is handled while the next is on its way
+WINDOW_MIN = 2  # One message is handled while the next is on its way.
 WINDOW_MAX = 256
-# Behind such a handler, more messages in flight gain nothing, and could be lost. It is a little
-# less than 0.1, as a timer may fire early.
+# A handler that takes this long is slow, and more messages in flight would not speed it up. The
+# value is a little less than 0.1, because a timer may fire early.
 SLOW_S = 0.099
 
 
@@ -33,8 +38,9 @@ class Loads:
             del self._by_host[host]
 
     def choose(self, hosts: Sequence[str], kind: type) -> str:
-        """Return the host with the fewest actors of a class. Among equals it is that with the
-        fewest of all classes, and then the first.
+        """Return the host with the fewest actors of class `kind`.
+
+        A tie goes to the host with the fewest actors of all classes, and then to the first.
         """
 
         def load(host: str) -> tuple[int, int]:
@@ -45,7 +51,7 @@ class Loads:
 
 
 class Window:
-    """The messages that a host has got and not handled, by their numbers.
+    """The messages that were sent to a host and are not handled yet, by their numbers.
 
     The limit grows by one with each message that is handled quickly, so it doubles with each round
     trip. A stashed message is kept, but takes no capacity.
@@ -56,7 +62,7 @@ class Window:
     def __init__(self) -> None:
         self.in_flight: dict[int, Any] = {}
         self.stashed: dict[int, Any] = {}
-        self.last = 0  # the number of the newest message
+        self.last = 0  # The number of the newest message.
         self.limit = WINDOW_MIN
 
     @property
@@ -96,7 +102,7 @@ class Window:
                 self.stashed[number] = self.in_flight.pop(number)
 
     def adapt(self, handled: int, *, is_slow: bool) -> None:
-        """Change the limit after some messages. `is_slow`: one of them took `SLOW_S` or more."""
+        """Grow the limit by `handled`, or reset it if a handler took `SLOW_S` or more."""
         if is_slow:
             self.limit = WINDOW_MIN
         elif self.limit < WINDOW_MAX:
@@ -105,5 +111,6 @@ class Window:
     def take_all(self) -> dict[int, Any]:
         """Remove and return all messages, oldest first."""
         items = {**self.stashed, **self.in_flight}
-        self.in_flight, self.stashed = {}, {}
+        self.in_flight = {}
+        self.stashed = {}
         return {number: items[number] for number in sorted(items)}

@@ -1,7 +1,8 @@
-"""A home as its host sees it during one session: its questions, and its guests.
+"""Serves, on a host, one other node that places its actors here. That node is their *home*.
 
-Only classes that are `@remotable` and already imported are offered. When the session ends, the
-guests stop.
+Home first asks whether this node has a class, and gets an *offer* in reply. Only classes that are
+`@remotable` and already imported are offered. Home then opens a *stay* for each actor, which runs
+here as a *guest*: see `host_side.py`. When the link's session ends, all its guests stop.
 """
 
 from __future__ import annotations
@@ -22,11 +23,11 @@ if TYPE_CHECKING:
     from holon_actors.actors.remote.conversation import Conversation
 
 
-_CLASSES_MAX = 4_096  # that one peer may ask for
+_CLASSES_MAX = 4_096  # The most classes that one peer may ask about.
 
 
 class Guests:
-    """See the module. `kind_of` returns the class of cells for a dispatcher."""
+    """The guests of one home. `kind_of` returns the class of cells for a dispatcher's name."""
 
     def __init__(
         self, conversation: Conversation, kind_of: Callable[[str], Any], *, is_leaving: bool
@@ -35,7 +36,8 @@ class Guests:
         self.is_leaving = is_leaving
         self.by_stay: dict[int, Guest] = {}
         self._kind_of = kind_of
-        self._classes: dict[str, type[Actor] | None] = {}  # that the peer has asked for
+        # The classes that home has asked about, by name. None means that one is not imported here.
+        self._classes: dict[str, type[Actor] | None] = {}
         self._next_look: asyncio.TimerHandle | None = None
 
     def report(self, kind: int, stay: int, *fields: Any, value: Any = None) -> None:
@@ -64,8 +66,10 @@ class Guests:
             self._look_later()
 
     def _offer(self, name: str) -> None:
-        cls, labels = self._classes[name], sorted(self.conversation.system.labels)
-        self.report(wire.OFFER, 0, name, None if cls is None else cls.__module__, value=labels)
+        cls = self._classes[name]
+        module = None if cls is None else cls.__module__
+        labels = sorted(self.conversation.system.labels)
+        self.report(wire.OFFER, 0, name, module, value=labels)
 
     def _look_later(self) -> None:
         """Look for the missing classes after a heartbeat, as the program may still import them."""
@@ -92,10 +96,10 @@ class Guests:
             raise RemoteProtocolError(f"a guest of the class {name!r:.200}, which was not offered")
         try:
             if isinstance(opening, Exception):
-                raise opening  # it could not be decoded
+                raise opening  # The order's value could not be decoded.
             opened = wire.Opening(*opening)
             self.by_stay[stay] = Guest(self, stay, cls, self._kind_of(opened.dispatcher), opened)
-        except Exception as error:  # noqa: BLE001  # for the supervisor at home
+        except Exception as error:  # noqa: BLE001  # The supervisor at home gets it.
             self.report(wire.REFUSED, stay, value=describe(error))
         else:
             self.report(wire.ACCEPTED, stay)

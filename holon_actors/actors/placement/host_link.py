@@ -1,4 +1,9 @@
-"""A host as its home sees it during one session: what it offers, and the stays on it."""
+"""Represents, at home, one other node that may host this system's remote children.
+
+A `HostLink` lasts for one session of the link to that node. It asks the node about classes, and
+remembers each *offer*: whether the node has the class, and which labels it has. It also numbers the
+*stays*, one for each actor on that node, and passes each report to its stay: see `home_side.py`.
+"""
 
 from __future__ import annotations
 
@@ -19,8 +24,9 @@ if TYPE_CHECKING:
 
 
 class HostLink:
-    """See the module. `node` is the host in the form of `Member.address`. The `listeners` are
-    called when an offer has changed, the host shuts down, or the link is lost.
+    """One host, as home sees it. `node` names it in the form of `Member.address`.
+
+    The `listeners` are called when an offer has changed, the host shuts down, or the link is lost.
     """
 
     def __init__(self, conversation: Conversation, loads: Loads) -> None:
@@ -38,7 +44,7 @@ class HostLink:
         self._has_class: dict[str, bool] = {}
         self._stays: dict[int, Stay] = {}
         self._last_stay = 0
-        self._blocked: dict[Stay, None] = {}  # wait for capacity on the link
+        self._blocked: dict[Stay, None] = {}  # The stays that wait for capacity on the link.
 
     # --- offers ---
 
@@ -50,7 +56,7 @@ class HostLink:
             self.conversation.outbound.add_own((envelopes.PLACED, wire.QUERY, 0, name), None)
 
     def has_replied(self, name: str) -> bool:
-        """Return whether it is known if the host has the class of this `hosted_name`."""
+        """Return whether no offer is awaited for the class whose `hosted_name` is `name`."""
         return name in self._has_class or self.is_gone or not self._can_host
 
     @property
@@ -118,8 +124,8 @@ class HostLink:
         elif kind == wire.LEAVING:
             self.is_leaving = True
             self._notify()
-            for each in self._oldest_first():
-                each.host_leaves()
+            for open_stay in self._oldest_first():
+                open_stay.host_leaves()
 
     def close(self) -> None:
         """End all stays, as the link is lost."""
@@ -128,5 +134,8 @@ class HostLink:
             stay.host_lost()
 
     def _oldest_first(self) -> list[Stay]:
-        """Return the stays so that the restart of one includes the others under `RestForOne`."""
+        """Return the stays in start order.
+
+        Under `RestForOne`, the restart of the oldest actor then covers the younger ones.
+        """
         return sorted(self._stays.values(), key=lambda stay: stay.cell.age_rank)

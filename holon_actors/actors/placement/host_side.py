@@ -1,4 +1,12 @@
-"""One stay as the host sees it: carries out the orders of home, and sends the reports."""
+"""Runs a remote child on this node, the *host*, for the system that spawned it, its *home*.
+
+The actor is a *guest* here, and its time on this host is a *stay*. A `Guest` is the host's side of
+one stay, and `home_side.Stay` is the other side. It carries out the *orders* of home on the actor's
+`GuestCell`, and turns what happens to that cell into *reports*. `wire.py` lists both.
+
+Home numbers each message, and keeps it until the host reports it as handled. Tells are reported in
+batches. The reply to an ask also counts as its report, unless the handler has deferred the reply.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +44,7 @@ if TYPE_CHECKING:
 
 
 class _Answer:
-    """Stands for the future of an ask at home. It has the methods that the kernel calls."""
+    """Stands in for the future of an ask at home. Resolving it sends the reply there."""
 
     __slots__ = ("_callbacks", "_guest", "is_done", "is_handled", "number")
 
@@ -45,7 +53,7 @@ class _Answer:
         self._callbacks: tuple[Callable[[Any], object], ...] = ()
         self.number = number
         self.is_done = False
-        self.is_handled = False  # its message was, and the reply is deferred
+        self.is_handled = False  # True if the handler has returned, but has deferred the reply.
 
     def done(self) -> bool:
         return self.is_done
@@ -72,7 +80,11 @@ class _Answer:
 
 
 class Guest:
-    """See the module. It is the `Home` of its `GuestCell`. Raises the errors of `spawn`."""
+    """The host's side of one stay.
+
+    The `_on_*` methods carry out orders, through `ORDERS`. The `GuestCell` calls the methods of the
+    protocol `guest_cell.Home`. Creating a guest spawns its cell, and raises the errors of `spawn`.
+    """
 
     def __init__(
         self,
@@ -82,30 +94,34 @@ class Guest:
         kind: Callable[..., Cell],
         opening: wire.Opening,
     ) -> None:
-        self.ref, self.parent = opening.ref, opening.parent
-        if not all(isinstance(ref, ActorRef) for ref in opening[:2]):
+        self.ref = opening.ref
+        self.parent = opening.parent
+        if not all(isinstance(ref, ActorRef) for ref in (self.ref, self.parent)):
             raise CodecError("a guest without an address")
         self.shutdown_s = float(opening.shutdown_s)
         self.stash_capacity = opening.stash_capacity
-        self._guests, self._stay = guests, stay
+        self._guests = guests
+        self._stay = stay
         self._conversation = conversation = guests.conversation
         self._system = system = conversation.system
-        self._sources = conversation.sources.meanings
-        self._replies: dict[int, _Answer] = {}  # until the ask is both handled and done
+        self._sources = conversation.sources.meanings  # The sender that each number stands for.
+        # An ask stays here until its message is handled and its reply is sent.
+        self._replies: dict[int, _Answer] = {}
         self._watched = {
             text: conversation.node.addresses.resolve(text) for text in opening.watched
         }
-        self._start_serial = 0  # of the present instance
+        self._start_serial = 0  # The serial of the START order for the current instance.
         self._on_retired: Callable[[], None] | None = None
-        self._has_pipes = False  # as last reported
-        self._is_told_to_end = self._is_stopping = False
-        self._has_successor = False  # the actor continues in another stay
-        self._is_released = False  # home no longer listens
+        self._has_pipes = False  # The value that home was last told.
+        self._is_told_to_end = False
+        self._is_stopping = False
+        self._has_successor = False  # Whether the actor continues in another stay.
+        self._is_released = False  # Whether home has stopped listening to reports.
         options = spawning.Options(
             supervision=wire.unpacked_strategy(opening.supervision),
             cell=partial(kind, self),
             is_deferred=True,
-            own_strategy=NEVER_RESTART,  # so that it restarts with no actor of this system
+            own_strategy=NEVER_RESTART,  # A guest must not restart with the host's own actors.
         )
         args, kwargs = wire.unpacked_arguments(conversation, opening.arguments)
         cell = spawning.spawn(system._user, cls, args, kwargs or None, options)
@@ -131,9 +147,11 @@ class Guest:
 
     def _on_retire(self, packed: Any, serial: int) -> None:
         cause = wire.unpacked_cause(packed, self.ref)
-        self._when_retired(cause, partial(self._report, wire.DONE, serial, False))
+        starts_children = False
+        self._when_retired(cause, partial(self._report, wire.DONE, serial, starts_children))
 
     def _when_retired(self, cause: BaseException | None, step: Callable[[], None]) -> None:
+        """Call `step` once the guest has no instance, and end the current one if there is one."""
         cell = self.cell
         self._on_retired = step
         if cell.is_retired:
@@ -142,13 +160,13 @@ class Guest:
             cell.retire(cause or ActorStopped(cell.address, "restarted"))
 
     def retired(self) -> None:
-        """See `Home`."""
+        """Take the step that was waiting for the old instance to end."""
         step, self._on_retired = self._on_retired, None
         if step is not None and self.cell.stop_reason is None:
             step()
 
     def started(self) -> None:
-        """See `Home`."""
+        """Report that the instance has started, and later that its children are ready."""
         starts_children = not is_ready(self.cell)
         self._report(wire.DONE, self._start_serial, starts_children)
         self.progressed()
@@ -160,11 +178,11 @@ class Guest:
         self._report(wire.CHILDREN_READY, serial)
 
     def failed(self, error: BaseException, message: Envelope | None, *, is_late: bool) -> None:
-        """See `Home`."""
+        """Report a failure to home, or publish it here if home no longer listens."""
         cell = self.cell
         if self._is_released:
-            failed = ActorFailed(cell, error, message and message[0], Directive.STOP)
-            self._system._publish_failure(failed)
+            failed_message = None if message is None else message[0]
+            self._system._publish_failure(ActorFailed(cell, error, failed_message, Directive.STOP))
             return
         if not cell.is_busy:
             cell.inbox.finish()
@@ -172,11 +190,13 @@ class Guest:
         if message is not None:
             try:
                 self._report(wire.FAILED_AT, value=message[0])
-            except CodecError:  # one from this system
+            except CodecError:  # A message that was sent on this node need not be encodable.
                 self._report(wire.FAILED_AT)
         serial = 0 if is_late else self._start_serial
-        is_left = cell.instance is not None
-        self._report(wire.FAILED, serial, is_left, cell.has_abandoned_code, value=describe(error))
+        has_instance = cell.instance is not None
+        self._report(
+            wire.FAILED, serial, has_instance, cell.has_abandoned_code, value=describe(error)
+        )
 
     def _on_resume(self, _: None) -> None:
         self.cell.resume()
@@ -191,23 +211,28 @@ class Guest:
 
     def _take(self, message: Any, number: int, source: int, reply: _Answer | None) -> None:
         if self._is_stopping:
-            return  # home still has the message
+            return  # Home still has the message, and will put it back into the mailbox.
         cell = self.cell
         if isinstance(message, CodecError):
             self._conversation.node.log.unread(cell, message)
             self._report(wire.UNREADABLE, number, value=describe(message))
             return
-        item: tuple[Any, ...] = (message, self._sources[source] if source else None, reply)
+        sender = self._sources[source] if source else None
+        item: tuple[Any, ...] = (message, sender, reply)
         if reply is not None:
             self._replies[number] = reply
-        if self._system._tracer is not None and (trace := current_trace.get()) is not None:
-            item = (*item, trace)
+        if self._system._tracer is not None:
+            trace = current_trace.get()
+            if trace is not None:
+                item = (*item, trace)
         cell.take(number, item)
 
     def _on_run(self, run: tuple[list[Any], bool], first: int, source: int) -> None:
-        messages, is_whole = run
-        if is_whole and not self._is_stopping:
-            self.cell.take_all(first, messages, self._sources[source] if source else None)
+        """Queue consecutive tells of one sender, which are numbered from `first`."""
+        messages, is_all_decoded = run
+        if is_all_decoded and not self._is_stopping:
+            sender = self._sources[source] if source else None
+            self.cell.take_all(first, messages, sender)
         else:
             for number, message in enumerate(messages, first):
                 self._take(message, number, source, None)
@@ -216,16 +241,19 @@ class Guest:
         self.cell.drain()
 
     def progressed(self) -> None:
-        """See `Home`. The reply to an ask has reported it as handled."""
+        """Report the messages that were handled or stashed, except asks that have their reply."""
         inbox = self.cell.inbox
         has_pipes = self.cell._has_pipes()
-        if not (inbox.handled or inbox.stashed) and has_pipes == self._has_pipes:
+        if not inbox.handled and not inbox.stashed and has_pipes == self._has_pipes:
             return
-        handled = _take_all(inbox.handled)  # first: a message is stashed before it is handled
+        # The actor's thread may stash and then handle a message meanwhile. Reading `handled` first
+        # ensures that home never hears of the stashing after the handling.
+        handled = _take_all(inbox.handled)
         stashed = _take_all(inbox.stashed)
         if self._replies:
             handled = [number for number in handled if self._note_handled(number)]
-        is_slow, inbox.longest_s = inbox.longest_s >= SLOW_S, 0.0
+        is_slow = inbox.longest_s >= SLOW_S
+        inbox.longest_s = 0.0
         if handled or stashed or is_slow or has_pipes != self._has_pipes:
             self._has_pipes = has_pipes
             self._report(wire.PROGRESS, is_slow, has_pipes, value=[handled, stashed])
@@ -243,7 +271,8 @@ class Guest:
 
     def reply(self, reply: _Answer, kind: int, value: Any) -> None:
         """Send the outcome of an ask. Raises `CodecError`."""
-        cell, conversation = self.cell, self._conversation
+        cell = self.cell
+        conversation = self._conversation
         inbox = cell.inbox
         running_s = conversation.clock() - inbox.began if inbox.current else 0.0
         is_slow = running_s >= SLOW_S or inbox.longest_s >= SLOW_S
@@ -261,13 +290,13 @@ class Guest:
     # --- watches ---
 
     def watch(self, ref: ActorRef[Any]) -> None:
-        """See `Home`."""
+        """Have home watch an actor for the instance."""
         text = self._conversation.node.addresses.text_of(ref)
         self._watched[text] = ref
         self._report(wire.WATCH, text)
 
     def unwatch(self, ref: ActorRef[Any]) -> None:
-        """See `Home`."""
+        """Have home stop watching an actor."""
         text = self._conversation.node.addresses.text_of(ref)
         if self._watched.pop(text, None) is not None:
             self._report(wire.UNWATCH, text)
@@ -304,7 +333,7 @@ class Guest:
         self.cell.release()
 
     def stopping(self) -> None:
-        """See `Home`."""
+        """Tell home of a stop that it has not ordered, or hand over the messages for a move."""
         self._is_stopping = True
         self.progressed()
         if not self._is_told_to_end:
@@ -327,14 +356,14 @@ class Guest:
     async def _ask_home(self, message: Any, sender: ActorRef[Any] | None, reply: Any) -> None:
         try:
             value = await self.ref.ask(message, math.inf, sender=sender)
-        except Exception as error:  # noqa: BLE001  # for the asker
+        except Exception as error:  # noqa: BLE001  # The asker gets it.
             reject(reply, error)
         else:
             if not reply.done():
                 reply.set_result(value)
 
     def stopped(self) -> None:
-        """See `Home`. Home fails the asks that have no reply."""
+        """Report that the guest has ended. Home then fails the asks that have no reply."""
         self._report(wire.ENDED)
         self._is_released = True
         self._replies.clear()
@@ -342,11 +371,14 @@ class Guest:
 
 
 def _take_all(numbers: deque[int]) -> list[int]:
-    """Empty a deque to which another thread may append."""
-    return list(starmap(numbers.popleft, repeat((), len(numbers)))) if numbers else []
+    """Empty a deque to which another thread may append. `starmap` pops without a Python loop."""
+    if not numbers:
+        return []
+    return list(starmap(numbers.popleft, repeat((), len(numbers))))
 
 
-# Each is called with the guest, the value, and the fields.
+# The handler of each order. `Guests.take` calls it with the guest, the order's value, and then the
+# order's fields.
 ORDERS: Final[dict[int, Callable[..., None]]] = {
     wire.START: Guest._on_start,
     wire.TELL: Guest._on_tell,

@@ -1,7 +1,11 @@
-"""The eligible hosts for the actors of one class and one `Remote`.
+"""Finds the nodes that can host remote children of one class with one `Remote(...)`.
 
-Each candidate is asked once per session, and reports changes by itself. The members come from the
-events of the cluster. Only a candidate without a link is dialled again and again.
+The *candidates* are the nodes that `Remote` names, or else the alive members of the cluster. A
+candidate is *eligible* if it responds, has imported the class, and has the required labels.
+
+Nothing is polled while the links are up. Each candidate is asked once per session, and then reports
+changes by itself. Changes of the members arrive as events. Only a candidate without a link is
+dialled again and again.
 """
 
 from __future__ import annotations
@@ -25,19 +29,21 @@ if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
 
-_REDIAL_BEATS = 0.5
-_OBJECTIONS_MAX = 8  # in one warning
+_REDIAL_BEATS = 0.5  # The pause before dialling a candidate again, in heartbeats.
+_OBJECTIONS_MAX = 8  # The most candidates that one warning lists.
 
 _logger = logging.getLogger("holon_actors.remote")
 
 
 class _Candidate:
-    """Keeps a link to one node, and calls `on_change` when that may have changed its offer."""
+    """Keeps a link to one node, and calls `on_change` when the node's offer may have changed."""
 
     def __init__(
         self, system: ActorSystem, address: Address, cls: type[Actor], on_change: Callable[[], None]
     ) -> None:
-        self._system, self._address, self._cls = system, address, cls
+        self._system = system
+        self._address = address
+        self._cls = cls
         self._on_change = on_change
         self.link: HostLink | None = None
         # If actors were placed before all candidates have replied, the quickest would get all.
@@ -89,22 +95,28 @@ class _Candidate:
 
 
 class Hosts:
-    """See the module. The `listeners` are called whenever `eligible` or `is_settled` may have
-    changed. A host that is busy or suspect is not eligible, but keeps the actors that it has.
+    """The eligible hosts for one class and one `Remote`, shared by actors and pools.
+
+    The `listeners` are called whenever `eligible` or `is_settled` may have changed. A host that is
+    busy or suspect is not eligible, but keeps the actors that it has.
     """
 
     def __init__(
         self, system: ActorSystem, spec: Remote, cls: type[Actor], on_unused: Callable[[], object]
     ) -> None:
-        self._system, self._spec, self._cls = system, spec, cls
+        self._system = system
+        self._spec = spec
+        self._cls = cls
         self._name = hosted_name(cls)
         self._on_unused = on_unused
         self._users: set[int] = set()
         self._candidates: dict[Address, _Candidate] = {}
         self._waiters: dict[asyncio.Future[None], None] = {}
-        self._has_warned = False  # since there last was a host
+        self._has_warned = False  # This is reset as soon as there is a host again.
         self.listeners: dict[Callable[[], None], None] = {}
-        events = (LinkBusy, LinkResponsive) + (() if spec.nodes else (MemberEvent,))
+        events: tuple[type, ...] = (LinkBusy, LinkResponsive)
+        if not spec.nodes:
+            events += (MemberEvent,)
         self._subscription = system.events.subscribe(events, self._on_event)
         self._update_candidates()
 
@@ -138,8 +150,10 @@ class Hosts:
         """
         while True:
             if self.is_settled:
-                if hosts := self.eligible():
-                    return hosts[self._system._placement.loads.choose(list(hosts), self._cls)]
+                hosts = self.eligible()
+                if hosts:
+                    node = self._system._placement.loads.choose(list(hosts), self._cls)
+                    return hosts[node]
                 self.warn_of_none()
                 on_none()
             changed = self._system.loop.create_future()
@@ -159,11 +173,12 @@ class Hosts:
             for address, candidate in self._candidates.items()
         ]
         requires = ", ".join(sorted(self._spec.requires))
+        labels_text = f" and the labels {requires}" if requires else ""
         _logger.warning(
             "%s: actors of %s wait for a host that has this class%s: %s",
             self._system.name,
             self._cls.__qualname__,
-            f" and the labels {requires}" if requires else "",
+            labels_text,
             "; ".join(objections[:_OBJECTIONS_MAX]) or "there is no other node",
         )
 
@@ -178,29 +193,34 @@ class Hosts:
         self._changed()
 
     def _update_candidates(self) -> None:
-        wanted = dict.fromkeys(self._addresses())
-        for address in [each for each in self._candidates if each not in wanted]:
+        addresses = dict.fromkeys(self._addresses())
+        for address in [old for old in self._candidates if old not in addresses]:
             self._candidates.pop(address).close()
-        for address in wanted:
+        for address in addresses:
             if address not in self._candidates:
                 candidate = _Candidate(self._system, address, self._cls, self._changed)
                 self._candidates[address] = candidate
 
     def _addresses(self) -> list[Address]:
+        """Return the addresses of the candidates. This system is never one."""
         system = self._system
-        nodes = [(named_peer(url), url) for url in self._spec.nodes] or [
-            (member.name, member.address)
-            for member in system.cluster.members
-            if member.state == "alive" and member.address is not None
-        ]
-        own = (system.endpoint, system._remote.addresses.bound)
+        if self._spec.nodes:
+            nodes = [(named_peer(url), url) for url in self._spec.nodes]
+        else:
+            nodes = [
+                (member.name, member.address)
+                for member in system.cluster.members
+                if member.state == "alive" and member.address is not None
+            ]
+        own_endpoints = (system.endpoint, system._remote.addresses.bound)
         addresses = (Address(name, "/", None, endpoint_text(url)) for name, url in nodes)
-        return [address for address in addresses if address.endpoint not in own]
+        return [address for address in addresses if address.endpoint not in own_endpoints]
 
     def _changed(self) -> None:
         has_host = bool(self.eligible())
         if has_host:
             self._has_warned = False
+        # Without a host, the waiters are woken only once, so that `choose` logs its warning.
         if self.is_settled and (has_host or not self._has_warned):
             waiters, self._waiters = self._waiters, {}
             for waiter in waiters:

@@ -1,4 +1,10 @@
-"""The placement of one system: what its remote children and its guests share."""
+"""Connects placement to an actor system and its links.
+
+A node can play two roles towards each peer: *home* of its own remote children, and *host* of the
+peer's, which are *guests* here. An `_Exchange` has both roles for one link, and passes each
+envelope to the right one. `Placement` holds the exchanges and the lists of eligible hosts, and
+creates the classes of cells for remote children, their pools and guests.
+"""
 
 from __future__ import annotations
 
@@ -22,6 +28,7 @@ from holon_actors.actors.placement.hosts import Hosts
 
 if TYPE_CHECKING:
     from holon_actors.actors.kernel.actor import Actor
+    from holon_actors.actors.placement.host_side import Guest
     from holon_actors.actors.placement.spec import Remote
     from holon_actors.actors.remote.conversation import Conversation
     from holon_actors.actors.system import ActorSystem
@@ -40,7 +47,8 @@ class RemotePoolCell(NodePoolCell):
     def _eligible_hosts(self) -> Collection[HostLink]:
         if self.size:
             return self._hosts.eligible().values()
-        if not self._hosts.is_settled:  # or the quickest would get all keys and broadcasts so far
+        # Wait for all candidates, or the quickest would get all keys and broadcasts so far.
+        if not self._hosts.is_settled:
             return ()
         hosts = self._hosts.eligible().values()
         if not hosts:
@@ -83,7 +91,10 @@ class _Exchange:
             value = self._decoder.value(class_id, payload, buffers)
         except CodecError as error:
             value = error
-        (self.guests if kind < wire.FIRST_REPORT else self.host).take(kind, stay, value, fields)
+        if kind < wire.FIRST_REPORT:
+            self.guests.take(kind, stay, value, fields)
+        else:
+            self.host.take(kind, stay, value, fields)
 
     def close(self) -> None:
         """End all stays, as the session is over."""
@@ -93,7 +104,7 @@ class _Exchange:
 
 
 class Placement:
-    """See the module. Made at its first use. All methods are for the event loop's thread."""
+    """What a system's remote children and guests share. Only the event loop's thread may use it."""
 
     def __init__(self, system: ActorSystem) -> None:
         self._system = system
@@ -113,14 +124,15 @@ class Placement:
     # --- as a home ---
 
     def cell_kind(self, spec: Remote, pin: Pin | None = None) -> Callable[..., Cell]:
-        """Return what makes the cell of a remote child, for `Options.cell`."""
+        """Return the factory for the cell of a remote child, for `Options.cell`."""
         return partial(self._kind(RemoteCell, "loop"), spec, pin)
 
     def pool_kind(
         self, spec: Remote, cls: type[Actor], arguments: tuple[Any, Any]
     ) -> Callable[..., Cell]:
-        """Return what makes the cell of a pool with `PerNode`. Raises now what the spawn of a
-        worker would raise later.
+        """Return the factory for the cell of a pool with `PerNode`.
+
+        The workers are spawned later, when nobody could catch an error, so they are checked now.
         """
         check_remote(self._system, spec, cls)
         return partial(RemotePoolCell, spec, cls, wire.packed_arguments(self._system, *arguments))
@@ -152,7 +164,9 @@ class Placement:
         timeout are killed, and their paths are returned.
         """
         self.is_leaving = True
-        guests = [guest for each in tuple(self.exchanges) for guest in each.guests.leave()]
+        guests: list[Guest] = []
+        for exchange in tuple(self.exchanges):
+            guests += exchange.guests.leave()
         try:
             async with asyncio.timeout(timeout_s):
                 for guest in guests:

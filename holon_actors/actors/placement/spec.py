@@ -1,4 +1,8 @@
-"""`Remote`: the value of `dispatcher=` for an actor that runs on another node."""
+"""Defines `Remote`, the value of `dispatcher=` for an actor that runs on another node.
+
+This module is kept light, so that importing `Remote` does not load the rest of `placement`. The
+kernel reaches that code through the two private methods of `Remote`.
+"""
 
 from __future__ import annotations
 
@@ -70,11 +74,11 @@ class Remote:
         return f"Remote({', '.join(parts)})"
 
     def _cell_kind(self, system: ActorSystem) -> Callable[..., Cell]:
-        """Return what makes the cell, for `spawn`."""
+        """Return the factory for the actor's cell. `spawn` calls this."""
         return system._placement.cell_kind(self)
 
     def _pool_kind(
         self, system: ActorSystem, cls: type[Actor], arguments: tuple[Any, Any]
     ) -> Callable[..., Cell]:
-        """Return what makes the cell of a pool with `PerNode`, for `spawn_pool`."""
+        """Return the factory for the cell of a pool with `PerNode`. `spawn_pool` calls this."""
         return system._placement.pool_kind(self, cls, arguments)

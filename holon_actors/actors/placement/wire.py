@@ -1,9 +1,13 @@
-"""The envelopes between the home of an actor and its host.
+"""The protocol between the *home* of a remote child, which spawned it, and the *host* that runs it.
 
-Each is `[PLACED, kind, stay, ..., class id, payload]`, and goes only to a peer with the capability
-PLACEMENT, which is the version of this format. Home numbers the stays of a session, and the
-messages of each stay. Stay 0 is the link itself. The comments list the fields and, after a
-semicolon, the value. An envelope for a stay that has ended is ignored.
+Each envelope is `[PLACED, kind, stay, *fields, class id, payload]`. The last two parts encode its
+*value*. Envelopes go only to a peer with the capability PLACEMENT, which versions this format.
+
+A *stay* is an actor's time on one host. Home numbers the stays of a session, and stay 0 is the link
+itself. An envelope for a stay that has ended is ignored. Within a stay, each message has a
+*number*. Each order to start or retire an instance has a *serial*, which the reply repeats.
+
+The comment on each kind shows its fields in parentheses, and its value after an arrow.
 """
 
 from __future__ import annotations
@@ -31,45 +35,46 @@ if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
 # Orders, from home to the host.
-QUERY: Final = 0  # name of a class. Reply: OFFER, and again when the class appears.
-OPEN: Final = 1  # name of the class; an `Opening`. Reply: ACCEPTED or REFUSED.
-START: Final = 2  # serial; the `packed_cause` of a restart, or None. Reply: DONE or FAILED.
-TELL: Final = 3  # number, sender; the message
-ASK: Final = 4  # number, sender; the message
-RUN: Final = 5  # number of the first, sender; consecutive tells of one class
-FORGET: Final = 6  # number of an ask whose caller no longer waits
-NOTICE: Final = 7  # address of a watched actor that has ended, reason
-DRAIN: Final = 8  # stop behind the messages so far
-RESUME: Final = 9
-RETIRE: Final = 10  # serial; the `packed_cause`. Reply: DONE.
-STOP: Final = 11  # reply: ENDED; with the value True, unread messages are RETURNed
-KILL: Final = 12  # reply: ENDED
-EXPIRE: Final = 13  # the time for the stop or the restart is over
-RELEASE: Final = 14  # stop, as home has forgotten the stay
+QUERY: Final = 0  # (class name). The host replies OFFER, and again when the class appears.
+OPEN: Final = 1  # (class name) -> `Opening`. The host replies ACCEPTED or REFUSED.
+START: Final = 2  # (serial) -> `packed_cause` or None. The host replies DONE or FAILED.
+TELL: Final = 3  # (number, sender) -> message
+ASK: Final = 4  # (number, sender) -> message
+RUN: Final = 5  # (first number, sender) -> consecutive tells of one class
+FORGET: Final = 6  # (number). The caller of this ask no longer waits.
+NOTICE: Final = 7  # (address, reason). A watched actor has ended.
+DRAIN: Final = 8  # Stop after the messages that were sent so far.
+RESUME: Final = 9  # Continue with the same instance after a failure.
+RETIRE: Final = 10  # (serial) -> `packed_cause`. End the instance. The host replies DONE.
+STOP: Final = 11  # -> True if unread messages are to be RETURNed. The host replies ENDED.
+KILL: Final = 12  # The host replies ENDED.
+EXPIRE: Final = 13  # The time for the stop or the restart is over.
+RELEASE: Final = 14  # Stop without a reply, as home has forgotten the stay.
 
 # Reports, from the host to home.
 FIRST_REPORT: Final = 32
-OFFER: Final = 32  # name of a class, its module on the host or None if it is missing; the labels
-LEAVING: Final = 33  # the host shuts down
+OFFER: Final = 32  # (class name, its module or None if the host lacks it) -> the host's labels
+LEAVING: Final = 33  # The host is shutting down.
 ACCEPTED: Final = 34
-REFUSED: Final = 35  # ; the error, or None if the host is no longer eligible
-DONE: Final = 36  # serial, whether the children of a `Supervisor` still start
-CHILDREN_READY: Final = 37  # serial
-FAILED_AT: Final = 38  # ; the message that the next FAILED is about
-# Serial of the START, or 0 if the instance ends anyway; whether an instance is left, and whether
-# it has abandoned code; the error.
+REFUSED: Final = 35  # -> error, or None if the host is no longer eligible
+DONE: Final = 36  # (serial, whether the children of a `Supervisor` are still starting)
+CHILDREN_READY: Final = 37  # (serial)
+FAILED_AT: Final = 38  # -> the message that the next FAILED is about
+# (serial, whether an instance is left, whether it has abandoned code) -> error. The serial is that
+# of the START, or 0 if the instance was ending anyway.
 FAILED: Final = 39
-PROGRESS: Final = 40  # whether a handler was slow, whether pipes run; [handled, stashed] numbers
-REPLY: Final = 41  # number, whether a handler was slow; the value. The message is handled.
-REJECT: Final = 42  # as REPLY; the error
-UNREADABLE: Final = 43  # number; the error
-WATCH: Final = 44  # address
-UNWATCH: Final = 45  # address
-RETURN: Final = 46  # sender; an unread message from the host itself, which shuts down
-STOPPING: Final = 47  # whether it was killed. The guest stops without an order.
-ENDED: Final = 48  # the messages that are not reported as handled are unread
+PROGRESS: Final = 40  # (whether a handler was slow, whether pipes run) -> [handled, stashed]
+REPLY: Final = 41  # (number, whether a handler was slow) -> reply. The message is handled.
+REJECT: Final = 42  # (number, whether a handler was slow) -> error. The message is handled.
+UNREADABLE: Final = 43  # (number) -> the error from decoding the message
+WATCH: Final = 44  # (address)
+UNWATCH: Final = 45  # (address)
+RETURN: Final = 46  # (sender) -> an unread message that was sent on the host itself
+STOPPING: Final = 47  # (whether it was killed). The guest is stopping without an order.
+ENDED: Final = 48  # The guest has ended. Messages that were not reported as handled are unread.
 
-MOVE: Final = "shutdown"  # the reason in the `ActorStopped` that the hooks get for a move
+# When an actor moves to another host, its hooks get an `ActorStopped` with this reason.
+MOVE: Final = "shutdown"
 
 _STRATEGIES: Final = {cls.__name__: cls for cls in (OneForOne, OneForAll, RestForOne)}
 
@@ -79,12 +84,12 @@ class Opening(NamedTuple):
 
     ref: ActorRef[Any]
     parent: ActorRef[Any]
-    arguments: list[Any]  # see `packed_arguments`
+    arguments: list[Any]  # The result of `packed_arguments`.
     dispatcher: str
-    supervision: list[Any]  # see `packed_strategy`
+    supervision: list[Any]  # The result of `packed_strategy`.
     shutdown_s: float
     stash_capacity: int | None
-    watched: list[str]  # the addresses that earlier instances have watched
+    watched: list[str]  # The addresses that earlier instances were watching.
 
 
 def packed_arguments(system: ActorSystem, args: Sequence[Any], kwargs: dict[str, Any]) -> list[Any]:
@@ -112,8 +117,10 @@ def unpacked_arguments(
 
 
 def packed_cause(error: BaseException, ref: ActorRef[Any]) -> Any:
-    """Return the error for which an actor restarts. That of a move is short, as a host may hand
-    back thousands of actors within its timeout.
+    """Return the error for which an actor restarts, in a form that can be sent.
+
+    A move is sent as one word, because a host that shuts down may have to hand back thousands of
+    actors within its timeout.
     """
     is_move = type(error) is ActorStopped and (error.reason, error.address) == (MOVE, ref.address)
     return MOVE if is_move else describe(error)
@@ -140,5 +147,6 @@ def packed_strategy(strategy: Strategy) -> list[Any]:
 
 def unpacked_strategy(packed: list[Any]) -> Strategy:
     """Undo `packed_strategy`."""
-    name, max_restarts, window, backoff = packed
-    return _STRATEGIES[name](max_restarts, window, None if backoff is None else Backoff(*backoff))
+    name, max_restarts, window, backoff_fields = packed
+    backoff = None if backoff_fields is None else Backoff(*backoff_fields)
+    return _STRATEGIES[name](max_restarts, window, backoff)
