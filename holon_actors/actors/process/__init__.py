@@ -19,11 +19,12 @@ Limits:
 - A stashed message that exceeds the capacity of a bounded mailbox is rejected when its handler
   returns, and not by `stash`.
 
-Bottom up: `pipe` (bytes between the two processes), `rpc` (messages between actors of both),
-`forkserver_process`, `_forkserver_main` and `forkserver` (starting and reaping processes),
-`actor_process` (one process, seen from the system), `system_calls` (what the system does for it),
-`proxy` and `cell` (the actor, in its system). The program in the actor's process is the package
-`process_child`.
+The modules, from the bottom up:
+- `pipe` carries bytes between the two processes, and `rpc` messages between their actors.
+- `forkserver_process`, `_forkserver_main` and `forkserver` start and reap processes.
+- `actor_process` is one process as the system sees it, and `cell` is the actor in that system.
+
+The program that runs in the actor's process is the package `process_child`.
 """
 
 from holon_actors.actors.process.errors import ProcessDied, ProcessStartError, UnpicklableActor

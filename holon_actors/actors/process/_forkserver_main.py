@@ -1,14 +1,17 @@
-"""The main program of the fork server: a process that has loaded what actors need, and forks on
-demand.
+"""The main program of the fork server, which starts the processes of actors quickly and safely.
 
-The fork server is small, with one thread and no event loop, so forking is safe and takes a
-millisecond or two; a new interpreter takes a tenth of a second or more. It serves the systems of
-the process that has started it, and those in the processes that it has forked: each system is a
-client with a control socket. The fork server starts processes, detects their end, and ends them:
-single processes on request, and all of a client when its socket closes or its own process has
-ended. Whatever a process has started itself ends with the process.
+A new interpreter takes a tenth of a second or more to start, and forking a program with threads is
+unsafe. The fork server has loaded what actors need, and has one thread and no event loop. It can
+therefore fork safely, in a millisecond or two.
 
-Records on a control socket, in both directions: kind, token of the process, number.
+Its *clients* are the actor systems in the process that started it, and in the processes that it has
+forked. A new client sends its descriptors to the *connector* socket, and they arrive at the
+*listener*. The fork server exits when the *lifeline*, a socket to its parent, closes.
+
+Each client has a control socket, which carries *records* in both directions: a kind, the *token*
+by which the client names a process, and a number. The fork server starts processes, reports their
+end, and kills them: one on request, or all of a client when that client is gone. Whatever a process
+has started itself ends with the process.
 """
 
 from __future__ import annotations
@@ -31,14 +34,16 @@ from holon_actors.actors.process.forkserver_process import CONNECT
 from holon_actors.interprocess.processes import end_with_parent, flush_output
 
 RECORD: Final = struct.Struct("<BQi")
-# To the fork server: start a process. With the descriptor of its link, and those for its standard
-# output and error, unless it shall have the fork server's.
+# Requests to the fork server.
+# START comes with the descriptor of the process's link. Those for its standard output and error
+# follow, unless the process is to use the fork server's.
 START: Final = 1
-END: Final = 2  # to the fork server: send the process this signal
-BEGUN: Final = 3  # from the fork server: process id
-UNSTARTED: Final = 4  # from the fork server: error number of the failed fork
-EXITED: Final = 5  # from the fork server: exit status, negative for a signal
-DUMP: Final = 6  # to the fork server: have the process write its stacks
+END: Final = 2  # Send the process the signal with this number.
+DUMP: Final = 6  # Have the process write its stacks.
+# Reports of the fork server.
+BEGUN: Final = 3  # The number is the process id.
+UNSTARTED: Final = 4  # The number is the errno of the failed fork.
+EXITED: Final = 5  # The number is the exit status, which is negative for a signal.
 
 Run = Callable[[socket.socket, socket.socket], int]
 
@@ -49,29 +54,31 @@ def main(program: str) -> None:
     the milliseconds to stay without clients. `program` is the module whose `run` each forked
     process calls with its link and the socket for log records.
     """
-    listener, connector, lifeline, parent, idle_ms = map(int, sys.argv[1:6])
+    *descriptors, parent, idle_ms = map(int, sys.argv[1:6])
     # The thread that started this process may have blocked the signals that are needed here.
     signal.pthread_sigmask(signal.SIG_SETMASK, ())
-    # The kernel sends the signal also when only the thread has ended that started this process. It
-    # is one that is ignored until `serve`, which then looks for the parent. Without a thread, as
-    # this process forks. It also ends when the lifeline closes.
+    # Linux sends this signal when the thread that started this process ends, even if the parent
+    # lives on. SIGCHLD is harmless: it only wakes `serve`, which then checks for the parent. No
+    # thread may watch the parent instead, because this process forks.
     end_with_parent(parent, signal.SIGCHLD, thread=False)
     # Until a process has its handler, the signal for its stacks must not end it.
     signal.signal(signal.SIGUSR2, signal.SIG_IGN)
-    ends = [socket.socket(fileno=descriptor) for descriptor in (listener, connector, lifeline)]
-    for end in ends:
+    listener, connector, lifeline = (socket.socket(fileno=number) for number in descriptors)
+    for end in (listener, connector, lifeline):
         end.set_inheritable(False)
-    # Loads everything that a process needs, before the first fork.
+    # This loads everything that a process needs, before the first fork.
     run: Run = import_module(program).run
     gc.collect()
-    # So that the collector does not touch, and thereby copy, memory that all processes share.
+    # Freezing keeps the collector from touching, and thereby copying, the shared memory.
     gc.freeze()
-    _ForkServer(ends[0], ends[1], ends[2], parent, run).serve(idle_ms)
+    _ForkServer(listener, connector, lifeline, parent, run).serve(idle_ms)
 
 
 class _Client:
-    """A system, in the process `host`, and the processes of its actors. `outer` is the client that
-    the process belongs to, or None for the parent process of the fork server.
+    """An actor system that uses the fork server, and the processes of its actors.
+
+    `host` is the id of the process in which the system runs. If the fork server has forked that
+    process, `outer` is the client that it was forked for. Otherwise `outer` is None.
     """
 
     def __init__(
@@ -82,7 +89,7 @@ class _Client:
         self.control = socket.socket(fileno=control)
         self.stacks = stacks
         self.logs = socket.socket(fileno=logs)
-        self.tokens: dict[int, int] = {}  # by process id
+        self.tokens: dict[int, int] = {}  # The token of each running process, by process id.
         self.is_leaving = False
 
     def close(self) -> None:
@@ -92,6 +99,8 @@ class _Client:
 
 
 class _ForkServer:
+    """The loop that waits for clients, their requests, and the end of their processes."""
+
     def __init__(
         self,
         listener: socket.socket,
@@ -101,12 +110,13 @@ class _ForkServer:
         run: Run,
     ) -> None:
         self._listener = listener
-        self._connector = connector  # for the forked processes
+        self._connector = connector  # Forked processes inherit it, to become clients themselves.
         self._lifeline = lifeline
         self._parent = parent
         self._run = run
         # By the descriptor of the control socket, outer clients before inner ones.
         self._clients: dict[int, _Client] = {}
+        # A signal writes to `_waker`, which makes `_wakes` readable and so ends the poll.
         self._wakes, self._waker = socket.socketpair()
         self._wakes.setblocking(False)
         self._waker.setblocking(False)
@@ -123,7 +133,8 @@ class _ForkServer:
             self._poll.register(end, select.POLLIN)
         while not self._leaving and os.getppid() == self._parent:
             is_idle = self._was_used and not self._clients
-            ready = self._poll.poll(idle_ms if is_idle else None)
+            timeout_ms = idle_ms if is_idle else None
+            ready = self._poll.poll(timeout_ms)
             for descriptor, _ in ready:
                 self._serve(descriptor)
             self._release()
@@ -168,9 +179,10 @@ class _ForkServer:
         if len(data) < CONNECT.size:
             return False
         (host,) = CONNECT.unpack(data)
-        outer = next((c for c in self._clients.values() if host in c.tokens), None)
+        outer = next((other for other in self._clients.values() if host in other.tokens), None)
         is_known = host == self._parent or outer is not None
-        if not is_known or len(descriptors) < 3:  # the process has died, or too many files are open
+        # The host is unknown if it has died. Descriptors are missing if too many files are open.
+        if not is_known or len(descriptors) < 3:
             for descriptor in descriptors:
                 os.close(descriptor)
             return True
@@ -203,8 +215,9 @@ class _ForkServer:
                 _kill_group(pid, signal.SIGKILL)
 
     def _release(self) -> None:
-        """Close the sockets of clients that have left, once their processes are gone, and those of
-        their inner clients.
+        """Close the sockets of each client that has left, once nothing depends on them.
+
+        A client is kept while it has processes, or is the `outer` of another client.
         """
         for client in reversed(tuple(self._clients.values())):
             if not client.is_leaving or client.tokens:
@@ -220,21 +233,24 @@ class _ForkServer:
             record, descriptors, _, _ = socket.recv_fds(
                 client.control, RECORD.size, 3, socket.MSG_DONTWAIT
             )
-        except BlockingIOError:  # another client had this descriptor when it was reported
+        except BlockingIOError:  # The poll was about an earlier client with the same descriptor.
             return
         except OSError:
-            record, descriptors = b"", []
-        if len(record) < RECORD.size:  # the system has closed the socket, or its process has died
+            record = b""
+            descriptors = []
+        if len(record) < RECORD.size:  # The system has closed the socket, or its process has died.
             self._end(client)
             return
         kind, token, number = RECORD.unpack(record)
         if kind == START:
             self._start(client, token, descriptors)
             return
-        for pid, other in client.tokens.items():
-            if other == token and kind == DUMP:
-                os.kill(pid, signal.SIGUSR2)  # not yet reaped, so the id is not reused
-            elif other == token:
+        for pid, process_token in client.tokens.items():
+            if process_token != token:
+                continue
+            if kind == DUMP:
+                os.kill(pid, signal.SIGUSR2)  # The process is not reaped, so its id is not reused.
+            else:
                 _kill_group(pid, number)
 
     def _start(self, client: _Client, token: int, descriptors: list[int]) -> None:
@@ -256,12 +272,13 @@ class _ForkServer:
     def _become_process(
         self, forkserver: int, client: _Client, link: int, *outputs: int
     ) -> NoReturn:
+        """Turn the forked copy of the fork server into an actor's process, and run the actor."""
         status = 1
         try:
             signal.set_wakeup_fd(-1)
             signal.signal(signal.SIGCHLD, signal.SIG_DFL)
             signal.signal(signal.SIGTERM, signal.SIG_DFL)
-            # A session of its own, so that a signal to its group also reaches what it has started.
+            # In a session of its own, a signal to the group also reaches what the process starts.
             os.setsid()
             end_with_parent(forkserver, signal.SIGKILL)
             faulthandler.register(signal.SIGUSR2, file=client.stacks, all_threads=True)
@@ -274,15 +291,16 @@ class _ForkServer:
             # inheritable.
             os.set_inheritable(link, False)
             status = self._run(socket.socket(fileno=link), client.logs)
-        except BaseException:  # noqa: BLE001  # nothing may return into the loop of the fork server
+        except BaseException:  # noqa: BLE001  # Nothing may return into the fork server's loop.
             sys.excepthook(*sys.exc_info())
         finally:
             flush_output()
             os._exit(status)
 
     def _close_all_but(self, client: _Client) -> None:
-        """Close what a forked process must not have: the others notice the end of a socket when all
-        its copies are closed.
+        """Close the inherited sockets that this process does not use.
+
+        A peer notices the end of a socket only when all copies of it are closed.
         """
         client.control.close()
         for other in self._clients.values():
@@ -315,7 +333,9 @@ class _ForkServer:
                 self._end(other)
 
     def _end_all(self) -> None:
-        pids = [pid for client in self._clients.values() for pid in client.tokens]
+        pids: list[int] = []
+        for client in self._clients.values():
+            pids += client.tokens
         for pid in pids:
             _kill_group(pid, signal.SIGKILL)
         for pid in pids:
@@ -331,7 +351,7 @@ class _ForkServer:
 
 
 def _kill_group(pid: int, number: int) -> None:
-    for kill in (os.killpg, os.kill):  # `kill` is for a process that does not lead a group yet
+    for kill in (os.killpg, os.kill):  # A process that was just forked leads no group yet.
         try:
             kill(pid, number)
         except (ProcessLookupError, PermissionError):

@@ -1,58 +1,63 @@
-"""The kinds of items that two processes exchange, as numbers on the pipe.
+"""The protocol between the process of an actor and the system that spawned the actor.
 
-An item is a value of the codec, `[kind, ..., class id, payload]`. Actors are named by their
-addresses, written out; None stands for no actor. The kinds of the first group are sent in both
-directions, between actors. The others concern the one actor that lives in the process.
+Each *item* on the pipe is a list `[kind, *fields, class id, payload]`. The last two parts encode
+its *value*. Actors are named by their addresses as text, and None stands for no actor. A *number*
+pairs a request with its reply. Errors and events are pickled: see `pickling`.
+
+The comment on each kind shows its fields in parentheses, and its value after an arrow.
 """
 
 from __future__ import annotations
 
 from typing import Final
 
-# Between actors, in both directions.
-TELL: Final = 0  # target, sender; the message
-ASK: Final = 1  # target, sender, number, seconds or None; the message
-SEND: Final = 2  # target, sender, number; the message. Acknowledged once the mailbox accepts it
-ANSWER: Final = 3  # number; the value
-FAILURE: Final = 4  # number; the error, pickled
-STOP: Final = 5  # target; whether to end only after the unread messages
-KILL: Final = 6  # target
-WATCH: Final = 7  # target, watch; or 0 for the actor itself
-UNWATCH: Final = 8  # watch; or 0 and target
-ENDED: Final = 9  # watch, reason
-TELL_EVENT: Final = 10  # target, sender; an event, by `event_codec`
+# Between any actors of the two processes, in both directions.
+TELL: Final = 0  # (target, sender) -> message
+ASK: Final = 1  # (target, sender, number, timeout or None) -> message
+SEND: Final = 2  # (target, sender, number) -> message. ANSWER follows once the mailbox accepts it.
+ANSWER: Final = 3  # (number) -> reply
+FAILURE: Final = 4  # (number) -> error
+STOP: Final = 5  # (target) -> whether to handle the unread messages first
+KILL: Final = 6  # (target)
+WATCH: Final = 7  # (target, watch number). The number is 0 if the process actor itself watches.
+UNWATCH: Final = 8  # (watch number, None), or (0, target) for the process actor itself.
+ENDED: Final = 9  # (watch number, reason). The watched actor has ended.
+TELL_EVENT: Final = 10  # (target, sender) -> event
 
-# To the process, about its actor. The first message, before all items, is the pickled start
-# settings.
-START: Final = 21  # the error that caused the restart, pickled, or None
-HANDLE: Final = 22  # number, sender, whether it is an ask; the message. DONE follows, and ANSWER
-NOTICE: Final = 23  # number, target, reason: a Terminated signal, handled like a message
-RESUME: Final = 24  # resume the instance as it is
-RETIRE: Final = 25  # the error; end the instance, as a new one will replace it
-FINISH: Final = 26  # stop the actor in an orderly way
-CANCEL: Final = 27  # stop the actor, and cancel its handler
-INTERRUPT: Final = 28  # cancel its handler, and keep the actor. DONE follows
-LOG_LEVELS: Final = 29  # the levels of the loggers, pickled
-HANDLE_PACKED: Final = 30  # as HANDLE, for a signal or event, by `event_codec`. It is no ask
-EVENT: Final = 31  # an event that SUBSCRIBE has asked for, by `event_codec`
+# To the process, about its actor. Before any item, the process is sent its pickled settings.
+START: Final = 21  # -> the error that caused the restart, or None
+HANDLE: Final = 22  # (number, sender, whether it is an ask) -> message. DONE follows.
+NOTICE: Final = 23  # (number, target, reason). This `Terminated` is handled like a message.
+RESUME: Final = 24  # Continue with the same instance after a failure.
+RETIRE: Final = 25  # -> error. End the instance, as a new one will replace it.
+FINISH: Final = 26  # Stop the actor in an orderly way.
+CANCEL: Final = 27  # Stop the actor, and cancel its handler.
+INTERRUPT: Final = 28  # Cancel the handler, but keep the actor. DONE follows.
+LOG_LEVELS: Final = 29  # -> the pickled levels of the loggers
+HANDLE_PACKED: Final = 30  # (number, sender) -> signal or event. DONE follows.
+EVENT: Final = 31  # -> an event that SUBSCRIBE has asked for
 
 # From the process, about its actor.
-READY: Final = 40  # the actor was built and has started; whether its children are ready too
-CHILDREN_READY: Final = 55  # the children of a `Supervisor` have become ready
-DONE: Final = 41  # number; None, or the error of its handler, pickled
-STASH: Final = 44  # number
+READY: Final = 40  # (whether its children are ready too). The actor has started.
+CHILDREN_READY: Final = 55  # The children of a `Supervisor` have become ready.
+DONE: Final = 41  # (number) -> the handler's error, or None
+STASH: Final = 44  # (number). The handler has stashed this message.
 UNSTASH: Final = 45
-FAILED: Final = 46  # an error that no message has caused, pickled; whether the actor was built
-STOPPING: Final = 47  # the actor stops by its own doing
-GONE: Final = 48  # the actor has ended; the error of its last hook, pickled, or None
-DEAD_LETTER: Final = 49  # sender, recipient, reason; the message
-CALL: Final = 51  # number, name; the arguments of a call of the system, pickled
-OWN_ENDED: Final = 53  # target, reason: it watches an actor of its process. NOTICE follows in turn
-SUBSCRIBE: Final = 52  # the event classes to send, pickled
-LOGGED: Final = 50  # log records were sent, over their own socket, before the next item
-PIPES: Final = 56  # whether work of `pipe_to_self` is running
-OWN: Final = 54  # the number of a periodic timer, or 0; the message of a timer or pipe of the actor
-BELOW: Final = 57  # the path of an actor in the process; its uid, or None once it has stopped
+FAILED: Final = 46  # (whether the actor was built) -> an error that no message has caused
+STOPPING: Final = 47  # The actor is stopping without an order.
+GONE: Final = 48  # -> the error of the last hook, or None. The actor has ended.
+DEAD_LETTER: Final = 49  # (sender, recipient, reason) -> message
+CALL: Final = 51  # (number, name) -> the pickled arguments for a method of the system
+# (target, reason). A watched actor in the same process has ended. The signal queues up behind the
+# mailbox, and comes back as NOTICE.
+OWN_ENDED: Final = 53
+SUBSCRIBE: Final = 52  # -> the pickled classes of the events to send
+LOGGED: Final = 50  # Log records were sent over their own socket. Read them before the next item.
+PIPES: Final = 56  # (whether work of `pipe_to_self` is running)
+OWN: Final = (
+    54  # (id of a periodic timer, or 0) -> the message of one of the actor's timers or pipes
+)
+BELOW: Final = 57  # (path of an actor in the process) -> its uid, or None once it has stopped
 
 # The name of the process's own `Admin`, below its actor. No child can have it.
 ADMIN_OF_PROCESS: Final = "admin~0"

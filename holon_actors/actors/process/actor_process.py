@@ -1,7 +1,11 @@
-"""The process of a process actor, as the actor's system sees it, from start to end.
+"""Controls the process of a process actor, from the system that spawned the actor.
 
-A process ends in an orderly way, after GONE with the reason, or it dies. The fork server reports a
-death at once. Everything awaited from the process then fails: a start, a message, a hook.
+An `ActorProcess` stands for one process, and a restart creates a new one. The actor's proxy (see
+`cell.py`) calls it to start the process, to wait for each message, and to end the process. It turns
+the items that the process sends, which `_protocol.py` lists, into changes of the actor's cell.
+
+A process either ends in an orderly way, after it has sent GONE, or it dies. The fork server reports
+a death at once. Whatever is awaited from the process then fails: a start, a message or a hook.
 """
 
 from __future__ import annotations
@@ -39,11 +43,12 @@ if TYPE_CHECKING:
     from holon_actors.actors.process.cell import ProcessCell
 
 
-# Bits for the actors that one process spawns, and for the processes that an actor has had. With
-# more than that, uids could collide with those of other actors.
+# Each process gets its own range of uids for the actors that it spawns. The range is built from the
+# actor's uid, a count of its processes (`_STARTS_BITS`), and `_UIDS_BITS` for the spawned actors.
+# Beyond those sizes, uids could collide with those of other actors.
 _UIDS_BITS = 24
 _STARTS_BITS = 24
-# What an actor may read of its system. Keys stay in the system's process.
+# The attributes of the system that are copied to the process. The secret keys are left out.
 _OF_SYSTEM = (
     "name",
     "endpoint",
@@ -62,7 +67,7 @@ _OF_SYSTEM = (
 # KILL.
 _CANCEL_S = 0.5
 _TERM_S = 0.5
-# From GONE to the end of the process.
+# The time that a process has to exit after it has sent GONE.
 _EXIT_S = 2.0
 
 _COUNTERS = Path("/proc/vmstat")
@@ -70,13 +75,16 @@ _COUNTERS = Path("/proc/vmstat")
 
 def packed_settings(cell: ProcessCell, log_levels: Levels | None) -> bytes:
     """Return the settings for another process of an actor, pickled."""
+    # The variables are read before the start is counted, as the first start has its own.
+    variables = cell.next_variables()
+    process_number = (cell.uid << _STARTS_BITS) + cell.next_start()
     settings = {
         "spawn_spec": cell.spawn_spec,
-        "variables": cell.next_variables(),
+        "variables": variables,
         "address": str(cell.address),
         "parent": str(cell._parent_ref().address),
         "is_guest": cell.is_guest,
-        "uid_base": ((cell.uid << _STARTS_BITS) + cell.next_start()) << _UIDS_BITS,
+        "uid_base": process_number << _UIDS_BITS,
         "system": {name: getattr(cell.system, name) for name in _OF_SYSTEM},
         "path": import_path(),
         "environ": dict(os.environ),
@@ -89,17 +97,15 @@ def packed_settings(cell: ProcessCell, log_levels: Levels | None) -> bytes:
 def _working_directory() -> str | None:
     try:
         return str(Path.cwd())
-    except OSError:  # it has been removed
+    except OSError:  # The directory has been removed.
         return None
 
 
-# Serves an actor's process: makes the calls of `self.system`, and sends events of the system.
-#
-# If the process belongs to an actor in another process, the calls are passed on from there.
-
-
 class SystemCalls:
-    """Handles the calls of one process, and sends it the events that it has subscribed to."""
+    """Makes the calls of `self.system` for one process, and sends it the events that it wants.
+
+    If this system is itself in an actor's process, the calls are passed on to the next one up.
+    """
 
     def __init__(self, rpc: RpcConnection) -> None:
         self._rpc = rpc
@@ -116,11 +122,12 @@ class SystemCalls:
             self._subscription = None
 
     def _on_call(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        call = self._rpc.system._processes.call
-        self._rpc.serve(item[1], call(item[2], self._rpc.value(item, buffers)))
+        _, number, name, _, _ = item
+        arguments = self._rpc.value(item, buffers)
+        self._rpc.serve(number, self._rpc.system._processes.call(name, arguments))
 
     def _on_subscribe(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        types = pickle.loads(self._rpc.value(item, buffers))  # noqa: S301  # as above
+        types = pickle.loads(self._rpc.value(item, buffers))  # noqa: S301  # Our process sent it.
         self.close()
         if types:
             self._subscription = self._rpc.system.events.subscribe(types, self._send_event)
@@ -142,34 +149,34 @@ class ActorProcess:
         self._forkserver: ForkServer | None = None
         self._token = 0
         self.pid: int | None = None
-        self.built = False  # the actor's constructor has succeeded
-        self._has_started = False  # the `started` or `restarted` hook has succeeded
-        self.starts_children = False  # it is a `Supervisor` whose children are not ready
+        self.built = False  # The actor's constructor has succeeded.
+        self._has_started = False  # The `started` or `restarted` hook has succeeded.
+        self.starts_children = False  # The actor is a `Supervisor` whose children are not ready.
         self.has_pipes = False
-        self.actors: dict[str, int] = {}  # the uids of those below its own, by path
+        self.actors: dict[str, int] = {}  # The uids of the actor's descendants, by path.
         self.ended = False
         self._killed = False
-        self._is_cancelled = False  # CANCEL was sent
-        self._is_handler_overdue = False  # it was cancelled at its time limit, and still runs
-        self._end_awaited = False  # `_until_gone` awaits the end
-        self._failure: BaseException | None = None  # the last error of the actor
+        self._is_cancelled = False  # CANCEL was sent.
+        self._is_handler_overdue = False  # The handler was cancelled at its limit, and still runs.
+        self._end_awaited = False  # `_until_gone` has been called.
+        self._failure: BaseException | None = None  # The last error that the actor has reported.
         self._protocol_error: Exception | None = None
-        # The error of GONE, or None for an orderly end.
+        # This is empty until GONE arrives. It then holds the error of the last hook, or None.
         self._exit_errors: list[BaseException | None] = []
         self._started: asyncio.Future[None] = system.loop.create_future()
         self._gone: asyncio.Future[None] = system.loop.create_future()
-        # Resolved when the present message is handled.
+        # This is resolved when the process has handled the current message.
         self._handling: asyncio.Future[bool] | None = None
-        self._number = 0
+        self._number = 0  # The number of the current message.
         self._generation = cell.generation
-        self._timers: dict[int, OwnSource] = {}  # the periodic ones, by their number
-        self._span: TraceContext | None = None  # of the present message
+        self._timers: dict[int, OwnSource] = {}  # The actor's periodic timers, by their ids.
+        self._span: TraceContext | None = None  # The span of the current message.
         self._memory_kills = OomKills()
         self._log_levels = LevelWatch()
         self._timer: asyncio.TimerHandle | None = None
         ours, self._theirs = socket.socketpair()
-        make = system._context.copy().run
-        self._pipe: Pipe = make(self._make_pipe, ours)
+        # The pipe's callbacks must run in the system's context, and not in that of this hook.
+        self._pipe: Pipe = system._context.copy().run(self._make_pipe, ours)
         self.rpc = RpcConnection(system, system.ref, self._pipe)
         self.rpc.served_cell = cell
         self._calls = SystemCalls(self.rpc)
@@ -213,7 +220,8 @@ class ActorProcess:
             self.process_unstarted(str(broken))
         else:
             self._pipe.send([packed_settings(self._cell, self._log_levels.changed())])
-            self.rpc.send_item((_protocol.START,), None if error is None else packed_error(error))
+            cause = None if error is None else packed_error(error)
+            self.rpc.send_item((_protocol.START,), cause)
         try:
             await self._started
         except asyncio.CancelledError:
@@ -236,15 +244,15 @@ class ActorProcess:
         """
         self._number = number
         self._span = current_trace.get()
-        turn: asyncio.Future[bool] = self._system.loop.create_future()
-        self._handling = turn
+        handling: asyncio.Future[bool] = self._system.loop.create_future()
+        self._handling = handling
         try:
-            return await turn
+            return await handling
         except asyncio.CancelledError:
-            if turn.done() and not turn.cancelled():
-                turn.exception()  # the result is not needed any more
+            if handling.done() and not handling.cancelled():
+                handling.exception()  # Otherwise asyncio would log an error as never retrieved.
             if self._cell.is_cancelled_to_end():
-                self._cancel_overdue(is_running=turn.cancelled())
+                self._cancel_overdue(is_running=handling.cancelled())
             else:
                 self._cancel()
             raise
@@ -264,14 +272,15 @@ class ActorProcess:
     async def retire(self, error: BaseException) -> None:
         """End the process, as a new one will replace it. Raises the error of the actor's hook."""
         if not self.ended:
-            self.rpc.reject_vain_requests()  # those of its children
-            own = error is self._failure
-            self.rpc.send_item((_protocol.RETIRE,), None if own else packed_error(error))
+            self.rpc.reject_vain_requests()  # The actor's children may be waiting in some.
+            # The process still has its own last error, so that one need not be sent back.
+            cause = None if error is self._failure else packed_error(error)
+            self.rpc.send_item((_protocol.RETIRE,), cause)
         await self._until_gone()
 
     async def finish(self, *, killed: bool) -> None:
         """Stop the actor, and then end the process. Raises the error of the actor's hook."""
-        release_callers(self._cell)  # its children may be among them
+        release_callers(self._cell)  # The actor's children may be among the callers.
         self.rpc.reject_vain_requests()
         if killed:
             self._cancel()
@@ -300,7 +309,7 @@ class ActorProcess:
             self.kill()
             raise
         if self._exit_errors and self._exit_errors[0] is not None:
-            raise self._exit_errors.pop()  # type: ignore[misc]  # it is none that is None
+            raise self._exit_errors.pop()  # type: ignore[misc]  # The only entry is not None.
 
     def _cancel(self) -> None:
         """Cancel the handler and stop the actor. If the process does not react, it gets TERM and
@@ -318,7 +327,8 @@ class ActorProcess:
         if self.ended or self._killed:
             return
         self._is_cancelled = self._cell.stop_reason == KILLED
-        self.rpc.send_item((_protocol.CANCEL if self._is_cancelled else _protocol.INTERRUPT,))
+        kind = _protocol.CANCEL if self._is_cancelled else _protocol.INTERRUPT
+        self.rpc.send_item((kind,))
         if is_running:
             self._is_handler_overdue = True
             self._later(GRACE_S, self._terminate)
@@ -345,30 +355,31 @@ class ActorProcess:
     # --- reports of the fork server ---
 
     def process_started(self, pid: int) -> None:
-        """See `ProcessOwner`."""
+        """Note the id of the process, which the fork server has started."""
         self.pid = pid
-        if self._killed and self._timer is None:  # `kill` was called before the process existed
+        if self._killed and self._timer is None:  # `kill` was called before the process existed.
             self.kill()
 
     def process_unstarted(self, reason: str) -> None:
-        """See `ProcessOwner`."""
+        """Fail the start, as the process could not be forked."""
         self._theirs.close()
         self._over(ProcessStartError(self._cell.address, reason))
 
     def process_ended(self, exit_code: int | None) -> None:
-        """See `ProcessOwner`."""
-        while self._pipe.read():  # its last items
+        """Handle what the process has sent before its end, and then clean up."""
+        while self._pipe.read():
             pass
         self._receive_logs()
         if self.pid is None:
             self.process_unstarted("the fork server has exited")
             return
-        short = exit_code == -signal.SIGKILL and self._memory_kills.happened()
-        died = ProcessDied(self._cell.address, self.pid, exit_code, short)
+        is_out_of_memory = exit_code == -signal.SIGKILL and self._memory_kills.happened()
+        died = ProcessDied(self._cell.address, self.pid, exit_code, is_out_of_memory)
         died.__cause__ = self._protocol_error
         self._over(died)
 
     def _over(self, error: BaseException) -> None:
+        """Clean up after the process. If its end was unexpected, `error` fails whoever waits."""
         self.ended = True
         for path in tuple(self.actors):
             self._note_actor(path, None)
@@ -380,7 +391,8 @@ class ActorProcess:
         expected = bool(self._exit_errors) or self._killed
         cell = self._cell
         stopped = cell._restarted_error() if cell.stop_reason is None else cell._ended_error()
-        self.rpc.end(stopped if expected else error)
+        request_error = stopped if expected else error
+        self.rpc.end(request_error)
         if not expected and self._end_awaited:
             self._exit_errors.append(error)
         reject(self._started, error)
@@ -390,6 +402,7 @@ class ActorProcess:
             self._died(error)
 
     def _died(self, error: BaseException) -> None:
+        """Report an unexpected end as a failure: of the current message, or else of the actor."""
         cell = self._cell
         if cell.child is self and not self._end_awaited:
             cell.lose_instance()
@@ -411,7 +424,7 @@ class ActorProcess:
         token = None if self._span is None else current_trace.set(self._span)
         try:
             self.rpc.received(frames)
-        except Exception as error:  # noqa: BLE001  # whatever malformed items cause
+        except Exception as error:  # noqa: BLE001  # A malformed item may cause any error.
             # The memory of the process may be corrupt, so the process is killed.
             self._protocol_error = error
             self._signal(signal.SIGKILL)
@@ -429,8 +442,9 @@ class ActorProcess:
             self._signal(signal.SIGKILL)
 
     def _on_ready(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
+        _, are_children_ready, _, _ = item
         self.built = True
-        self.starts_children = not item[1]
+        self.starts_children = not are_children_ready
         if not self._started.done():
             self._has_started = True
             self._started.set_result(None)
@@ -441,38 +455,44 @@ class ActorProcess:
 
     def _on_done(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         self._handler_finished()
-        turn = self._handling
-        if turn is None or turn.done() or item[1] != self._number:
+        number = item[1]
+        handling = self._handling
+        if handling is None or handling.done() or number != self._number:
             return
         packed = self.rpc.value(item, buffers)
         if packed is None:
-            turn.set_result(True)
+            handling.set_result(True)
         else:
             self._failure = unpacked_error(packed)
-            turn.set_exception(self._failure)
+            handling.set_exception(self._failure)
 
     def _on_stash(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        if self._handling is not None and not self._handling.done() and item[1] == self._number:
+        number = item[1]
+        if self._handling is not None and not self._handling.done() and number == self._number:
             self.withdraw_ask(self._number)
             self._cell.put_aside()
 
     def _on_own(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
+        """Queue the message of one of the actor's timers or pipes."""
         try:
             message = self.rpc.value(item, buffers)
         except CodecError as error:
             self._system.dead_letter(error, self._cell, self._cell, CODEC)
             return
         source = OwnSource(self._generation)
-        if number := item[1]:
-            self._timers = {key: each for key, each in self._timers.items() if each.is_queued}
-            source = self._timers.setdefault(number, source)
+        timer_id = item[1]
+        if timer_id:
+            # A periodic timer keeps its source while its message is unread, so the next is skipped.
+            self._timers = {key: timer for key, timer in self._timers.items() if timer.is_queued}
+            source = self._timers.setdefault(timer_id, source)
         self._cell._post_own(message, source)
 
     def _on_pipes(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         self.has_pipes = item[1]
 
     def _on_below(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        self._note_actor(item[1], self.rpc.value(item, buffers))
+        path = item[1]
+        self._note_actor(path, self.rpc.value(item, buffers))
 
     def _note_actor(self, path: str, uid: int | None) -> None:
         if uid is None:
@@ -505,7 +525,8 @@ class ActorProcess:
 
     def _on_gone(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         packed = self.rpc.value(item, buffers)
-        self._exit_errors.append(None if packed is None else unpacked_error(packed))
+        error = None if packed is None else unpacked_error(packed)
+        self._exit_errors.append(error)
         self._later(_EXIT_S, self.kill)
 
     def _on_dead_letter(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
@@ -517,21 +538,27 @@ class ActorProcess:
         self._system.dead_letter(message, ref_or_none(source), recipient, reason)
 
     def _on_own_ended(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        ref = self.rpc.ref_of(item[1])
+        _, target, reason, _, _ = item
+        ref = self.rpc.ref_of(target)
         self._cell.note_watch(ref)
-        self._cell._signal(Terminated(ref, item[2]), ref)
+        self._cell._signal(Terminated(ref, reason), ref)
+
+    # The watch number 0 means that the process actor itself watches. Its cell keeps that watch,
+    # because the cell outlives the process.
 
     def _on_watch(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        if item[2]:
+        _, target, watch_number, _, _ = item
+        if watch_number:
             self.rpc.watches.handlers[_protocol.WATCH](item, buffers)
         else:
-            self._cell._watch(self.rpc.ref_of(item[1]))
+            self._cell._watch(self.rpc.ref_of(target))
 
     def _on_unwatch(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        if item[1]:
+        _, watch_number, target, _, _ = item
+        if watch_number:
             self.rpc.watches.handlers[_protocol.UNWATCH](item, buffers)
         else:
-            self._cell._unwatch(self.rpc.ref_of(item[2]))
+            self._cell._unwatch(self.rpc.ref_of(target))
 
 
 class OomKills:
@@ -559,5 +586,5 @@ class OomKills:
                 if name == "oom_kill":
                     return int(value)
         except (OSError, ValueError):
-            pass  # another operating system, or no permission
+            pass  # This is not Linux, or the file may not be read.
         return None

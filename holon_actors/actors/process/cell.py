@@ -1,8 +1,12 @@
 """The cell of a process actor, in the system that spawned the actor.
 
-The kernel treats this cell like any other. The instance is a `ProcessProxy`, which passes each
-message to the process and waits. Two things differ: items from the process can reach the cell, and
-actors of the process, unknown to this system, may live below the cell.
+The kernel treats this cell like any other, so the mailbox, the supervision and restarts work as
+usual. Its instance is a `ProcessProxy`. The proxy's hooks start and end the process, and its
+handler passes one message to the process and waits until that is handled. When the process dies,
+the proxy is removed as the cell's instance, because nothing is left to resume.
+
+Two things differ from other cells. Items from the process can change the cell, and the actor's
+children live in the process, where this system has no cells for them.
 """
 
 from __future__ import annotations
@@ -35,14 +39,8 @@ if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
 
-_OF_KERNEL = (Signal, ActorEvent)  # not messages of the codec
-
-
-# The proxy of a process actor: the actor instance in the system that spawned the actor.
-#
-# The hooks of the proxy start and end the process, and its handler waits until the process has
-# handled a message. So mailbox, order, supervision and restarts are those of the kernel. When the
-# process has died, the proxy is removed as the cell's instance, as nothing is left to resume.
+# The codec does not know these classes, so they are pickled.
+_OF_KERNEL = (Signal, ActorEvent)
 
 
 class _PendingAsk:
@@ -54,7 +52,8 @@ class _PendingAsk:
         self._reply = reply
 
     def done(self) -> bool:
-        return self._reply._used or self._reply._envelope[2].done()
+        future = self._reply._envelope[2]
+        return self._reply._used or future.done()
 
     def withdraw(self) -> None:
         """Leave the ask to the handler that gets its message next."""
@@ -89,11 +88,13 @@ class ProcessProxy(Actor):
             raise
 
     async def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
-        cell, child = self._cell, self._child
+        cell = self._cell
+        child = self._child
         envelope = self._current("receive")
+        is_ask = envelope[2] is not None
         child.send_log_levels()
         number = child.rpc.number()
-        if isinstance(message, _OF_KERNEL) and envelope[2] is None:
+        if isinstance(message, _OF_KERNEL) and not is_ask:
             if isinstance(message, Terminated):
                 ref = str(message.ref.address)
                 child.rpc.send_item((_protocol.NOTICE, number, ref, message.reason))
@@ -115,9 +116,10 @@ class ProcessProxy(Actor):
     def _send_message(
         self, child: ActorProcess, number: int, message: Any, sender: ActorRef[Any] | None
     ) -> bool:
+        """Send a message to the process. Return False if it cannot be encoded, and was dropped."""
         cell = self._cell
-        answer = self._current("receive")[2]
-        reply = None if answer is None else self.defer_reply()
+        future = self._current("receive")[2]
+        reply = None if future is None else self.defer_reply()
         rpc = child.rpc
         try:
             header = (_protocol.HANDLE, number, text_or_none(sender), reply is not None)
@@ -128,9 +130,9 @@ class ProcessProxy(Actor):
             else:
                 reply.fail(error)
             return False
-        if answer is not None and reply is not None:
+        if future is not None and reply is not None:
             rpc.requests[number] = _PendingAsk(reply)
-            answer.add_done_callback(lambda _: rpc.requests.pop(number, None))
+            future.add_done_callback(lambda _: rpc.requests.pop(number, None))
         return True
 
     async def restarting(self, error: BaseException, message: Any) -> None:
@@ -167,7 +169,7 @@ class ProcessCell(ProxyCell):
         """Raises `UnpicklableActor`."""
         # Pickled once, here: a restart must start with the arguments of the spawn.
         self.spawn_spec = packed_spec(SpawnSpec(cls, args, kwargs, policy))
-        # Those of the caller of `spawn`, for the first call of the constructor.
+        # The first constructor call sees the context variables of the caller of `spawn`.
         self._variables = packed_variables(copy_context())
         self.child: ActorProcess | None = None
         self._kind = cls.__name__
@@ -194,9 +196,11 @@ class ProcessCell(ProxyCell):
         """Return the context variables for the constructor, and those for hooks and handlers, as an
         actor on the event loop would have them.
         """
-        usual = packed_variables(self.system._context)
-        first, self._variables = self._variables, None
-        return first if self._starts == 0 else usual, usual
+        system_variables = packed_variables(self.system._context)
+        spawner_variables, self._variables = self._variables, None
+        if self._starts == 0:
+            return spawner_variables, system_variables
+        return system_variables, system_variables
 
     def next_start(self) -> int:
         """Count the start of another process. Returns the number of starts so far."""
@@ -209,9 +213,9 @@ class ProcessCell(ProxyCell):
 
     def admin_inside(self) -> ActorRef[Any]:
         """Return the actor that takes requests about the actors in the process."""
-        own = self.address
-        path = f"{own.path}/{_protocol.ADMIN_OF_PROCESS}"
-        return self.ref_inside(Address(own.system, path, None, own.endpoint))
+        address = self.address
+        path = f"{address.path}/{_protocol.ADMIN_OF_PROCESS}"
+        return self.ref_inside(Address(address.system, path, None, address.endpoint))
 
     @property
     def has_children_elsewhere(self) -> bool:

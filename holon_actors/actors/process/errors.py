@@ -18,7 +18,7 @@ class ProcessDied(ActorError, RuntimeError):
     the exit, and notes if the machine may have run out of memory.
     """
 
-    # Raised by the kernel about another process, so the traceback is of no use.
+    # The traceback would show only the kernel's code, so the log leaves it out.
     traceback_tells = False
 
     def __init__(

@@ -1,7 +1,10 @@
-"""Starts and ends the processes of one system's actors, by way of a fork server process.
+"""The client of the fork server, through which one system starts and ends its actors' processes.
 
-`_forkserver_main` is the program of that process, which `forkserver_process` starts. If the fork
-server dies, its processes die too, and the next start of an actor process starts another one.
+The fork server is a small process that forks on request: see `_forkserver_main`. This module
+exchanges fixed-size *records* with it over a control socket, and tells each process's *owner* about
+its start and end. A process is named by a *token*, because its id is known only after the fork.
+
+If the fork server dies, its processes die too, and the next start of an actor starts another one.
 """
 
 from __future__ import annotations
@@ -28,9 +31,10 @@ from holon_actors.actors.process.stack_dumps import StackDumps
 from holon_actors.interprocess.log_records import LogReceiver
 
 _READ_RECORDS = 64
-# Descriptors in flight to the fork server: the kernel limits their number per user.
+# The most starts that may await their reply. Each sends descriptors, and the operating system
+# limits how many of those one user may have in flight.
 _STARTING_MAX = 16
-_EXIT_S = 5.0  # the time that the fork server has to end its processes
+_EXIT_S = 5.0  # The time that the fork server has to end a system's processes.
 
 
 class ProcessOwner(Protocol):
@@ -57,9 +61,10 @@ class ForkServer:
         self._lost = lost
         self._control = ours
         self._unread = b""
-        self._tokens = 0
-        self._wanted: deque[tuple[int, socket.socket]] = deque()
-        self._starting = 0
+        self._tokens = 0  # The last token that was given out.
+        # The token and the link of each start that has not been sent yet.
+        self._queued_starts: deque[tuple[int, socket.socket]] = deque()
+        self._starting = 0  # The number of starts that were sent, and have no reply yet.
         self._owners: dict[int, ProcessOwner] = {}
         self._closed = asyncio.Event()
         self._leaving = False
@@ -88,7 +93,7 @@ class ForkServer:
         """Start a process that gets `link`, which is closed here. Returns the token for `end`."""
         self._tokens += 1
         self._owners[self._tokens] = owner
-        self._wanted.append((self._tokens, link))
+        self._queued_starts.append((self._tokens, link))
         self._send_starts()
         return self._tokens
 
@@ -107,7 +112,7 @@ class ForkServer:
             try:
                 self._control.sendall(RECORD.pack(kind, token, number))
             except OSError:
-                pass  # the fork server is gone, and so is the process
+                pass  # The fork server is gone, and so is the process.
 
     async def close(self) -> None:
         """End all processes of the system at once, and wait until they are gone."""
@@ -117,12 +122,12 @@ class ForkServer:
             try:
                 async with asyncio.timeout(_EXIT_S):
                     await self._closed.wait()
-            except TimeoutError:  # a process that does not end even by KILL
+            except TimeoutError:  # A process has not ended even after SIGKILL.
                 self._over()
 
     def _send_starts(self) -> None:
-        while self._wanted and self._starting < _STARTING_MAX:
-            token, link = self._wanted.popleft()
+        while self._queued_starts and self._starting < _STARTING_MAX:
+            token, link = self._queued_starts.popleft()
             with link:
                 try:
                     record = RECORD.pack(START, token, 0)
@@ -143,8 +148,9 @@ class ForkServer:
             self._over()
             return
         self._unread += data
-        whole = len(self._unread) // RECORD.size * RECORD.size
-        records, self._unread = self._unread[:whole], self._unread[whole:]
+        complete_bytes = len(self._unread) // RECORD.size * RECORD.size
+        records = self._unread[:complete_bytes]
+        self._unread = self._unread[complete_bytes:]
         for kind, token, number in RECORD.iter_unpack(records):
             self._process_record(kind, token, number)
 
@@ -170,9 +176,9 @@ class ForkServer:
         self.logs.close()
         if not self._leaving:
             self._lost(self)
-        for _, link in self._wanted:
+        for _, link in self._queued_starts:
             link.close()
-        self._wanted.clear()
+        self._queued_starts.clear()
         started, self._owners = self._owners, {}
         for owner in started.values():
             owner.process_ended(None)
@@ -182,7 +188,8 @@ class ForkServer:
 def _outputs() -> list[int]:
     """Return the descriptors of standard output and error, if this process has both."""
     try:
-        # Others are not inheritable: a file that was opened after one of them was closed.
+        # If one of the two was closed, another file may have got its number. Python does not make
+        # such a file inheritable.
         return [1, 2] if os.get_inheritable(1) and os.get_inheritable(2) else []
     except OSError:
         return []

@@ -1,5 +1,6 @@
-"""The fork server process, which all systems of this process share.
+"""Starts and stops the fork server, the process that forks the processes of actors.
 
+All systems of this process share one fork server, whose program is `_forkserver_main`.
 The first start of an actor process starts the fork server. The fork server ends with this process,
 or after some seconds without a system; the next system then starts another one. An actor's process
 uses the fork server that has forked the process, so a tree of process actors has a single one.
@@ -26,7 +27,8 @@ from typing import Final
 
 from holon_actors.interprocess.processes import import_path
 
-CONNECT: Final = struct.Struct("<i")  # the id of the process in which the system is
+# A new client announces itself with the id of the process in which its system runs.
+CONNECT: Final = struct.Struct("<i")
 
 # The fork server must find this package wherever the system has imported it from.
 _BOOT = (
@@ -35,8 +37,10 @@ _BOOT = (
     "main('holon_actors.actors.process_child.main')"
 )
 _ROOT = str(Path(__file__).resolve().parents[3])
-_IDLE_S = 5.0  # longer: more memory is kept for longer, and fewer systems start a fork server
+# How long the fork server stays without clients. A longer time saves starts, but holds memory.
+_IDLE_S = 5.0
 _EXIT_S = 5.0
+# The lines of /proc/self/status that describe what a forked process inherits.
 _INHERITED = ("Cap", "Cpus_allowed:", "NoNewPrivs", "Seccomp", "Umask")
 
 
@@ -79,7 +83,7 @@ class ForkServerProcess:
             self._process.wait()
 
     def forget(self) -> None:
-        """Close the copies of the sockets in a forked process, whose child the process is not."""
+        """Let go of the fork server in a forked copy of this process, which is not its parent."""
         self.close()
         if self._process is not None:
             self._process.returncode = 0
@@ -102,10 +106,10 @@ class _Shared:
 
     def tidy(self) -> None:
         """End former fork servers without clients."""
-        for each in self.former:
-            if not each.clients:
-                each.close()
-        self.former = [each for each in self.former if each.clients or not each.has_ended()]
+        for server in self.former:
+            if not server.clients:
+                server.close()
+        self.former = [server for server in self.former if server.clients or not server.has_ended()]
 
 
 _SHARED = _Shared()
@@ -116,12 +120,13 @@ def connect(*descriptors: int) -> ForkServerProcess:
     are those of the control socket, and for stack dumps and log records. Raises `OSError`.
     """
     with _SHARED.lock:
-        current, inherited = _SHARED.current, inherited_state()
+        current = _SHARED.current
+        inherited = inherited_state()
         if current is not None and current.inherited == inherited:
             try:
                 current.connect(descriptors)
             except OSError:
-                pass  # it has ended, or is about to
+                pass  # The fork server has ended, or is about to.
             else:
                 return current
         new = _start(inherited)
@@ -131,7 +136,7 @@ def connect(*descriptors: int) -> ForkServerProcess:
 
 
 def disconnect(used: ForkServerProcess, *, lost: bool) -> None:
-    """Note the end of a client of `used`. `lost`: the fork server has ended it."""
+    """Note that a client has left `used`. `lost` means that the fork server has disconnected."""
     with _SHARED.lock:
         used.clients -= 1
         if lost and _SHARED.current is used:
@@ -150,9 +155,9 @@ def end_idle() -> None:
     with _SHARED.lock:
         if _SHARED.current is not None and not _SHARED.current.clients:
             _SHARED.replace(None)
-        for each in _SHARED.former:
-            if not each.clients and not each.has_ended(_EXIT_S):
-                each.kill()
+        for server in _SHARED.former:
+            if not server.clients and not server.has_ended(_EXIT_S):
+                server.kill()
         _SHARED.tidy()
 
 
@@ -164,7 +169,7 @@ def _start(inherited: list[object]) -> ForkServerProcess:
     descriptors = [end.fileno() for end in (listener, connector, other_end)]
     numbers = map(str, (*descriptors, os.getpid(), round(_IDLE_S * 1000)))
     try:
-        process = subprocess.Popen(  # noqa: S603  # our own interpreter and program
+        process = subprocess.Popen(  # noqa: S603  # It runs our own interpreter and program.
             [sys.executable, "-c", _BOOT, *numbers, json.dumps(path)],
             stdin=subprocess.DEVNULL,
             # This process's directory may be gone, and then Python may not start; actor processes
@@ -184,25 +189,26 @@ def _start(inherited: list[object]) -> ForkServerProcess:
 
 
 def inherited_state() -> list[object]:
-    """Return what forked processes have from the process that forks them."""
-    found: list[object] = [os.getuid(), os.geteuid(), os.getgid(), os.getegid(), os.getgroups()]
-    found.append(os.getpriority(os.PRIO_PROCESS, 0))
+    """Return the user, priority and limits that a process would inherit from this one."""
+    state: list[object] = [os.getuid(), os.geteuid(), os.getgid(), os.getegid(), os.getgroups()]
+    state.append(os.getpriority(os.PRIO_PROCESS, 0))
     try:
         status = Path("/proc/self/status").read_text().splitlines()
-        found.append(Path("/proc/self/limits").read_text())
-    except OSError:  # this is not Linux
-        return found
-    return found + [line for line in status if line.startswith(_INHERITED)]
+        state.append(Path("/proc/self/limits").read_text())
+    except OSError:  # This is not Linux.
+        return state
+    return state + [line for line in status if line.startswith(_INHERITED)]
 
 
 def _forget_in_fork() -> None:
-    for each in (_SHARED.current, *_SHARED.former):
-        if each is not None:
-            each.forget()
-    # A thread that is missing here may have held the old lock.
-    _SHARED.lock, _SHARED.current, _SHARED.former = threading.Lock(), None, []
+    for server in (_SHARED.current, *_SHARED.former):
+        if server is not None:
+            server.forget()
+    _SHARED.lock = threading.Lock()  # A thread that was not copied may hold the old lock.
+    _SHARED.current = None
+    _SHARED.former = []
 
 
-if hasattr(os, "register_at_fork"):  # not on Windows, which has no fork
+if hasattr(os, "register_at_fork"):  # Windows has no fork.
     os.register_at_fork(after_in_child=_forget_in_fork)
 atexit.register(end_idle)

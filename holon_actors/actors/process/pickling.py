@@ -1,9 +1,16 @@
-"""Pickles what passes between an actor's process and its system: its class and arguments, calls,
-errors and events.
+"""Pickles what passes between an actor's process and its system, other than messages.
 
-Classes and functions of the main script have come to the actor's process as code. On the way back
-they stand for the originals. As code they would arrive as copies, with global variables of their
-own, and `cloudpickle` would put the methods of the copy into the original class.
+That is the actor's class and arguments, errors, events, and the arguments of calls to the system.
+Unpickling is safe here, because both processes belong to one program, and nobody else can write to
+the pipe between them.
+
+A class is sent *by name* if the process can import it. Otherwise `cloudpickle` sends it *as code*.
+That applies to classes of the main script or a notebook, classes made in a function, and classes of
+a module that only this process can find.
+
+On the way back, such classes and functions must stand for their originals. Sent as code again, they
+would arrive as copies with their own global variables, and `cloudpickle` would put the methods of
+the copy into the original class.
 """
 
 from __future__ import annotations
@@ -39,12 +46,7 @@ _TRACEBACK_CHARS = 16_000
 _REPR_CHARS = 1_000
 
 
-# Pickles the class and arguments of an actor for its process.
-#
-# Classes are sent by name if the process can import them, and else as code: classes of the main
-# script or of a notebook, classes made in a function, and classes of a module that only this
-# process can find. The message classes of such a module are sent along, as no import in the process
-# would register them. Message classes made in functions are not.
+# --- the class and the arguments of an actor ---
 
 
 class SpawnSpec(NamedTuple):
@@ -53,17 +55,19 @@ class SpawnSpec(NamedTuple):
     cls: type[Actor]
     args: tuple[Any, ...]
     kwargs: dict[str, Any] | None
-    policy: Strategy  # for the actor's own children
+    policy: Strategy  # The strategy that the actor applies to its own children.
 
 
 def packed_spec(spawn_spec: SpawnSpec) -> bytes:
     """Return the spec as bytes. Raises `UnpicklableActor`."""
     module = spawn_spec.cls.__module__
-    homeless = {"__main__"} if _can_be_imported(module) else {"__main__", module}
+    # The process cannot import these modules, so nothing there would register their message
+    # classes. Those classes are therefore sent along.
+    unimportable = {"__main__"} if _can_be_imported(module) else {"__main__", module}
     try:
-        with _as_code(module in homeless, module):
-            return code_dumps(with_places((_messages_of(homeless), tuple(spawn_spec))))
-    except Exception as error:  # user code may run, and raise anything, while pickling
+        with _as_code(module in unimportable, module):
+            return code_dumps(with_places((_messages_of(unimportable), tuple(spawn_spec))))
+    except Exception as error:  # Pickling runs user code, which may raise anything.
         reason = f"{type(error).__name__}: {error}"
         raise UnpicklableActor(spawn_spec.cls.__qualname__, reason) from error
 
@@ -72,7 +76,7 @@ def unpacked_spec(data: bytes) -> SpawnSpec:
     """Return the spec that was packed, and register its message classes. Raises any error of
     importing the actor's module.
     """
-    messages, parts = pickle.loads(data)  # noqa: S301  # of the process that has started this one
+    messages, parts = pickle.loads(data)  # noqa: S301  # The parent process sent it.
     for name, cls in messages:
         register_message(cls, name=name)
     return SpawnSpec(*parts)
@@ -80,22 +84,22 @@ def unpacked_spec(data: bytes) -> SpawnSpec:
 
 def _messages_of(modules: set[str]) -> list[tuple[str, type]]:
     """Return the message classes of these modules, with their wire names."""
-    found = ((name, REGISTRY.find(name)) for name in REGISTRY.names())
+    registered = ((name, REGISTRY.find(name)) for name in REGISTRY.names())
     return [
         (name, cls)
-        for name, cls in found
+        for name, cls in registered
         if cls is not None and cls.__module__ in modules and "<locals>" not in cls.__qualname__
     ]
 
 
 @contextmanager
-def _as_code(wanted: bool, module: str) -> Iterator[None]:
-    """Have the classes and functions of a module pickled as code, if `wanted`."""
-    import cloudpickle  # noqa: PLC0415  # takes a while to import
+def _as_code(is_needed: bool, module: str) -> Iterator[None]:
+    """Have the classes and functions of a module pickled as code, if `is_needed`."""
+    import cloudpickle  # noqa: PLC0415  # It is slow to import.
 
     loaded = sys.modules.get(module)
-    if not wanted or module == "__main__" or loaded is None:
-        yield  # cloudpickle decides correctly by itself
+    if not is_needed or module == "__main__" or loaded is None:
+        yield  # In these cases cloudpickle decides correctly by itself.
         return
     cloudpickle.register_pickle_by_value(loaded)
     try:
@@ -115,18 +119,17 @@ def _can_be_imported(module: str) -> bool:
         return True
     if top in sys.builtin_module_names or PathFinder.find_spec(top) is not None:
         return True
-    editable = (f for f in sys.meta_path if getattr(f, "__name__", "") == "_EditableFinder")
+    editable = (
+        finder for finder in sys.meta_path if getattr(finder, "__name__", "") == "_EditableFinder"
+    )
     return any(finder.find_spec(top, None) is not None for finder in editable)
 
 
-# Pickles errors for the way between an actor's process and its system, so that they keep their
-# type.
-#
-# If an error cannot be pickled, a `RemoteError` describes the error instead.
+# --- errors ---
 
 
 def packed_error(error: BaseException) -> bytes:
-    """Return an error as bytes. Never raises, whatever the error is."""
+    """Return an error as bytes, or else a `RemoteError` that describes it. Never raises."""
     packed = pack_error(error, "In the actor's process", _described)
     return pickle.dumps(packed or (pickle.dumps(_described(error)),))
 
@@ -134,8 +137,8 @@ def packed_error(error: BaseException) -> bytes:
 def unpacked_error(data: bytes) -> BaseException:
     """Return the error that was packed, with its traceback in the other process as a note."""
     try:
-        return unpack_error(pickle.loads(data))  # noqa: S301  # from the other process of this program
-    except Exception as broken:  # noqa: BLE001  # its class may exist only in the other process
+        return unpack_error(pickle.loads(data))  # noqa: S301  # Our other process sent it.
+    except Exception as broken:  # noqa: BLE001  # The class may exist only in the other process.
         return RemoteError("unknown", f"an error that cannot be deserialized here: {broken!r}", "")
 
 
@@ -146,40 +149,50 @@ def _described(error: BaseException) -> RemoteError:
 def _text_of(error: BaseException) -> str:
     try:
         return "".join(traceback.format_exception(error))[-_TRACEBACK_CHARS:]
-    except Exception as broken:  # noqa: BLE001  # a `__str__` of the user's
+    except Exception as broken:  # noqa: BLE001  # The user's `__str__` may raise anything.
         return f"(formatting the traceback raised {type(broken).__name__})"
 
 
-# Pickles events of a system for the process of an actor.
-#
-# A field that cannot be pickled, such as the message of a dead letter, is sent as text. Errors are
-# sent as by `error_codec`.
+# --- events ---
 
 
 def packed_event(event: Any) -> bytes:
-    """Return an event or a signal, which are dataclasses, as bytes."""
-    found = {field.name: getattr(event, field.name) for field in fields(event)}
-    errors = {name: packed_error(v) for name, v in found.items() if isinstance(v, BaseException)}
-    values = {name: _pickled(value) for name, value in found.items() if name not in errors}
+    """Return an event or a signal, which are dataclasses, as bytes.
+
+    A field that cannot be pickled, such as the message of a dead letter, is sent as its `repr`.
+    """
+    values = {}
+    errors = {}
+    for field in fields(event):
+        value = getattr(event, field.name)
+        if isinstance(value, BaseException):
+            errors[field.name] = packed_error(value)
+        else:
+            values[field.name] = _pickled(value)
     return pickle.dumps((type(event), values, errors))
 
 
 def unpacked_event(data: bytes) -> Any:
     """Return the event that was packed."""
-    cls, values, errors = pickle.loads(data)  # noqa: S301  # from the other process of this program
-    found = {name: _unpickled(*value) for name, value in values.items()}
-    return cls(**found, **{name: unpacked_error(error) for name, error in errors.items()})
+    cls, packed_values, packed_errors = pickle.loads(data)  # noqa: S301  # Our process sent it.
+    values = {name: _unpickled(*value) for name, value in packed_values.items()}
+    errors = {name: unpacked_error(error) for name, error in packed_errors.items()}
+    return cls(**values, **errors)
 
 
 def _pickled(value: Any) -> tuple[bytes, str]:
+    """Return the pickle of a value and "", or else no bytes and the value's `repr`."""
     try:
         return pickle.dumps(value), ""
-    except Exception:  # noqa: BLE001  # user code may run, and raise anything, while pickling
+    except Exception:  # noqa: BLE001  # Pickling runs user code, which may raise anything.
         return b"", repr(value)[:_REPR_CHARS]
 
 
 def _unpickled(data: bytes, text: str) -> Any:
-    return pickle.loads(data) if data else text  # noqa: S301  # as above
+    return pickle.loads(data) if data else text  # noqa: S301  # Our other process sent it.
+
+
+# --- calls from the process to its system ---
 
 
 def packed_arguments(name: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bytes:
@@ -187,26 +200,29 @@ def packed_arguments(name: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -
     file = io.BytesIO()
     try:
         _pickler()(file, protocol=pickle.HIGHEST_PROTOCOL).dump(with_places((args, kwargs)))
-    except Exception as error:  # user code may run, and raise anything, while pickling
-        what = next((each.__qualname__ for each in args if isinstance(each, type)), name)
-        raise UnpicklableActor(what, f"{type(error).__name__}: {error}") from error
+    except Exception as error:  # Pickling runs user code, which may raise anything.
+        subject = next((arg.__qualname__ for arg in args if isinstance(arg, type)), name)
+        raise UnpicklableActor(subject, f"{type(error).__name__}: {error}") from error
     return file.getvalue()
 
 
 def unpacked_arguments(data: bytes) -> tuple[tuple[Any, ...], dict[str, Any]]:
     """Return the arguments that were packed. Raises any error of importing their modules."""
-    args, kwargs = pickle.loads(data)  # noqa: S301  # of a process of this program
+    args, kwargs = pickle.loads(data)  # noqa: S301  # Our other process sent it.
     return args, kwargs
 
 
 @cache
 def _pickler() -> Any:
-    class ReturningPickler(code_pickler()):  # type: ignore[misc]  # cloudpickle has no types
+    """Return a pickler class that sends what came as code back as a reference to its original."""
+
+    class ReturningPickler(code_pickler()):  # type: ignore[misc]  # cloudpickle has no types.
         def reducer_override(self, obj: Any) -> Any:
             if isinstance(obj, type | FunctionType) and _came_as_code(obj):
                 if isinstance(obj, type):
-                    return _class, (_ids_of_classes()[0].get(obj), code_dumps(obj))
-                if "<" not in obj.__qualname__:  # as in "<lambda>" and "<locals>"
+                    ids_by_class, _ = _ids_of_classes()
+                    return _class, (ids_by_class.get(obj), code_dumps(obj))
+                if "<" not in obj.__qualname__:  # "<lambda>" and "<locals>" cannot be looked up.
                     return _function, (obj.__module__, obj.__qualname__)
             return super().reducer_override(obj)
 
@@ -222,15 +238,18 @@ def _function(module: str, name: str) -> Any:
 
 
 def _class(number: str | None, code: bytes) -> Any:
-    """Return the class that was sent as code under this number, if it still exists here."""
-    found = _ids_of_classes()[1].get(number)
-    return pickle.loads(code) if found is None else found  # noqa: S301  # as above
+    """Return the original class with this id, or a copy from `code` if it no longer exists."""
+    _, classes_by_id = _ids_of_classes()
+    original = classes_by_id.get(number)
+    if original is not None:
+        return original
+    return pickle.loads(code)  # noqa: S301  # Our other process sent it.
 
 
 def _ids_of_classes() -> tuple[Any, Any]:
-    """Return the numbers that `cloudpickle` gives to classes, and the classes by their numbers."""
-    from cloudpickle import cloudpickle  # noqa: PLC0415  # slow to import
+    """Return the tables of `cloudpickle` that map classes to their ids, and ids to classes."""
+    from cloudpickle import cloudpickle  # noqa: PLC0415  # It is slow to import.
 
-    names = "_DYNAMIC_CLASS_TRACKER_BY_CLASS", "_DYNAMIC_CLASS_TRACKER_BY_ID"
-    by_class, by_id = (getattr(cloudpickle, name, {}) for name in names)
+    by_class = getattr(cloudpickle, "_DYNAMIC_CLASS_TRACKER_BY_CLASS", {})
+    by_id = getattr(cloudpickle, "_DYNAMIC_CLASS_TRACKER_BY_ID", {})
     return by_class, by_id

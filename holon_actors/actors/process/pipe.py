@@ -1,7 +1,8 @@
-"""Messages over a socket pair, on an event loop. `interprocess.processes` defines their format.
+"""Carries messages between two processes over a socket pair, on an event loop.
 
-A message is a head and buffers. There are no heartbeats: the stream ends when a process does, and a
-handler may block its process for an hour.
+A *message* here is a list of *frames* of bytes: a head, and any large buffers that go with it.
+`interprocess.processes` defines how they are laid out in the stream. There are no heartbeats,
+because the stream ends when a process does, and a handler may block its process for an hour.
 """
 
 from __future__ import annotations
@@ -20,9 +21,9 @@ from holon_actors.interprocess.processes import FrameReader, framed
 _READ_BYTES = 1 << 18
 # The send buffer to ask the kernel for, so that a large buffer takes few steps.
 _SOCKET_BYTES = 1 << 20
-_PARTS_MAX = 512  # parts per system call; every system allows at least 1,024
-_POLL_MAX_S = 1e6  # the system call cannot wait much longer; this is as good as for ever
-_IN_PLACE_BYTES = 1 << 16  # a frame that lacks at least this much is read directly into place
+_PARTS_MAX = 512  # The parts in one `sendmsg`. Every operating system allows at least 1,024.
+_POLL_MAX_S = 1e6  # `poll` cannot wait much longer, so a longer timeout counts as none.
+_IN_PLACE_BYTES = 1 << 16  # If a frame lacks this much, it is read into place, without a copy.
 
 
 class Pipe:
@@ -50,7 +51,7 @@ class Pipe:
         self._ended = ended
         self._waits = waits
         self._reader = FrameReader()
-        self._unread: deque[list[Buffer]] = deque()  # messages for `received`
+        self._unread: deque[list[Buffer]] = deque()  # Complete messages that await `received`.
         self._unsent: deque[memoryview] = deque()
         self.unsent_bytes = 0
         self.is_open = True
@@ -78,7 +79,7 @@ class Pipe:
         self._loop.remove_reader(self._link)
         self._loop.remove_writer(self._link)
         self._link.close()
-        self._forget()
+        self._drop_unsent()
 
     # --- out ---
 
@@ -97,7 +98,7 @@ class Pipe:
                     return
                 self._wait()
             except OSError:
-                self._forget()  # the other end is gone, which the reader will notice
+                self._drop_unsent()  # The other end is gone, which the reader will notice.
             else:
                 self._written(sent)
 
@@ -124,7 +125,7 @@ class Pipe:
             unsent.popleft()
             count -= size
 
-    def _forget(self) -> None:
+    def _drop_unsent(self) -> None:
         self._unsent.clear()
         self.unsent_bytes = 0
 
@@ -137,14 +138,15 @@ class Pipe:
         """Read some of the available data, and pass its messages on. Returns False if no data is
         available.
         """
-        found = self._fill()
+        had_data = self._fill()
         while self._unread:
             self._received(self._unread.popleft())
-        return found
+        return had_data
 
     def next_message(self, timeout_s: float) -> list[Buffer] | None:
-        """Return the next message, which `received` does not get then, or None if there is none
-        within the time. Blocks this thread. Raises `EOFError` if the pipe has ended.
+        """Block until the next message arrives, and return it instead of passing it to `received`.
+
+        Return None after `timeout_s`. Raises `EOFError` if the pipe has ended.
         """
         readable = select.poll()
         readable.register(self._link, select.POLLIN)
@@ -173,11 +175,13 @@ class Pipe:
         except BlockingIOError:
             return False
         except OSError:
-            count, messages = 0, []
-        # No memory for the announced size is treated alike.
+            count = 0
+            messages = []
         except (ValueError, MemoryError) as error:
+            # The data is invalid, or announces a frame that is too large for the memory.
             self.broken = error
-            count, messages = 0, []
+            count = 0
+            messages = []
         self._unread += messages
         if not count:
             self.close()

@@ -1,4 +1,8 @@
-"""References to actors in another process, over a pipe."""
+"""The reference to an actor on the other side of a process actor's pipe.
+
+The spawning system uses it for the children of a process actor, and the process uses it for every
+actor outside. Each method hands its work to the `RpcConnection`, on the event loop's thread.
+"""
 
 from __future__ import annotations
 
@@ -61,10 +65,8 @@ class ProcessRef(ActorRef[Any]):
             asking = self.ask(message, timeout, sender=sender)
             return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(asking, system.loop))
         limit = system.ask_timeout if timeout is None else timeout
-        endless = limit == math.inf
-        return await self._request(
-            _protocol.ASK, message, sender, limit, None if endless else limit
-        )
+        sent_limit = None if limit == math.inf else limit
+        return await self._request(_protocol.ASK, message, sender, limit, sent_limit)
 
     async def send(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
         system = self.system
@@ -78,6 +80,7 @@ class ProcessRef(ActorRef[Any]):
     async def _request(
         self, kind: int, message: Any, sender: ActorRef[Any] | None, limit_s: float, *more: Any
     ) -> Any:
+        """Send a request with the extra fields `more`, and await its reply for up to `limit_s`."""
         rpc = self._find_rpc()
         if rpc is None:
             raise ActorStopped(self._address)
@@ -124,4 +127,5 @@ class ProcessRef(ActorRef[Any]):
             rpc.watches.remove(self, watcher)
 
     def _status(self) -> tuple[int, str]:
-        return 0, "in another process" if self.is_alive else "its process has exited"
+        activity = "in another process" if self.is_alive else "its process has exited"
+        return 0, activity

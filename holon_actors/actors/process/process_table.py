@@ -1,4 +1,9 @@
-"""The processes of a system's actors, and their fork server."""
+"""What all process actors of one system share.
+
+The table connects to the fork server when the first process is needed. It finds the actors that
+live inside those processes, for which the system has no cells. It also makes the calls of
+`self.system` that a process passes up.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +22,7 @@ if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
 
-# What the actors in processes may call of their system.
+# The members of the system that an actor in a process may use.
 _CALLS: Final = frozenset(
     {
         "spawn",
@@ -78,6 +83,7 @@ class ProcessTable:
         return cell.ref_inside(Address(cell.address.system, path, uid, cell.address.endpoint))
 
     def _above(self, path: str) -> ProcessCell | None:
+        """Return the nearest process actor among the ancestors of a path, or None."""
         while path := path.rpartition("/")[0]:
             cell = self._system._cell_at(path)
             if isinstance(cell, ProcessCell):
@@ -85,7 +91,10 @@ class ProcessTable:
         return None
 
     def report_actor(self, path: str, uid: int | None) -> None:
-        """Note that an actor in one of the processes has started or, without `uid`, stopped."""
+        """Note that an actor in one of the processes has started or, without `uid`, stopped.
+
+        Only a system that is itself in a process needs this, to pass the news further up.
+        """
 
     async def call(self, name: str, arguments: bytes) -> bytes:
         """Make a call of the system for an actor in a process, and return the pickled result.
@@ -99,7 +108,7 @@ class ProcessTable:
                 result = result(*args, **kwargs)
             if hasattr(result, "__await__"):
                 result = await result
-        except (SystemExit, KeyboardInterrupt) as leaving:  # of an actor's constructor
+        except (SystemExit, KeyboardInterrupt) as leaving:  # An actor's constructor has raised it.
             raise HandlerExited(self._system.name, name, leaving) from leaving
         return pickle.dumps(result)
 

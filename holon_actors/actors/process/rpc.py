@@ -1,6 +1,9 @@
-"""Messages and requests between the actors of two processes, over a pipe. Both ends run this code.
+"""Lets the actors of two processes tell, ask, stop and watch each other, over a pipe.
 
-Rules:
+Both ends run this code. They exchange *items*, which `_protocol.py` lists. The handler for a kind
+of item gets the item as a list, and the large buffers that its value may refer to. These rules
+hold:
+
 - Items are sent at once, in order. Neither end waits for the other here.
 - A request (`ask`, `send`) has a number assigned by its sender, and ends with ANSWER or FAILURE, or
   with the pipe.
@@ -68,8 +71,10 @@ class ProcessWatches:
 
     def __init__(self, rpc: RpcConnection) -> None:
         self._rpc = rpc
+        # The watches of this process: each target and watcher by the watch's number, and back.
         self._watched: dict[int, tuple[ActorRef[Any], Cell]] = {}
         self._numbers: dict[tuple[ActorRef[Any], Cell], int] = {}
+        # The watches of the other process, by the numbers that it has given them.
         self._served: dict[int, _WatcherProxy] = {}
         self.handlers: dict[int, Callable[[list[Any], Sequence[Buffer]], None]] = {
             _protocol.WATCH: self._watch,
@@ -80,8 +85,8 @@ class ProcessWatches:
     def add(self, ref: ActorRef[Any], watcher: Cell) -> None:
         """Have `watcher`, of this process, notified of the end of `ref`, of the other process."""
         if watcher is self._rpc.actor_cell:
-            # The process actor watches by its cell in the system that spawned it, as that cell
-            # outlives this process.
+            # The number 0 leaves this watch to the actor's cell in the system that spawned it,
+            # because that cell outlives this process.
             self._rpc.send_item((_protocol.WATCH, str(ref.address), 0))
             return
         if (ref, watcher) in self._numbers:
@@ -116,23 +121,27 @@ class ProcessWatches:
         self._numbers.clear()
         served, self._served = self._served, {}
         for proxy in served.values():
-            proxy.target._remove_watcher(proxy)  # type: ignore[arg-type]  # see _Watcher
+            proxy.target._remove_watcher(proxy)  # type: ignore[arg-type]  # It acts as a cell.
 
     def _watch(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        target = self._rpc.ref_of(item[1])
-        proxy = self._served[item[2]] = _WatcherProxy(self, item[2], target)
-        target._add_watcher(proxy)  # type: ignore[arg-type]  # see _Watcher
+        _, address, number, _, _ = item
+        target = self._rpc.ref_of(address)
+        proxy = self._served[number] = _WatcherProxy(self, number, target)
+        target._add_watcher(proxy)  # type: ignore[arg-type]  # A `Watcher` acts as a cell.
 
     def _unwatch(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        proxy = self._served.pop(item[1], None)
+        number = item[1]
+        proxy = self._served.pop(number, None)
         if proxy is not None:
-            proxy.target._remove_watcher(proxy)  # type: ignore[arg-type]  # see _Watcher
+            proxy.target._remove_watcher(proxy)  # type: ignore[arg-type]  # It acts as a cell.
 
     def _ended(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        ref, watcher = self._watched.pop(item[1], (None, None))
-        if ref is not None and watcher is not None:
+        _, number, reason, _, _ = item
+        watch = self._watched.pop(number, None)
+        if watch is not None:
+            ref, watcher = watch
             del self._numbers[ref, watcher]
-            watcher._signal(Terminated(ref, item[2]), ref)
+            watcher._signal(Terminated(ref, reason), ref)
 
 
 class ProcessAskerProxy:
@@ -192,9 +201,10 @@ class RpcConnection:
         self.system = system
         self.pipe = pipe
         self.over = False
-        self.actor_cell: Cell | None = None  # the process actor, at the end where it lives
-        self.served_cell: Cell | None = None  # in the parent process: that of the process actor
-        self.current_ask: int | None = None  # the ask that the process actor is handling
+        # The cell of the process actor. The first is set in its process, the second in the parent.
+        self.actor_cell: Cell | None = None
+        self.served_cell: Cell | None = None
+        self.current_ask: int | None = None  # The number of the ask that the actor is handling.
         self.requests: dict[int, PendingReply] = {}
         self.watches = ProcessWatches(self)
         self.handlers: dict[int, Handler] = {
@@ -211,10 +221,11 @@ class RpcConnection:
         self._resolve = resolve
         self._number = 0
         self._held_back = b""
-        self.logs: LogSender | None = None  # sends this process's log records to the other end
+        self.logs: LogSender | None = None  # Sends this process's log records to the other end.
         self._logs_announced = 0
         self._encoder = Encoder(LIMITS, reference=(ActorRef, text_of))
         self._decoder = Decoder(LIMITS, resolve=self.ref_of)
+        # The task for each request of the other process. It is None during the first step.
         self._serving: dict[int, asyncio.Task[None] | None] = {}
         # The actors for which an `ask` or `send` of the other process waits, by its number.
         self._awaited: dict[int, Cell] = {}
@@ -233,7 +244,8 @@ class RpcConnection:
             self._held_back += packed
             return
         if self._held_back:
-            packed, self._held_back = self._held_back + packed, b""
+            packed = self._held_back + packed
+            self._held_back = b""
         self.pipe.send([packed, *self._encoder.take()])
 
     @property
@@ -329,7 +341,9 @@ class RpcConnection:
         return None if text is None else self.ref_of(text)
 
     def _tell(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        ref, sender = self.ref_of(item[1]), self.ref_or_none(item[2])
+        _, target, source, _, _ = item
+        ref = self.ref_of(target)
+        sender = self.ref_or_none(source)
         try:
             message = self.value(item, buffers)
         except CodecError as error:
@@ -338,17 +352,20 @@ class RpcConnection:
             ref.tell(message, sender)
 
     def _tell_event(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        ref, sender = self.ref_of(item[1]), self.ref_or_none(item[2])
+        _, target, source, _, _ = item
+        ref = self.ref_of(target)
+        sender = self.ref_or_none(source)
         try:
             event = pickling.unpacked_event(self.value(item, buffers))
-        except Exception as error:  # noqa: BLE001  # user code may run while a field is unpickled
+        except Exception as error:  # noqa: BLE001  # Unpickling a field may run user code.
             self.system.dead_letter(error, sender, ref, CODEC)
         else:
             ref.tell(event, sender)
 
     def _ask(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         _, target, source, number, limit_s, _, _ = item
-        ref, sender = self.ref_of(target), self.ref_or_none(source)
+        ref = self.ref_of(target)
+        sender = self.ref_or_none(source)
         try:
             message = self.value(item, buffers)
         except CodecError as error:
@@ -361,14 +378,16 @@ class RpcConnection:
         self, ref: ActorRef[Any], message: Any, limit_s: float, sender: ActorRef[Any] | None
     ) -> Any:
         if isinstance(ref, Cell) and ref.awaits_restart:
-            if sender is not ref and self._is_in_vain(ref):  # else it is an `AskDeadlock`
+            # An actor that asks itself gets `AskDeadlock` from `ask` instead.
+            if sender is not ref and self._is_in_vain(ref):
                 raise ref._restarted_error()
             note_request(ref, self.served_cell or sender)
         return await ref.ask(message, limit_s, sender=sender)
 
     def _send(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         _, target, source, number, _, _ = item
-        ref, sender = self.ref_of(target), self.ref_or_none(source)
+        ref = self.ref_of(target)
+        sender = self.ref_or_none(source)
         try:
             message = self.value(item, buffers)
         except CodecError as error:
@@ -399,6 +418,7 @@ class RpcConnection:
             self.fail(number, target._restarted_error())
 
     def _is_in_vain(self, target: Cell) -> bool:
+        """Return whether `target` resumes only after the process that waits for it has ended."""
         cell = self.served_cell
         if cell is None or not target.awaits_restart:
             return False
@@ -410,7 +430,7 @@ class RpcConnection:
         # this one.
         self._serving[number] = None
         span = current_trace.get()
-        if span is not None:  # the task starts with the context of the system
+        if span is not None:  # The task gets the system's context, which lacks the span.
             work = _within(span, work)
         system = self.system
         task = system._handlers.start(self._served(number, work), system._context.copy())
@@ -423,14 +443,15 @@ class RpcConnection:
             reply.set_result(await work)
         except asyncio.CancelledError:
             raise
-        except Exception as error:  # noqa: BLE001  # sent to the asker
+        except Exception as error:  # noqa: BLE001  # The asker gets it.
             reply.set_exception(error)
         finally:
             self._serving.pop(number, None)
             self._awaited.pop(number, None)
 
     def _answer(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        pending = self._pending(item[1])
+        number = item[1]
+        pending = self._pending(number)
         if pending is not None:
             try:
                 pending.set_result(self.value(item, buffers))
@@ -438,7 +459,8 @@ class RpcConnection:
                 pending.set_exception(error)
 
     def _failure(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        pending = self._pending(item[1])
+        number = item[1]
+        pending = self._pending(number)
         if pending is not None:
             pending.set_exception(pickling.unpacked_error(self.value(item, buffers)))
 
@@ -447,10 +469,12 @@ class RpcConnection:
         return None if pending is None or pending.done() else pending
 
     def _stop(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        self.ref_of(item[1]).stop(drain=self.value(item, buffers))
+        target = item[1]
+        self.ref_of(target).stop(drain=self.value(item, buffers))
 
     def _kill(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        self.ref_of(item[1]).kill()
+        target = item[1]
+        self.ref_of(target).kill()
 
 
 async def _within(span: TraceContext, work: Coroutine[Any, Any, Any]) -> Any:

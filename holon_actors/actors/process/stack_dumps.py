@@ -11,8 +11,8 @@ import asyncio
 import os
 from collections.abc import Callable
 
-_REPLY_S = 1.0  # a suspended process does not respond
-_QUIET_S = 0.05  # a reply has no end mark; it ends with a pause of this length
+_REPLY_S = 1.0  # The wait for the first output. A suspended process never responds.
+_QUIET_S = 0.05  # The output has no end mark, so a pause of this length ends it.
 _READ_BYTES = 1 << 16
 
 
@@ -24,7 +24,7 @@ class StackDumps:
         self._loop = loop
         self._read_end, self.write_end = os.pipe()
         os.set_blocking(self._read_end, False)
-        os.set_blocking(self.write_end, False)  # a process must not block for want of a reader
+        os.set_blocking(self.write_end, False)  # A process must not block if nobody reads.
         self._turn = asyncio.Lock()
         self._open = True
 
@@ -33,15 +33,16 @@ class StackDumps:
         or "" if it does not respond.
         """
         async with self._turn:
-            self._read()  # output that came too late for an earlier call
+            self._read()  # Discard output that came too late for an earlier call.
             if not self._open:
                 return ""
             ask()
-            found, more = b"", await self._wait_more(_REPLY_S)
-            while more:
-                found += more
-                more = await self._wait_more(_QUIET_S)
-        return found.decode("utf-8", "replace")
+            output = b""
+            chunk = await self._wait_more(_REPLY_S)
+            while chunk:
+                output += chunk
+                chunk = await self._wait_more(_QUIET_S)
+        return output.decode("utf-8", "replace")
 
     def close(self) -> None:
         """Close the reading end."""
@@ -51,12 +52,12 @@ class StackDumps:
             os.close(self._read_end)
 
     async def _wait_more(self, limit_s: float) -> bytes:
-        come = asyncio.Event()
+        readable = asyncio.Event()
         if self._open:
-            self._loop.add_reader(self._read_end, come.set)
+            self._loop.add_reader(self._read_end, readable.set)
         try:
             async with asyncio.timeout(limit_s):
-                await come.wait()
+                await readable.wait()
         except TimeoutError:
             return b""
         finally:
@@ -69,5 +70,5 @@ class StackDumps:
             return b""
         try:
             return os.read(self._read_end, _READ_BYTES)
-        except OSError:  # nothing is there
+        except OSError:  # The pipe is empty.
             return b""

@@ -1,4 +1,9 @@
-"""The methods of `self.system` in an actor's process that call the system of the parent process."""
+"""Makes `self.system` in an actor's process behave like the system that spawned the actor.
+
+The process has a system of its own, but `spawn`, `lookup`, groups and the cluster must act on the
+real one, in the parent process. The classes here override those methods. Each sends its name and
+its pickled arguments to the parent process, where `ProcessTable.call` runs it.
+"""
 
 from __future__ import annotations
 
@@ -23,39 +28,36 @@ from holon_actors.actors.process_child.parent_calls import ParentCalls
 from holon_actors.actors.remote.peer import Peer
 from holon_actors.actors.system import ActorSystem
 
-# The parts of `self.system` in the process of an actor. They belong to the system that has spawned
-# the actor, which makes the calls.
-
 
 class ChildGroups(Groups):
     """The groups of the system or of its cluster. `path` is their attribute of the system."""
 
-    __slots__ = ("_child", "_path")
+    __slots__ = ("_calling", "_path")
 
     def __init__(self, system: CallingSystem, path: str = "groups") -> None:
         super().__init__(system)
         self._path = path
-        self._child = system
+        self._calling = system
 
     def join(self, name: str, ref: ActorRef[Any]) -> None:
-        self._child.call(f"{self._path}.join", name, ref)
+        self._calling.call(f"{self._path}.join", name, ref)
 
     def leave(self, name: str, ref: ActorRef[Any]) -> None:
-        self._child.call(f"{self._path}.leave", name, ref)
+        self._calling.call(f"{self._path}.leave", name, ref)
 
     def members(self, name: str) -> list[ActorRef[Any]]:
-        found: list[ActorRef[Any]] = self._child.call(f"{self._path}.members", name)
-        return found
+        members: list[ActorRef[Any]] = self._calling.call(f"{self._path}.members", name)
+        return members
 
     def names(self) -> list[str]:
-        found: list[str] = self._child.call(f"{self._path}.names")
-        return found
+        names: list[str] = self._calling.call(f"{self._path}.names")
+        return names
 
     def subscribe(self, name: str, ref: ActorRef[Any]) -> None:
-        self._child.call(f"{self._path}.subscribe", name, ref)
+        self._calling.call(f"{self._path}.subscribe", name, ref)
 
     def unsubscribe(self, name: str, ref: ActorRef[Any]) -> None:
-        self._child.call(f"{self._path}.unsubscribe", name, ref)
+        self._calling.call(f"{self._path}.unsubscribe", name, ref)
 
 
 class ChildCluster(Cluster):
@@ -63,35 +65,35 @@ class ChildCluster(Cluster):
 
     def __init__(self, system: CallingSystem) -> None:
         super().__init__(system)
-        self._child = system
+        self._calling = system
 
     @property
     def members(self) -> list[Member]:
-        found: list[Member] = self._child.call("cluster.members")
-        return found
+        members: list[Member] = self._calling.call("cluster.members")
+        return members
 
     @property
     def groups(self) -> Groups:
-        return ChildGroups(self._child, "cluster.groups")
+        return ChildGroups(self._calling, "cluster.groups")
 
     async def join(self, endpoint: str | Sequence[str], timeout: float = 5.0) -> None:
-        await self._child.call_async("cluster.join", endpoint, timeout)
+        await self._calling.call_async("cluster.join", endpoint, timeout)
 
     async def leave(self, timeout: float = 5.0) -> None:
-        await self._child.call_async("cluster.leave", timeout)
+        await self._calling.call_async("cluster.leave", timeout)
 
     def down(self, member: Member | str) -> None:
-        self._child.call("cluster.down", member)
+        self._calling.call("cluster.down", member)
 
 
 class ChildEvents(Events):
     """The events of the system, and those of the actors in this process."""
 
-    __slots__ = ("_child",)
+    __slots__ = ("_calling",)
 
     def __init__(self, system: CallingSystem) -> None:
         super().__init__(system)
-        self._child = system
+        self._calling = system
 
     def subscribe(
         self, types: type | tuple[type, ...], listener: Callable[[Any], object] | ActorRef[Any]
@@ -102,11 +104,13 @@ class ChildEvents(Events):
 
     def _remove(self, subscription: Subscription) -> None:
         super()._remove(subscription)
-        # Not now: the garbage collector may have ended a stream while an item is being encoded.
-        self._child.loop.call_soon_threadsafe(self._renew)
+        # The parent is told later. The garbage collector may call this, to end a stream, while an
+        # item is being encoded.
+        self._calling.loop.call_soon_threadsafe(self._renew)
 
     def _renew(self) -> None:
-        self._child.subscribe_to(tuple(self._subscriptions))
+        """Tell the parent process which classes of events are wanted now."""
+        self._calling.subscribe_to(tuple(self._subscriptions))
 
 
 class _CallingTable(ProcessTable):
@@ -124,7 +128,7 @@ class _CallingTable(ProcessTable):
 
 
 class CallingSystem(ActorSystem):
-    """A system whose users call the one that has spawned the actor of this process."""
+    """A system that forwards its public methods to the system in the parent process."""
 
     def __init__(self, name: str) -> None:
         super().__init__(name, attach=False)
@@ -150,15 +154,18 @@ class CallingSystem(ActorSystem):
         this process until then. Raises what the call raises, and `UnpicklableActor`.
         """
         arguments = packed_arguments(name, args, kwargs)
-        return pickle.loads(self._from_loop(self._calls().call, name, arguments))  # noqa: S301  # of a process of this program
+        result = self._from_loop(self._calls().call, name, arguments)
+        return pickle.loads(result)  # noqa: S301  # The parent process sent it.
 
     async def call_async(self, name: str, /, *args: Any, **kwargs: Any) -> Any:
         """Like `call`, without blocking."""
         calling = self._calls().call_async(name, packed_arguments(name, args, kwargs))
         if asyncio.get_running_loop() is not self.loop:
             crossing = asyncio.run_coroutine_threadsafe(calling, self.loop)
-            return pickle.loads(await asyncio.wrap_future(crossing))  # noqa: S301  # as above
-        return pickle.loads(await calling)  # noqa: S301  # as above
+            result = await asyncio.wrap_future(crossing)
+        else:
+            result = await calling
+        return pickle.loads(result)  # noqa: S301  # The parent process sent it.
 
     def subscribe_to(self, types: tuple[type, ...]) -> None:
         """Have the events of these classes sent to this process."""
@@ -185,12 +192,12 @@ class CallingSystem(ActorSystem):
         return spawned
 
     def lookup(self, path: str) -> ActorRef[Any] | None:
-        found: ActorRef[Any] | None = self.call("lookup", path)
-        return found
+        ref: ActorRef[Any] | None = self.call("lookup", path)
+        return ref
 
     def snapshot(self) -> list[ActorSnapshot]:
-        taken: list[ActorSnapshot] = self.call("snapshot")
-        return taken
+        snapshots: list[ActorSnapshot] = self.call("snapshot")
+        return snapshots
 
     def statistics(self) -> SystemStatistics:
         counts: SystemStatistics = self.call("statistics")

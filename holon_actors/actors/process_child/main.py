@@ -1,8 +1,11 @@
 """The main program of an actor's process, which the fork server calls after the fork.
 
-Builds the actor, follows the orders of the parent process, and ends with the actor. When the parent
-process is gone, this process ends at once: the pipe reports the end, and on Linux so does the
-kernel (see `_forkserver_main`).
+It builds the actor, follows the orders of the parent process, and ends with the actor. The parent
+has the mailbox. It sends one message at a time, and waits for DONE. Failures are reported to the
+parent, whose supervisor decides about them. `process/_protocol.py` lists the items.
+
+When the parent process is gone, this process ends at once: the pipe reports the end, and on Linux
+so does the operating system (see `process/_forkserver_main.py`).
 """
 
 from __future__ import annotations
@@ -52,7 +55,7 @@ from holon_actors.interprocess.log_records import LogSender
 from holon_actors.util.user_errors import safe_repr
 
 _REPR_CHARS = 1_000
-_BROKEN = 70  # exit status of a process that cannot go on; EX_SOFTWARE of sysexits.h
+_BROKEN = 70  # The exit status of a process that cannot go on: EX_SOFTWARE in sysexits.h.
 
 
 def run(link: socket.socket, logs: socket.socket) -> int:
@@ -61,11 +64,11 @@ def run(link: socket.socket, logs: socket.socket) -> int:
     """
     loop = asyncio.new_event_loop()
     asyncio.set_event_loop(loop)
-    loop.holon_platform = ChildPlatform()  # type: ignore[attr-defined]  # every loop takes attributes
+    loop.holon_platform = ChildPlatform()  # type: ignore[attr-defined]  # Loops accept attributes.
     runner = _ActorRunner(loop, link, LogSender(logs))
     try:
         loop.run_until_complete(runner.over)
-    except SystemExit as leaving:  # raised by a handler, and already reported
+    except SystemExit as leaving:  # A handler raised it, and the parent process has been told.
         code = leaving.code
         return code if isinstance(code, int) else int(code is not None)
     return 0
@@ -88,22 +91,22 @@ class _ActorRunner:
         self._pipe = Pipe(loop, link, self._received, self._pipe_ended, waits=True)
         self._logs = logs
         self._on_message = self._on_settings
-        self._error: BaseException | None = None  # the error of the constructor
+        self._error: BaseException | None = None  # The error of the constructor.
         # The number of the message that the parent process waits for.
         self._number: int | None = None
         self._envelope: Envelope | None = None
         # The last error, and the message that has caused it.
         self._failure: tuple[BaseException | None, Any] = (None, None)
+        # An error that needs no decision, such as that of a last hook. DONE or GONE carries it.
         self._reported: BaseException | None = None
-        self._has_pipes = False  # as last reported
-        self._end_ordered = False  # the parent process has ordered the end
+        self._has_pipes = False  # The value that the parent process was last told.
+        self._end_ordered = False  # Whether the parent process has ordered the end.
         self._leaving: asyncio.Task[None] | None = None
 
     def _received(self, frames: list[Buffer]) -> None:
         try:
             self._on_message(frames)
-        # The supervisor learns of the error by the death of the process.
-        except Exception:  # noqa: BLE001
+        except Exception:  # noqa: BLE001  # The supervisor learns of it by the process's death.
             sys.excepthook(*sys.exc_info())
             os._exit(_BROKEN)
 
@@ -115,15 +118,17 @@ class _ActorRunner:
 
     def _on_settings(self, frames: list[Buffer]) -> None:
         """Process the first message: the settings from which the system and the actor are built."""
-        settings = pickle.loads(frames[0])  # noqa: S301  # of the process that has started this one
+        settings = pickle.loads(frames[0])  # noqa: S301  # The parent process sent it.
         adopt(settings)
         self._logs.adopt(settings["log_levels"])
-        address, parent = Address.parse(settings["address"]), Address.parse(settings["parent"])
+        address = Address.parse(settings["address"])
+        parent = Address.parse(settings["parent"])
         self._system = system = ChildSystem(self, address, parent, settings["uid_base"])
         system._bind()
-        vars(system).update(settings["system"])  # only now, or it would listen like the other
+        # The settings include `bind`. If they came before `_bind`, this system would listen too.
+        vars(system).update(settings["system"])
         system.is_guest = settings["is_guest"]
-        enter_system(system)  # for references in the errors and events that arrive
+        enter_system(system)  # Unpickling a reference in an error or event needs a current system.
         self.rpc = RpcConnection(system, system.ref, self._pipe)
         self.rpc.logs = self._logs
         self.rpc.handlers.update(
@@ -145,7 +150,7 @@ class _ActorRunner:
         self._on_message = self.calls.received
         try:
             system._context.copy().run(self._build, settings["spawn_spec"], *settings["variables"])
-        except BaseException as error:  # noqa: BLE001  # sent to the supervisor
+        except BaseException as error:  # noqa: BLE001  # `_on_start` sends it to the supervisor.
             self._error = error
 
     def _build(
@@ -154,14 +159,14 @@ class _ActorRunner:
         with self._logs.loading():
             cls, args, kwargs, policy = unpacked_spec(spawn_spec)
         system = self._system
-        # Only now, as the modules of the variables have to be loaded.
+        # The context variables are set only now, because their modules had to be loaded first.
         if variables is not None:
             system._context.run(set_variables, variables)
         if own_variables is not None:
             set_variables(own_variables)
         address = system._actor_address
         assert address.uid is not None
-        # The name is that in the parent process, also if the system has generated it.
+        # The actor keeps the name that it has in the parent process, even a generated one.
         cell = ChildCell(system, system._user, address.name, cls, args, kwargs, Unbounded(), policy)
         self._cell = system.actor_cell = self.rpc.actor_cell = cell
         cell.build(address.uid, Upstream(decide=self._failed))
@@ -169,7 +174,8 @@ class _ActorRunner:
     def _on_start(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         packed = self.rpc.value(item, buffers)
         if self._error is not None:
-            self.rpc.send_item((_protocol.FAILED, False), packed_error(self._error))
+            was_built = False
+            self.rpc.send_item((_protocol.FAILED, was_built), packed_error(self._error))
             self._leave(self._until_flushed())
             return
         cause = None if packed is None else unpacked_error(packed)
@@ -202,7 +208,7 @@ class _ActorRunner:
     def _on_handle(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         cell = self._cell
         if cell.state is not State.RUNNING:
-            return  # the parent process gets the reason, and keeps the message
+            return  # The parent process is told why, and keeps the message.
         _, number, source, is_ask, _, _ = item
         sender = self.rpc.ref_or_none(source)
         try:
@@ -216,8 +222,9 @@ class _ActorRunner:
 
     def _on_handle_packed(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         if self._cell.state is State.RUNNING:
-            self._number = item[1]
-            sender = self.rpc.ref_or_none(item[2])
+            _, number, source, _, _ = item
+            self._number = number
+            sender = self.rpc.ref_or_none(source)
             self._handle((unpacked_event(self.rpc.value(item, buffers)), sender, None))
 
     def _handle(self, envelope: Envelope) -> None:
@@ -236,18 +243,19 @@ class _ActorRunner:
     def _on_notification(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         cell = self._cell
         if cell.state is not State.RUNNING:
-            return  # as above
+            return  # The parent process is told why, and keeps the signal.
         _, number, target, reason, _, _ = item
         ref = self.rpc.ref_of(target)
         self._number = number
-        self._envelope = (Terminated(ref, reason), ref, None)
+        signal = Terminated(ref, reason)
+        self._envelope = (signal, ref, None)
         if isinstance(ref, ParentRef):
             # The parent process has checked that the actor is watched.
             cell.note_watch(ref)
-        cell._signal_now(self._envelope[0], ref)
+        cell._signal_now(signal, ref)
 
     def settled(self) -> None:
-        """Report the present message as handled, if it is. See `ParentConnection`."""
+        """Send DONE if the actor has finished with the current message."""
         self._report_pipes()
         number = self._number
         if number is None or self._cell.has_unread or self._cell.is_busy:
@@ -255,7 +263,8 @@ class _ActorRunner:
         self._report_stash()
         self._number = self.rpc.current_ask = None
         error, self._reported = self._reported, None
-        self.rpc.send_item((_protocol.DONE, number), None if error is None else packed_error(error))
+        packed = None if error is None else packed_error(error)
+        self.rpc.send_item((_protocol.DONE, number), packed)
 
     def _report_pipes(self) -> None:
         """Report whether pipes are running, as a pool keeps a removed worker for them."""
@@ -270,7 +279,7 @@ class _ActorRunner:
             self.rpc.send_item((_protocol.STASH, self._number))
 
     def unstash(self) -> None:
-        """See `ParentConnection`."""
+        """Have the parent process return its stash to the mailbox."""
         if self._number is not None:
             self._report_stash()
         self.rpc.send_item((_protocol.UNSTASH,))
@@ -278,6 +287,11 @@ class _ActorRunner:
     # --- failures ---
 
     def _failed(self, error: BaseException) -> Directive:
+        """Report a failure: with DONE if the current message caused it, and else with FAILED.
+
+        This is the `decide` of the strategy `Upstream`, which restarts nothing. The actor waits for
+        the order of the parent process.
+        """
         number, self._number = self._number, None
         self.rpc.current_ask = None
         if number is not None and not self._cell.has_unread:
@@ -287,7 +301,8 @@ class _ActorRunner:
         else:
             self._failure = (error, None)
             self._drop_unread()
-            self.rpc.send_item((_protocol.FAILED, True), packed_error(error))
+            was_built = True
+            self.rpc.send_item((_protocol.FAILED, was_built), packed_error(error))
         return Directive.RESTART
 
     def _drop_unread(self) -> None:
@@ -297,7 +312,7 @@ class _ActorRunner:
         self._cell.drop_unread(self._envelope)
 
     def reported(self, error: BaseException) -> None:
-        """See `ParentConnection`."""
+        """Keep an error that needs no decision, to send it with the next DONE or GONE."""
         self._reported = error
 
     def _on_resume(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
@@ -309,24 +324,28 @@ class _ActorRunner:
 
     def _on_retire(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         packed = self.rpc.value(item, buffers)
-        error, message = self._failure if packed is None else (unpacked_error(packed), None)
+        if packed is None:  # The restart is for the actor's own last failure.
+            error, message = self._failure
+        else:
+            error = unpacked_error(packed)
+            message = None
         self._end_ordered = True
         assert error is not None
         if self._leaving is None:
-            # As a step: after the handler that is running, and in the context of the instance.
+            # A lifecycle step runs after the current handler, and in the context of the instance.
             cell = self._cell
             cell.await_restart()
             transitions.due(cell, lambda: hooks.run_step(cell, self._retire(error, message)))
 
     async def _retire(self, error: BaseException, message: Any) -> None:
         cell = self._cell
-        again = None
+        hook_error = None
         if cell.instance is not None:
             hook = cell.instance.restarting
-            again = await hooks.run_hook(cell, hook, error, message)
+            hook_error = await hooks.run_hook(cell, hook, error, message)
         transitions.end_instance(cell)
         await transitions.stop_children(cell)
-        self._send_gone(again)
+        self._send_gone(hook_error)
 
     def _on_finish(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         self._end(lambda: transitions.stop(self._cell, STOPPED))
@@ -346,7 +365,7 @@ class _ActorRunner:
             self._leave(self._until_gone())
 
     def ending(self) -> None:
-        """See `ParentConnection`."""
+        """Report a stop that the parent process has not ordered, and wait for the actor's end."""
         self._number = self.rpc.current_ask = None
         self._drop_unread()
         if not self._end_ordered:
@@ -359,6 +378,7 @@ class _ActorRunner:
         self._send_gone(self._reported)
 
     def _leave(self, leaving: Coroutine[Any, Any, None]) -> None:
+        """Run the coroutine that ends the process, unless one is running already."""
         if self._leaving is None:
             self._leaving = self._system._start_task(leaving)
         else:
@@ -366,13 +386,15 @@ class _ActorRunner:
 
     def _send_gone(self, error: BaseException | None) -> None:
         if not self.over.done():
-            self.rpc.send_item((_protocol.GONE,), None if error is None else packed_error(error))
+            packed = None if error is None else packed_error(error)
+            self.rpc.send_item((_protocol.GONE,), packed)
             self.over.set_result(None)
 
-    # --- the rest ---
+    # --- logs, events and dead letters ---
 
     def _on_log_levels(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        self._logs.adopt(pickle.loads(self.rpc.value(item, buffers)))  # noqa: S301  # as the settings
+        levels = pickle.loads(self.rpc.value(item, buffers))  # noqa: S301  # The parent sent it.
+        self._logs.adopt(levels)
 
     def _on_event(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
         self._system.events.publish(unpacked_event(self.rpc.value(item, buffers)))
@@ -380,7 +402,7 @@ class _ActorRunner:
     def dead_letter(
         self, message: Any, sender: ActorRef[Any] | None, recipient: ActorRef[Any], reason: str
     ) -> None:
-        """See `ParentConnection`."""
+        """Send a dead letter to the parent process, as its `repr` if it cannot be encoded."""
         header = (_protocol.DEAD_LETTER, text_or_none(sender), text_of(recipient), reason)
         try:
             self.rpc.send_item(header, message)
@@ -389,15 +411,16 @@ class _ActorRunner:
 
 
 def adopt(settings: dict[str, Any]) -> None:
-    """Adopt import path, environment and directory of the system's process. Those of the fork
-    server are from its start.
+    """Adopt the import path, environment and directory of the parent process.
+
+    Those inherited from the fork server date from its start, and may be out of date.
     """
     sys.path[:] = settings["path"]
     if settings["environ"] != os.environ:
         os.environ.clear()
         os.environ.update(settings["environ"])
         if hasattr(time, "tzset"):
-            time.tzset()  # Python has read the time zone from the old environment
+            time.tzset()  # Python has read the time zone from the old environment.
     if settings["folder"] is not None:
         try:
             os.chdir(settings["folder"])

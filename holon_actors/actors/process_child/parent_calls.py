@@ -1,5 +1,6 @@
-"""Requests to the parent process that block the event loop of this process.
+"""Makes requests to the parent process for code that cannot await, such as `self.system.spawn`.
 
+Such a request blocks the event loop of this process.
 As a blocked loop reads nothing, `ParentCalls` reads the pipe until the reply arrives. Items that
 arrive before the reply are kept, and handled after the blocking handler.
 """
@@ -26,7 +27,7 @@ _REPLIES = (_protocol.ANSWER, _protocol.FAILURE)
 
 
 class Reply(Future[Any]):
-    """The reply to a request. To wait for it may block the event loop."""
+    """The future of a request. Waiting for it on the event loop's thread reads the pipe."""
 
     def __init__(self, calls: ParentCalls) -> None:
         super().__init__()
@@ -49,15 +50,15 @@ class ParentCalls:
         self._rpc = rpc
         self._pipe = pipe
         self._resume = resume
-        self._kept: deque[tuple[list[Any], Sequence[Buffer]]] = deque()
+        # The items that arrived while a handler was blocked, each with its buffers.
+        self._postponed: deque[tuple[list[Any], Sequence[Buffer]]] = deque()
 
     def received(self, frames: list[Buffer]) -> None:
-        """Process a message of the pipe, if any, after what has arrived while a handler waited for
-        a reply. See `RpcConnection`.
-        """
-        while self._kept:
-            item, buffers = self._kept.popleft()
-            self._rpc.handlers[item[0]](item, buffers)
+        """Handle the postponed items, and then the pipe's message in `frames`, if there is one."""
+        while self._postponed:
+            item, buffers = self._postponed.popleft()
+            kind = item[0]
+            self._rpc.handlers[kind](item, buffers)
         if frames:
             self._rpc.received(frames)
 
@@ -77,7 +78,7 @@ class ParentCalls:
         return self._reply_to(number)
 
     def call(self, name: str, arguments: bytes) -> bytes:
-        """Have the parent process make a call of its system. See `process.system_calls`."""
+        """Have the parent process call its system, and block for the result: see `SystemCalls`."""
         return bytes(self._reply_to(self._send_call(name, arguments)).result())
 
     async def call_async(self, name: str, arguments: bytes) -> bytes:
@@ -114,16 +115,20 @@ class ParentCalls:
             frames = self._pipe.next_message(end - system.clock())
             if frames is None:
                 return
+            buffers = frames[1:]
             for item in self._rpc.items(frames):
+                kind = item[0]
                 if self._is_awaited(item):
-                    self._rpc.handlers[item[0]](item, frames[1:])
+                    self._rpc.handlers[kind](item, buffers)
                 else:
-                    self._keep(item, frames[1:])
+                    self._postpone(item, buffers)
 
     def _is_awaited(self, item: list[Any]) -> bool:
-        return item[0] in _REPLIES and isinstance(self._rpc.requests.get(item[1]), Reply)
+        """Return whether an item is the reply to a request that may be blocking the loop."""
+        kind, number = item[:2]
+        return kind in _REPLIES and isinstance(self._rpc.requests.get(number), Reply)
 
-    def _keep(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        if not self._kept:
+    def _postpone(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
+        if not self._postponed:
             self._rpc.system.loop.call_soon(self._resume)
-        self._kept.append((item, buffers))
+        self._postponed.append((item, buffers))

@@ -64,7 +64,7 @@ class ParentConnection(Protocol):
         ...
 
     def reported(self, error: BaseException) -> None:
-        """A hook has raised `error`, or a handler of an actor that is stopping."""
+        """Take an error that needs no decision: of a hook, or of an actor that is stopping."""
         ...
 
     def dead_letter(
@@ -77,7 +77,7 @@ class Upstream(Strategy):
     """Leaves every decision to the supervisor in the parent process, which `decide` notifies."""
 
     max_restarts: int = 2**31
-    window: float = 1e-9  # so that restarts are not counted here
+    window: float = 1e-9  # With so short a window, restarts never add up here.
 
     @property
     def counts_per_child(self) -> bool:
@@ -110,7 +110,7 @@ class ChildSystem(CallingSystem):
         super().__init__(address.system)
         self.endpoint = address.endpoint
         self.connection = connection
-        self.is_guest = False  # the actor was spawned by another node
+        self.is_guest = False  # Whether another node has spawned the actor.
         self.actor_cell: ChildCell | None = None
         self._actor_address = address
         self._parent_address = parent
@@ -155,24 +155,29 @@ class ChildSystem(CallingSystem):
         return self.connection.calls
 
     def ref(self, address: Address | str) -> ActorRef[Any]:
-        where = Address.parse(address) if isinstance(address, str) else address
-        own = self._actor_address
-        if where.system == own.system and where.endpoint == own.endpoint:
-            if where == self._actor_address and self.actor_cell is not None:
+        if isinstance(address, str):
+            address = Address.parse(address)
+        actor_address = self._actor_address
+        if address.system == actor_address.system and address.endpoint == actor_address.endpoint:
+            if address == actor_address and self.actor_cell is not None:
                 return self.actor_cell
-            if where.path == f"{self._below}{ADMIN_OF_PROCESS}":
+            if address.path == f"{self._below}{ADMIN_OF_PROCESS}":
                 return self._admin
-            if where.path.startswith(self._below):
-                found = self._cell_at(where.path)
-                if found is not None and where.uid in (None, found.uid):
-                    return found
-                table = self._process_table
-                return (table and table.find(where)) or DeadRef(self, where)
-        return ParentRef(self, where, self.parent_rpc)
+            if address.path.startswith(self._below):
+                return self._descendant(address)
+        return ParentRef(self, address, self.parent_rpc)
+
+    def _descendant(self, address: Address) -> ActorRef[Any]:
+        """Return the reference for an address below the process actor."""
+        cell = self._cell_at(address.path)
+        if cell is not None and address.uid in (None, cell.uid):
+            return cell
+        in_process = None if self._process_table is None else self._process_table.find(address)
+        return in_process or DeadRef(self, address)
 
     @cached_property
     def _admin(self) -> ActorRef[Any]:
-        from holon_actors.actors.admin.actor import Admin  # noqa: PLC0415  # few processes need it
+        from holon_actors.actors.admin.actor import Admin  # noqa: PLC0415  # Few processes need it.
 
         return self._spawn_own(Admin, False, name="admin")
 
@@ -198,7 +203,8 @@ class ChildSystem(CallingSystem):
             return None
         cell: Cell | None = self.actor_cell
         for name in path[len(self._below) :].split("/"):
-            cell = cell if not name or cell is None else cell._child(name)
+            if name and cell is not None:
+                cell = cell._child(name)
         return cell
 
     def dead_letter(
@@ -216,7 +222,7 @@ class ChildSystem(CallingSystem):
     def _root(self, name: str) -> Cell:
         if name != "user":
             return super()._root(name)
-        # Named by its whole path, so that the paths of the actors below it are correct.
+        # The root is named with the parent's whole path, so that the paths below it are correct.
         path = self._parent_address.path[1:]
         root = ParentCell(self, None, path, Actor, (), None, Unbounded(), self._policy)
         hooks.build(root)
@@ -267,7 +273,7 @@ class _PoolRemoval:
 
 
 class _ForwardingCell(Cell):
-    """A cell that only the kernel uses as such. Messages to it are sent to the parent process."""
+    """A cell for the kernel of this process. As a reference, it leads to the parent process."""
 
     __slots__ = ()
     system: ChildSystem
@@ -342,7 +348,8 @@ class ChildCell(_ForwardingCell, HostedCell):
 
     def _signal(self, signal: Signal, sender: ActorRef[Any] | None = None) -> None:
         if isinstance(signal, Terminated):
-            # The messages that the ended actor has sent are in the mailbox in the parent process.
+            # The signal must queue behind the ended actor's messages, which are in the mailbox in
+            # the parent process.
             header = (_protocol.OWN_ENDED, str(signal.ref.address), signal.reason)
             self.connection.rpc.send_item(header)
         else:
@@ -351,10 +358,9 @@ class ChildCell(_ForwardingCell, HostedCell):
     def _post_own(self, message: Any, source: OwnSource, *, repeats: bool = False) -> None:
         # The mailbox is in the parent process.
         if source.generation == self.generation:
+            timer_id = id(source) if repeats else 0
             try:
-                self.connection.rpc.send_item(
-                    (_protocol.OWN, id(source) if repeats else 0), message
-                )
+                self.connection.rpc.send_item((_protocol.OWN, timer_id), message)
             except CodecError:
                 self.system.dead_letter(message, self, self, CODEC)
 
@@ -363,7 +369,7 @@ class ChildCell(_ForwardingCell, HostedCell):
 
     def _unstash(self) -> None:
         self.connection.unstash()
-        super()._unstash()  # signals of actors in this process
+        super()._unstash()  # The local stash has the signals about actors in this process.
 
     def _become(self, state: State) -> None:
         super()._become(state)
