@@ -1,4 +1,9 @@
-"""Attaching to a running system: the requests to `/system/admin`, and finding local systems."""
+"""Lets tools such as `holon attach` and the dashboard inspect and control a running system.
+
+The actor `/system/admin` (`actor.py`) answers the requests that `messages`, `pause_messages` and
+`watch_messages` define. A client reaches it over a link like any actor, or on the same machine
+through a Unix socket (`_local_server`) that it finds in the `runtime_folder`.
+"""
 
 from holon_actors.actors.admin.errors import (
     AttachClosed,

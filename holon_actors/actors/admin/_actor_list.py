@@ -1,4 +1,4 @@
-"""Picks some of the living actors from a walk, and describes each in a row.
+"""Picks one page of actors from a walk over the tree, and describes each in a row.
 
 The module only reads the cells. A walk over a million actors is affordable: rows are made only for
 the picked actors, and the caller may pause the walk between any two actors.
@@ -20,13 +20,18 @@ from holon_actors.actors.kernel.inspection.holding import is_held
 SORTS: dict[str, Callable[[Cell, float], float]] = {
     "depth": lambda cell, now: cell.depth,
     "age": lambda cell, now: _age(oldest_arrival(cell), now),
-    "busy": lambda cell, now: _age(None if cell.current_item is None else since(cell), now),
+    "busy": lambda cell, now: _age(_busy_since(cell), now),
     "processed": lambda cell, now: cell.processed,
     "restarts": lambda cell, now: cell.restarts,
 }
 
 
+def _busy_since(cell: Cell) -> float | None:
+    return None if cell.current_item is None else since(cell)
+
+
 def _age(then: float | None, now: float) -> float:
+    """Return the seconds since `then`, or -1 for None, so that such actors come last."""
     return -1.0 if then is None else now - then
 
 
@@ -38,7 +43,8 @@ class Picker:
         self._offset = offset
         self._keep = offset + limit
         self._now = now
-        self._best: list[tuple[float, int, Cell]] = []  # a heap, the worst first
+        # A heap of (sort value, negated position in the walk, cell), with the worst entry on top.
+        self._best: list[tuple[float, int, Cell]] = []
         self.total = 0
 
     def offer(self, cell: Cell) -> None:
@@ -57,7 +63,8 @@ class Picker:
     def chosen(self, *, from_first: bool = False) -> list[Cell]:
         """Return the picked actors in order, without the first `offset` unless `from_first`."""
         best = sorted(self._best, key=lambda entry: entry[:2], reverse=True)
-        return [cell for _, _, cell in best[0 if from_first else self._offset :]]
+        start = 0 if from_first else self._offset
+        return [cell for _, _, cell in best[start:]]
 
     def page(self) -> ActorPage:
         """Return the rows of the picked actors in order."""

@@ -1,7 +1,11 @@
-"""Follows all actors of a system for the clients that show them live.
+"""Follows all actors of a system for clients that show them live, such as the dashboard.
 
-One walk serves all clients that ask while it goes on. The table is dropped when no client has asked
-for a while. As for `ListActors`, the actors pay nothing, and the walk lets others run in between.
+Sending every actor each second would be too much. So each request walks over the actors and updates
+a `ChangeTable`, and the client gets only the rows that changed since its last request. One walk
+serves all clients that ask while it goes on. It reads the cells without involving the actors, and
+yields to the event loop now and then. The table is dropped when no client has asked for a while.
+
+A row has *fixed* values, which are sent once, and values that change. `ActorChanges` lists both.
 """
 
 from __future__ import annotations
@@ -32,9 +36,9 @@ if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
 
-_SLICE = 500
+_SLICE = 500  # The actors that a walk visits before it yields to the event loop.
 _ROWS_MAX = 20_000
-_IDLE_S = 90.0  # longer than the longest pause of a dashboard
+_IDLE_S = 90.0  # An unused table is kept this long, which exceeds a dashboard's longest pause.
 
 _STATM = Path("/proc/self/statm")
 
@@ -45,33 +49,35 @@ class ActorWatch:
     def __init__(self, system: ActorSystem, rows_max: int = _ROWS_MAX) -> None:
         self._system = system
         self._rows_max = rows_max
-        self._inside = ProcessRows(rows_max)
-        self._turn = asyncio.Lock()
+        self._process_rows = ProcessRows(rows_max)
+        self._walk_lock = asyncio.Lock()
         self._table: ChangeTable | None = None
-        self._name = ""
-        # No other system has it, also if it runs at the same address or in this process later.
+        self._table_name = ""
+        # The names of the tables start with this prefix. No other system has the same one, even if
+        # it runs later at the same address or in this process.
         self._prefix = f"{os.getpid()}-{int(system.clock() * 1e6)}"
         self._tables = 0
         self._total = 0
         self._walks = 0
-        self._started_at = 0.0  # the last walk
+        self._started_at = 0.0  # When the last walk started.
         self._took_s = 0.0
-        self._asked = 0.0
+        self._asked_at = 0.0
         self._timer: asyncio.TimerHandle | None = None
 
     async def changes(self, request: GetActorChanges) -> ActorChanges:
         """Return the changes since the client's last request."""
         clock = self._system.clock
-        self._asked = clock()
+        self._asked_at = clock()
         walks = self._walks
-        async with self._turn:
+        async with self._walk_lock:
             table = self._table or self._open()
-            if self._walks == walks:  # else one has started since the request came
+            # A walk that has started since this request came is fresh enough.
+            if self._walks == walks:
                 self._walks += 1
                 self._started_at = clock()
-                await self._look(table)
-            known = request.revision if request.table == self._name else 0
-            return self._answer(table, self._name, known)
+                await self._update(table)
+            revision = request.revision if request.table == self._table_name else 0
+            return self._answer(table, self._table_name, revision)
 
     def all_actors(self) -> ActorChanges:
         """Return all actors at once. Another thread asks so while the event loop is blocked."""
@@ -82,56 +88,57 @@ class ActorWatch:
         self._started_at = self._system.clock()
         return self._answer(table, f"{self._prefix}.blocked", 0)
 
-    def _answer(self, table: ChangeTable, name: str, known: int) -> ActorChanges:
-        found = table.changes(known)
+    def _answer(self, table: ChangeTable, name: str, revision: int) -> ActorChanges:
+        changes = table.changes(revision)
         return ActorChanges(
             table=name,
-            revision=found.revision,
-            whole=found.whole,
+            revision=changes.revision,
+            whole=changes.whole,
             now=round(self._started_at, 3),
             took_s=self._took_s,
             total=self._total,
             counts=asdict(self._system.statistics()),
-            added=found.added,
-            changed=found.changed,
-            removed=found.removed,
+            added=changes.added,
+            changed=changes.changed,
+            removed=changes.removed,
             usage=process_usage(),
         )
 
     async def find(self, kinds: list[str]) -> dict[str, list[str]]:
         """Return the paths of the actors of some classes, by class."""
-        found: dict[str, list[str]] = {kind: [] for kind in kinds}
-        lists: dict[type, list[str] | None] = {}  # names of classes are made once
+        paths_by_kind: dict[str, list[str]] = {kind: [] for kind in kinds}
+        # This cache saves building the name of a class for each actor.
+        paths_by_class: dict[type, list[str] | None] = {}
         for count, cell in enumerate(self._cells(), start=1):
             if count % _SLICE == 0:
                 await asyncio.sleep(0)
             kind = cell.actor_class
-            if kind not in lists:
-                lists[kind] = found.get(f"{kind.__module__}.{kind.__qualname__}")
-            paths = lists[kind]
+            if kind not in paths_by_class:
+                paths_by_class[kind] = paths_by_kind.get(f"{kind.__module__}.{kind.__qualname__}")
+            paths = paths_by_class[kind]
             if paths is not None:
                 paths.append(cell.local_path)
-        return found
+        return paths_by_kind
 
     def close(self) -> None:
         """Forget all rows."""
         self._table = None
-        self._inside.close()
+        self._process_rows.close()
         if self._timer is not None:
             self._timer.cancel()
 
     def _open(self) -> ChangeTable:
         self._tables += 1
-        self._name = f"{self._prefix}.{self._tables}"
+        self._table_name = f"{self._prefix}.{self._tables}"
         self._table = table = ChangeTable()
         self._timer = self._system.loop.call_later(_IDLE_S, self._expire)
         return table
 
     def _expire(self) -> None:
-        left_s = self._asked + _IDLE_S - self._system.clock()
+        left_s = self._asked_at + _IDLE_S - self._system.clock()
         if left_s > 0:
             self._timer = self._system.loop.call_later(left_s, self._expire)
-        elif not self._turn.locked():
+        elif not self._walk_lock.locked():
             self._table = self._timer = None
         else:
             self._timer = self._system.loop.call_later(_IDLE_S, self._expire)
@@ -141,26 +148,29 @@ class ActorWatch:
             if root is not None:
                 yield from walk(root)
 
-    async def _look(self, table: ChangeTable) -> None:
+    async def _update(self, table: ChangeTable) -> None:
         """Bring the table up to date."""
         clock = self._system.clock
         resumed = clock()
-        took_s = 0.0  # without the turns of others
+        took_s = 0.0  # This leaves out the time in which other code runs between the slices.
         processes: list[Cell] = []
         for _ in self._slices(table, processes):
             took_s += clock() - resumed
             await asyncio.sleep(0)
             resumed = clock()
         self._took_s = took_s + clock() - resumed
-        for process, (rows, at) in (await self._inside.refresh(processes)).items():
+        rows_by_process = await self._process_rows.refresh(processes)
+        for process, (rows, fetched_at) in rows_by_process.items():
             self._total += len(rows)
-            _put_inside(table, process, rows[: max(0, self._rows_max - len(table))], at)
+            free_rows = max(0, self._rows_max - len(table))
+            _put_inside(table, process, rows[:free_rows], fetched_at)
         table.end()
 
     def _slices(self, table: ChangeTable, processes: list[Cell]) -> Iterator[None]:
-        """Start an update with the actors of this process, and yield now and then. Beyond the limit
-        of rows, the table has only actors with something to do. Adds to `processes` the actors
-        whose children are elsewhere.
+        """Start an update with the actors of this process, and yield after each slice.
+
+        Beyond the limit of rows, only actors with something to do are added. Actors whose children
+        are in another process are appended to `processes`.
         """
         table.begin()
         count = 0
@@ -171,8 +181,8 @@ class ActorWatch:
                 if cell.has_children_elsewhere:
                     processes.append(cell)
             elif cell.current_item is not None or cell.depth:
-                for each in _with_parents(cell):
-                    _put(table, each)
+                for ancestor in _with_parents(cell):
+                    _put(table, ancestor)
             if count % _SLICE == 0:
                 yield
         self._total = count
@@ -180,47 +190,49 @@ class ActorWatch:
 
 def _with_parents(cell: Cell) -> list[Cell]:
     """Return a cell and those above it, the root first."""
-    found = [cell]
-    while found[-1].parent_cell is not None:
-        found.append(found[-1].parent_cell)
-    return found[::-1]
+    lineage = [cell]
+    while lineage[-1].parent_cell is not None:
+        lineage.append(lineage[-1].parent_cell)
+    return lineage[::-1]
 
 
 def _put(table: ChangeTable, cell: Cell) -> None:
     restarts = cell.restarts
-    state, host = state_of(cell), _host(cell.node)
-    if cell.current_item is None and not cell.depth:  # as most actors are
+    state = state_of(cell)
+    host = _host(cell.node)
+    if cell.current_item is None and not cell.depth:  # Most actors are idle, so this is quick.
         idle = (state, 0, cell.processed, restarts, "", None, None, *host)
         table.put(cell.uid, idle, lambda: _fixed(table, cell))
         return
     message: Any = current_message(cell)
+    message_type = "" if message is None else type(message).__name__
+    started_at = None if message is None else round(since(cell), 3)
     oldest = oldest_arrival(cell)
-    values = (
-        state,
-        cell.depth,
-        cell.processed,
-        restarts,
-        "" if message is None else type(message).__name__,
-        None if message is None else round(since(cell), 3),
-        None if oldest is None else round(oldest, 3),
-        *host,
-    )
+    oldest_at = None if oldest is None else round(oldest, 3)
+    counts = (cell.depth, cell.processed, restarts)
+    values = (state, *counts, message_type, started_at, oldest_at, *host)
     table.put(cell.uid, values, lambda: _fixed(table, cell))
 
 
 def _host(node: str | None) -> tuple[str, ...]:
+    """Return the last value of a row, which only a remote child with a host has."""
     return () if node is None else (node,)
 
 
-def _put_inside(table: ChangeTable, process: Cell, rows: list[ActorRow], at: float) -> None:
-    """Put the rows of the actors in a process, whose ages count from the time `at`."""
+def _put_inside(table: ChangeTable, process: Cell, rows: list[ActorRow], fetched_at: float) -> None:
+    """Put the rows of the actors in a process. Their ages count back from `fetched_at`."""
+
+    def time_of(age: float | None) -> float | None:
+        return None if age is None else round(fetched_at - age, 3)
+
     keys: dict[str, Hashable] = {process.path: process.uid}
     for row in rows:
-        above, _, name = row.path.rpartition("/")
-        fixed = (table.number_of(keys.get(above, process.uid)), name, row.kind)
-        keys[row.path] = fixed  # another parent or class makes it another actor
-        ages = (row.current_age, row.oldest_age)
-        times = (None if age is None else round(at - age, 3) for age in ages)
+        parent_path, _, name = row.path.rpartition("/")
+        parent_number = table.number_of(keys.get(parent_path, process.uid))
+        # These rows have no uid, so the fixed values serve as the key.
+        fixed = (parent_number, name, row.kind)
+        keys[row.path] = fixed
+        times = (time_of(row.current_age), time_of(row.oldest_age))
         counts = (row.mailbox_depth, row.processed, row.restarts)
         values = (row.state, *counts, row.current_message or "", *times, *_host(row.node))
         table.put(fixed, values, partial(tuple, fixed))
@@ -228,7 +240,8 @@ def _put_inside(table: ChangeTable, process: Cell, rows: list[ActorRow], at: flo
 
 def _fixed(table: ChangeTable, cell: Cell) -> tuple[int, str, str]:
     parent = cell.parent_cell
-    return 0 if parent is None else table.number_of(parent.uid), cell.name, class_name_of(cell)
+    parent_number = 0 if parent is None else table.number_of(parent.uid)
+    return parent_number, cell.name, class_name_of(cell)
 
 
 def process_usage() -> dict[str, float]:
@@ -239,9 +252,10 @@ def process_usage() -> dict[str, float]:
 
 def _resident_bytes() -> int:
     try:
-        return int(_STATM.read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
-    except OSError:  # it is not Linux
-        import psutil  # noqa: PLC0415  # slow to import
+        _, resident_pages, *_ = _STATM.read_text().split()
+        return int(resident_pages) * os.sysconf("SC_PAGE_SIZE")
+    except OSError:  # This is not Linux.
+        import psutil  # noqa: PLC0415  # It is slow to import.
 
         resident: int = psutil.Process().memory_info().rss
         return resident

@@ -1,4 +1,7 @@
-"""Carries out the requests that change a system: deliver a message, stop an actor."""
+"""Carries out the admin requests that change a system: deliver a message, or stop an actor.
+
+No error is raised to the client. Each one becomes a `Refused` reply, whose kind says what happened.
+"""
 
 from __future__ import annotations
 
@@ -28,13 +31,14 @@ async def deliver(system: ActorSystem, queries: QueryHandler, request: Deliver) 
     if isinstance(cell, Refused):
         return cell
     await _load_pydantic(system)
-    near = getattr(cell, "_module", cell.actor_class.__module__)  # a process actor has a proxy here
+    # For a process actor, `actor_class` is the proxy, and `_module` is that of the user's class.
+    near = getattr(cell, "_module", cell.actor_class.__module__)
     try:
         message = message_from(request.text, system.ref, near=near)
         if request.ask:
             return Asked(plain(await cell.ask(message, request.timeout_s)))
         return await _send(cell, message, request.timeout_s)
-    except Exception as error:  # noqa: BLE001  # an error of the actor is the reply
+    except Exception as error:  # noqa: BLE001  # The actor's error is the reply.
         return refusal(error)
 
 
@@ -87,6 +91,7 @@ def refusal(error: Exception) -> Refused:
 
 
 def _single(queries: QueryHandler, path: str) -> Cell | Refused:
+    """Return the actor at a path. A root of the tree does not count as an actor."""
     tops = [] if queries.is_root(path) else queries.tops(path)
     return tops[0] if tops else not_found(path)
 

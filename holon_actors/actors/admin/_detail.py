@@ -1,4 +1,7 @@
-"""Describes an actor in full, for `Inspect`."""
+"""Describes one actor in full, for the admin request `Inspect`.
+
+Everything is read from the actor's cell, so this also works for an actor that is stuck.
+"""
 
 from __future__ import annotations
 
@@ -20,6 +23,8 @@ def detail_of(cell: Cell, now: float, last_failure: str) -> ActorDetail:
     `last_failure` is the text of its last failure in the event history, or "".
     """
     held = holdings(cell)
+    if not last_failure and held.error is not None:
+        last_failure = safe_repr(held.error)
     return ActorDetail(
         row=row_of(cell, now),
         address=str(cell.address),
@@ -33,7 +38,7 @@ def detail_of(cell: Cell, now: float, last_failure: str) -> ActorDetail:
         watchers=held.watchers,
         watching=[str(ref.address) for ref in held.watching[:_LISTED_MAX]],
         groups=held.groups[:_LISTED_MAX],
-        last_failure=last_failure or ("" if held.error is None else safe_repr(held.error)),
+        last_failure=last_failure,
         stack=_stacks.of_actor(cell),
     )
 
@@ -43,7 +48,8 @@ def class_name_of(cell: Cell) -> str:
 
     For an actor in a process of its own, only the plain class name is known here.
     """
-    cls = getattr(cell, "hosted_class", cell.actor_class)  # of a remote child, not of its proxy
+    # For a remote child, `actor_class` is the proxy, and `hosted_class` is the user's class.
+    cls = getattr(cell, "hosted_class", cell.actor_class)
     return cls.__name__ if hasattr(cell, "pid") else f"{cls.__module__}.{cls.__qualname__}"
 
 
@@ -58,5 +64,5 @@ def _dispatcher_of(cell: Cell) -> str:
 def _mailbox_of(mailbox: Mailbox) -> str:
     capacity = getattr(mailbox, "capacity", None)
     overflow = getattr(mailbox, "overflow", None)
-    limits = ", ".join(str(each) for each in (capacity, overflow) if each is not None)
+    limits = ", ".join(str(limit) for limit in (capacity, overflow) if limit is not None)
     return f"{type(mailbox).__name__}({limits})"

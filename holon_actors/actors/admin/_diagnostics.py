@@ -27,7 +27,7 @@ _PACKAGES = ("holon-actors", "pyzmq", "msgpack", "pydantic", "pykka", "uvloop")
 
 def version_of(package: str) -> str | None:
     """Return the version of an installed package, or None."""
-    if package == "holon-actors":  # the code that runs, whatever has been installed since
+    if package == "holon-actors":  # Another version may have been installed since the start.
         return holon_actors.__version__
     try:
         return version(package)
@@ -37,6 +37,8 @@ def version_of(package: str) -> str | None:
 
 def facts_of(system: ActorSystem) -> dict[str, Any]:
     """Return the facts about a system. Changes nothing."""
+    groups = tuple(system.groups._groups.items())
+    links = [] if system._node is None else links_of(system._node)
     return {
         "system": system.name,
         "endpoint": system.endpoint,
@@ -60,8 +62,8 @@ def facts_of(system: ActorSystem) -> dict[str, Any]:
             "max_actors": system.max_actors,
         },
         "statistics": asdict(system.statistics()),
-        "groups": {name: len(g.members) for name, g in tuple(system.groups._groups.items())},
-        "links": [] if system._node is None else links_of(system._node),
+        "groups": {name: len(group.members) for name, group in groups},
+        "links": links,
         "members": members_of(system),
     }
 
@@ -75,15 +77,17 @@ def links_of(node: Node) -> list[dict[str, Any]]:
 def _link(conversation: Conversation, now: float) -> dict[str, Any]:
     session = conversation.session
     peer = session.peer
-    held = session.held
+    peer_name = None if peer is None else peer.name
+    incarnation = None if peer is None else peer.incarnation
+    unacknowledged_messages, unacknowledged_bytes = session.held
     return {
-        "peer": None if peer is None else peer.name,
+        "peer": peer_name,
         "endpoint": conversation.link.endpoint,
-        "incarnation": None if peer is None else peer.incarnation,
+        "incarnation": incarnation,
         "state": session.phase.value,
         "silent_s": round(session.silent_s(now), 3),
-        "unacknowledged_messages": held[0],
-        "unacknowledged_bytes": held[1],
+        "unacknowledged_messages": unacknowledged_messages,
+        "unacknowledged_bytes": unacknowledged_bytes,
         "packets_on_their_way": session.in_flight,
         "channel_full": conversation.blocked,
         "asks": len(conversation.asks),
@@ -101,5 +105,5 @@ def members_of(system: ActorSystem) -> list[dict[str, Any]]:
             "incarnation": member.incarnation,
             "version": member.version,
         }
-        for member in system.cluster._members()  # `members` would wait for the loop
+        for member in system.cluster._members()  # `members` would wait for a loop that is blocked.
     ]

@@ -48,7 +48,7 @@ RECORDED = (
     MemberEvent,
 )
 
-_KEPT = 500
+_EVENTS_MAX = 500
 _PER_SECOND = 50
 _TEXT_MAX = 8_000
 
@@ -58,7 +58,8 @@ class EventHistory:
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
-        self._kept: deque[tuple[int, float, str, str, str]] = deque(maxlen=_KEPT)
+        # Each entry is an event's number, time, class name, actor path and text.
+        self._events: deque[tuple[int, float, str, str, str]] = deque(maxlen=_EVENTS_MAX)
         self._count = 0
         self._throttle = Throttle(_PER_SECOND)
         self._dropped = 0
@@ -77,23 +78,23 @@ class EventHistory:
         self._count += 1
         path, text = _described(event)
         kind = type(event).__name__
-        # File names may have surrogates, with which no page of events could be sent.
+        # A file name may contain surrogates, which would make the whole page impossible to encode.
         text = text[:_TEXT_MAX].encode(errors="backslashreplace").decode()
-        self._kept.append((self._count, now, kind, path, text))
+        self._events.append((self._count, now, kind, path, text))
 
     def page(self, after: int) -> SystemEventPage:
         """Return the events numbered above `after`, oldest first."""
         now = self._clock()
         events = [
             SystemEvent(number, max(0.0, now - then), kind, path, text)
-            for number, then, kind, path, text in self._kept
+            for number, then, kind, path, text in self._events
             if number > after
         ]
         return SystemEventPage(events, self._dropped)
 
     def last_failure(self, path: str) -> str:
         """Return the text of the last failure of the actor at `path`, or ""."""
-        for _, _, kind, where, text in reversed(self._kept):
+        for _, _, kind, where, text in reversed(self._events):
             if kind == ActorFailed.__name__ and where == path:
                 return text
         return ""

@@ -21,7 +21,7 @@ from holon_actors.typed_values.json_fitting import from_json
 from holon_actors.typed_values.json_values import exact_value, without_marks
 
 _TEXT_MAX = 16 * 1024 * 1024
-_SHOWN = 5
+_LISTED_MAX = 5
 
 ToRef = Callable[[str], ActorRef[Any]]
 
@@ -48,84 +48,88 @@ def message_from(text: str, to_ref: ToRef, *, near: str = "", registry: Registry
 
 
 def _class_of(name: str, near: str, registry: Registry) -> type:
-    found = registry.find(name)
-    if found is not None:
-        return found
-    known = registry.names()
-    named = {full: registry.find(full) for full in known if full.endswith(f".{name}")}
-    fitting = [cls for cls in named.values() if cls is not None]
-    nearest = [cls for cls in fitting if cls.__module__ == near]
-    if len(nearest or fitting) > 1:
-        raise MessageRejected(f"type {name!r} is ambiguous: {_listed(named)}")
-    if not fitting:
-        raise MessageRejected(f"no message class {name!r} is known here{_nearest(name, known)}")
-    return (nearest or fitting)[0]
+    """Return the message class with this wire name, or with a wire name that ends in it."""
+    exact = registry.find(name)
+    if exact is not None:
+        return exact
+    wire_names = registry.names()
+    by_wire_name = {full: registry.find(full) for full in wire_names if full.endswith(f".{name}")}
+    matches = [cls for cls in by_wire_name.values() if cls is not None]
+    if not matches:
+        raise MessageRejected(
+            f"no message class {name!r} is known here{_suggestion(name, wire_names)}"
+        )
+    best_matches = [cls for cls in matches if cls.__module__ == near] or matches
+    if len(best_matches) > 1:
+        raise MessageRejected(f"type {name!r} is ambiguous: {_listed(by_wire_name)}")
+    return best_matches[0]
 
 
-def _nearest(name: str, known: list[str]) -> str:
-    from difflib import get_close_matches  # noqa: PLC0415  # only for this mistake
+def _suggestion(name: str, wire_names: list[str]) -> str:
+    from difflib import get_close_matches  # noqa: PLC0415  # Only this mistake needs it.
 
-    short = {full.rpartition(".")[2]: full for full in known}
-    close = get_close_matches(name, [*short, *known], n=1)
+    short_names = [full.rpartition(".")[2] for full in wire_names]
+    close = get_close_matches(name, short_names + wire_names, n=1)
     return f"; did you mean {close[0]!r}?" if close else ""
 
 
-def _make(cls: type, given: dict[str, Any], to_ref: ToRef) -> Any:
+def _make(cls: type, json_fields: dict[str, Any], to_ref: ToRef) -> Any:
     if hasattr(cls, "model_validate"):
-        return _of_model(cls, given)
+        return _of_model(cls, json_fields)
     if not is_dataclass(cls):
         raise MessageRejected(f"{cls.__name__} is not a message class with fields")
-    accepted = {each.name: each for each in fields(cls) if each.init}
-    _check_names(cls, given, accepted)
+    accepted = {field.name: field for field in fields(cls) if field.init}
+    _check_names(cls, json_fields, accepted)
     hints = resolved_hints(cls)
     values = {
-        name: _value(cls, name, hints.get(name, Any), item, to_ref) for name, item in given.items()
+        name: _value(cls, name, hints.get(name, Any), item, to_ref)
+        for name, item in json_fields.items()
     }
     try:
         return cls(**values)
-    except Exception as error:  # the class's own checks may raise anything
+    except Exception as error:  # The class's own checks may raise anything.
         raise MessageRejected(f"{cls.__name__}: {type(error).__name__}: {error}") from error
 
 
-def _check_names(cls: type, given: Iterable[str], accepted: dict[str, Field[Any]]) -> None:
-    unknown = [name for name in given if name not in accepted]
+def _check_names(cls: type, json_fields: Iterable[str], accepted: dict[str, Field[Any]]) -> None:
+    unknown = [name for name in json_fields if name not in accepted]
     if unknown:
-        has = f"it has {_listed(accepted)}" if accepted else "it has none"
-        raise MessageRejected(f"{cls.__name__} has no field {_listed(unknown)}: {has}")
+        hint = f"it has {_listed(accepted)}" if accepted else "it has none"
+        raise MessageRejected(f"{cls.__name__} has no field {_listed(unknown)}: {hint}")
     missing = [
         name
-        for name, each in accepted.items()
-        if name not in given and each.default is MISSING and each.default_factory is MISSING
+        for name, field in accepted.items()
+        if name not in json_fields and field.default is MISSING and field.default_factory is MISSING
     ]
     if missing:
         raise MessageRejected(f"{cls.__name__} needs {_listed(missing)}")
 
 
-def _value(cls: type, field: str, hint: Any, given: Any, to_ref: ToRef) -> Any:
-    if isinstance(given, str) and (get_origin(hint) or hint) is ActorRef:
+def _value(cls: type, field: str, hint: Any, json_value: Any, to_ref: ToRef) -> Any:
+    if isinstance(json_value, str) and (get_origin(hint) or hint) is ActorRef:
         try:
-            return to_ref(given)
+            return to_ref(json_value)
         except ValueError as error:
             raise MessageRejected(f"{cls.__name__}.{field}: {error}") from None
     try:
-        return from_json(hint, given)
-    except Exception as error:  # noqa: BLE001  # as above
+        return from_json(hint, json_value)
+    except Exception as error:  # noqa: BLE001  # A type's own checks may raise anything.
         raise MessageRejected(f"{cls.__name__}.{field}: {_first_reason(error)}") from None
 
 
-def _of_model(cls: Any, given: dict[str, Any]) -> Any:
-    aliases = {each.alias for each in cls.model_fields.values() if each.alias}
-    unknown = [name for name in given if name not in cls.model_fields and name not in aliases]
+def _of_model(cls: Any, json_fields: dict[str, Any]) -> Any:
+    aliases = {field.alias for field in cls.model_fields.values() if field.alias}
+    unknown = [name for name in json_fields if name not in cls.model_fields and name not in aliases]
     if unknown and cls.model_config.get("extra") != "allow":
         raise MessageRejected(f"{cls.__name__} has no field {_listed(unknown)}")
     try:
-        return from_json(cls, given)
-    except Exception as error:  # noqa: BLE001  # as above
+        return from_json(cls, json_fields)
+    except Exception as error:  # noqa: BLE001  # The model's validators may raise anything.
         raise MessageRejected(f"{cls.__name__}: {_first_reason(error)}") from None
 
 
 def _first_reason(error: Any) -> str:
-    if not hasattr(error, "errors"):  # it is not pydantic's
+    if not hasattr(error, "errors"):  # This is not pydantic's `ValidationError`.
         return f"{type(error).__name__}: {error}"
     first = error.errors(include_url=False, include_context=False)[0]
     inner = ".".join(str(part) for part in first["loc"])
@@ -133,6 +137,9 @@ def _first_reason(error: Any) -> str:
 
 
 def _listed(names: Iterable[str]) -> str:
-    every = list(names)
-    shown = ", ".join(repr(name) for name in every[:_SHOWN])
-    return shown if len(every) <= _SHOWN else f"{shown} and {len(every) - _SHOWN} more"
+    """Return the first few names in quotes, and a count of the rest."""
+    all_names = list(names)
+    text = ", ".join(repr(name) for name in all_names[:_LISTED_MAX])
+    if len(all_names) > _LISTED_MAX:
+        text += f" and {len(all_names) - _LISTED_MAX} more"
+    return text

@@ -1,4 +1,12 @@
-"""Handles the requests of `watch_messages`."""
+"""Answers the requests of clients that show a system live, which `watch_messages` defines.
+
+`LiveView` passes each request to the part that knows the answer. One of those parts is here:
+`LogTail` keeps the last lines that the program has logged, for clients that attach later.
+
+The lines are captured by a log record factory, because adding a handler would change the program.
+With a handler on the root logger, `logging.basicConfig` does nothing, and warnings no longer go to
+stderr.
+"""
 
 from __future__ import annotations
 
@@ -29,16 +37,10 @@ if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
 
-_KEPT = 500
+_LINES_MAX = 500
 _TEXT_MAX = 4_000
 
 LIVE = (GetActorChanges, GetSystemLog, FindActors, GetNodes, AskActor)
-
-
-# Keeps the last lines that the program has logged, for clients that attach later.
-#
-# The lines are taken where `logging` makes its records. A handler would change the program: with
-# one at the root logger, `logging.basicConfig` does nothing, and warnings no longer go to stderr.
 
 
 class _Factory:
@@ -59,8 +61,10 @@ class LogTail:
     """The last lines of the process's log, from `open` to `close`."""
 
     def __init__(self) -> None:
-        # A record as long as its text is not known yet, then a line.
-        self._kept: deque[tuple[int, logging.LogRecord | SystemLogLine]] = deque(maxlen=_KEPT)
+        # Each entry has a number, and a line or a record that is not filled in yet: see `keep`.
+        self._entries: deque[tuple[int, logging.LogRecord | SystemLogLine]] = deque(
+            maxlen=_LINES_MAX
+        )
         self._count = 0
         self._factory: _Factory | None = None
 
@@ -69,7 +73,7 @@ class LogTail:
         if self._factory is not None:
             return
         factory = logging.getLogRecordFactory()
-        if not isinstance(factory, _Factory):  # else another system of this process has started
+        if not isinstance(factory, _Factory):  # Another system may have installed one already.
             factory = _Factory(factory)
             logging.setLogRecordFactory(factory)
         factory.tails += (self,)
@@ -87,33 +91,34 @@ class LogTail:
     def keep(self, record: logging.LogRecord) -> None:
         """Keep a record as text, so that it keeps no objects of the program alive.
 
-        Records of other processes are made empty, and get their fields afterwards: these have plain
-        values, and become text when a client asks.
+        A record from another process is created empty, without a name, and is filled in afterwards.
+        It has only plain values, so it is kept as it is, and becomes text when a client asks.
         """
         self._count += 1
-        empty: Any = record.name
-        self._kept.append((self._count, record if empty is None else _line(self._count, record)))
+        name: Any = record.name
+        entry = record if name is None else _line(self._count, record)
+        self._entries.append((self._count, entry))
 
     def page(self, after: int) -> SystemLogPage:
         """Return the lines numbered above `after`, oldest first."""
-        found = [(number, each) for number, each in tuple(self._kept) if number > after]
-        lines = [
-            each if isinstance(each, SystemLogLine) else _line(number, each)
-            for number, each in found
-        ]
-        return SystemLogPage([line for line in lines if line.logger])
+        lines = []
+        for number, entry in tuple(self._entries):
+            if number <= after:
+                continue
+            line = entry if isinstance(entry, SystemLogLine) else _line(number, entry)
+            if line.logger:
+                lines.append(line)
+        return SystemLogPage(lines)
 
 
 def _line(number: int, record: logging.LogRecord) -> SystemLogLine:
     try:
         text = record.getMessage()
-    except Exception:  # noqa: BLE001  # the message may not match its arguments
-        message = record.msg
-        text = (
-            message
-            if type(message) is str
-            else f"<a {type(message).__name__} that cannot be formatted>"
-        )
+    except Exception:  # noqa: BLE001  # The message may not match its arguments.
+        if type(record.msg) is str:
+            text = record.msg
+        else:
+            text = f"<a {type(record.msg).__name__} that cannot be formatted>"
     if record.exc_info and record.exc_info[0] is not None:
         text += "\n" + "".join(traceback.format_exception(*record.exc_info)).rstrip()
     elif record.exc_text:
@@ -139,12 +144,12 @@ def _blocking_flow(record: logging.LogRecord) -> str | None:
 
 
 def _encodable(text: str) -> str:
-    """Escape surrogates, which file names may have: no page of lines could be sent with them."""
+    """Shorten a text, and escape surrogates, which would make the page impossible to encode."""
     return text[:_TEXT_MAX].encode(errors="backslashreplace").decode()
 
 
 class LiveView:
-    """What clients see that show a system live. `keep_log` keeps lines before the first request."""
+    """Answers live clients. With `keep_log`, log lines are kept even before the first request."""
 
     def __init__(self, system: ActorSystem, queries: QueryHandler, keep_log: bool) -> None:
         self._system = system
@@ -179,7 +184,7 @@ class LiveView:
         return replace(blocked, answer=attempt(self._respond_now, request))
 
     def _respond_now(self, request: Any) -> Any:
-        """A client that has the actors already keeps them as they are."""
+        """Answer without the event loop, or return None. Only a new client is sent the actors."""
         match request:
             case GetActorChanges(table=""):
                 return self._actors.all_actors()
@@ -193,7 +198,7 @@ class LiveView:
             return not_found(request.path)
         try:
             return Asked(plain(await tops[0].ask(request.question, request.timeout_s)))
-        except Exception as error:  # noqa: BLE001  # an error of the actor is the reply
+        except Exception as error:  # noqa: BLE001  # The actor's error is the reply.
             return _control.refusal(error)
 
     def close(self) -> None:

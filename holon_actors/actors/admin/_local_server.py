@@ -35,8 +35,8 @@ BLOCKED_S = 0.5
 _STILL_BLOCKED_S = 0.1
 _CONNECTIONS_MAX = 32
 _IDLE_S = 600.0
-CHECK_S = 10.0  # between two checks that the files of the system are still there
-_BACKOFF_S = 0.5  # after a connection that could not be accepted
+CHECK_S = 10.0  # The time between two checks that the socket and its entry still exist.
+_BACKOFF_S = 0.5  # The pause after a connection could not be accepted.
 _NO_DESCRIPTOR = (errno.EMFILE, errno.ENFILE)
 
 
@@ -44,7 +44,7 @@ class LocalServer:
     """The server of a system's socket, which it announces in the runtime directory. Raises
     `OSError` and `RuntimeFolderRefused`.
 
-    `answer(request)` handles a request on the event loop. While the loop is blocked,
+    `reply(request)` handles a request on the event loop. While the loop is blocked,
     `respond_blocked(request)` replies on any thread, as far as possible.
     """
 
@@ -65,14 +65,14 @@ class LocalServer:
         self._lock = threading.Lock()
         self._connections: dict[socket.socket, None] = {}
         self._tasks: dict[asyncio.Task[Any], Future[Any]] = {}
-        self._alive = 0
+        self._alive = 0  # The number of running threads.
         self._ended: asyncio.Event | None = None
         self._threads: list[threading.Thread] = []
-        # Closed to accept a client in a process that has no file descriptor left.
+        # If the process has no file descriptor left, closing this one lets a client be accepted.
         self._spare: socket.socket | None = None
         with contextlib.ExitStack() as opened:
             self._ready = opened.enter_context(selectors.DefaultSelector())
-            # Closing the first ends `_accept`.
+            # Closing `_waker` makes `_woken` readable, which ends `_accept`.
             self._waker, self._woken = map(opened.enter_context, socket.socketpair())
             self._ready.register(self._woken, selectors.EVENT_READ)
             self._place, self._listener = self._listen()
@@ -109,7 +109,7 @@ class LocalServer:
             await self._ended.wait()
             self._ended.clear()
         for thread in self._threads:
-            thread.join()  # returns at once, as the thread has no code left to run
+            thread.join()  # This returns at once, as the thread has no code left to run.
         self._place.remove()
 
     # --- threads ---
@@ -128,12 +128,15 @@ class LocalServer:
                 self._alive -= 1
                 ended = self._ended
             if ended is not None:
-                with contextlib.suppress(RuntimeError):  # the loop has closed, so no `close` waits
+                with contextlib.suppress(RuntimeError):  # The loop has closed, so no `close` waits.
                     self._loop.call_soon_threadsafe(ended.set)
 
     def _accept(self) -> None:
         with self._woken, self._ready:
-            while self._woken not in (ready := self._wait(CHECK_S)):
+            while True:
+                ready = self._wait(CHECK_S)
+                if self._woken in ready:
+                    break
                 if ready:
                     self._accept_one()
                 self._keep_spare()
@@ -151,14 +154,15 @@ class LocalServer:
         try:
             self._take(self._listener.accept()[0])
         except (BlockingIOError, ConnectionError):
-            pass  # the client has disconnected already
+            pass  # The client has disconnected already.
         except OSError as error:
             if error.errno in _NO_DESCRIPTOR and self._spare is not None:
                 self._spare.close()
                 self._spare = None
                 self._accept_one()
                 return
-            self._ready.unregister(self._listener)  # it stays readable
+            # The listener stays readable, so it must be left out of the wait for that to pause.
+            self._ready.unregister(self._listener)
             self._wait(_BACKOFF_S)
             self._ready.register(self._listener, selectors.EVENT_READ)
 
@@ -168,12 +172,14 @@ class LocalServer:
                 self._spare = socket.socket(socket.AF_UNIX)
 
     def _listen_again(self) -> None:
-        place, listener = self._place, self._listener
-        with contextlib.suppress(OSError, RuntimeFolderRefused):  # the next check retries
+        """Replace the socket and its entry, after something has removed one of their files."""
+        old_place = self._place
+        old_listener = self._listener
+        with contextlib.suppress(OSError, RuntimeFolderRefused):  # The next check tries again.
             self._place, self._listener = self._listen()
-            self._ready.unregister(listener)
-            listener.close()
-            place.remove()
+            self._ready.unregister(old_listener)
+            old_listener.close()
+            old_place.remove()
 
     def _take(self, connection: socket.socket) -> None:
         connection.setblocking(True)
@@ -185,7 +191,7 @@ class LocalServer:
             self._connections[connection] = None
             try:
                 self._start(self._serve, f"{self._place.socket.stem} attached", connection)
-            except RuntimeError:  # the system can start no more threads
+            except RuntimeError:  # The operating system can start no more threads.
                 del self._connections[connection]
                 connection.close()
 
@@ -196,11 +202,11 @@ class LocalServer:
             while True:
                 reply, patience_s = self._safe_respond(read_blocking(connection), patience_s)
                 self._send(connection, reply)
-        except CodecError as error:  # the rest of the stream cannot be trusted
+        except CodecError as error:  # The rest of the stream cannot be trusted.
             with contextlib.suppress(OSError):
                 write_blocking(connection, _rejection(error))
         except (OSError, EOFError, RuntimeError, CancelledError):
-            pass  # the client has disconnected, or the loop has closed: no reply is possible
+            pass  # The client has disconnected, or the loop has closed, so no reply is possible.
         finally:
             with self._lock:
                 self._connections.pop(connection, None)
@@ -209,7 +215,7 @@ class LocalServer:
     def _send(self, connection: socket.socket, reply: Any) -> None:
         try:
             write_blocking(connection, reply)
-        except CodecError as error:  # no part of the reply was sent
+        except CodecError as error:  # No part of the reply was sent, so the stream is intact.
             write_blocking(connection, _rejection(error))
 
     def _safe_respond(self, request: Any, patience_s: float) -> tuple[Any, float]:
@@ -217,11 +223,14 @@ class LocalServer:
             return self._respond_within(request, patience_s)
         except (CancelledError, RuntimeError):
             raise
-        except Exception as error:  # noqa: BLE001  # a bug here, reported to the client
+        except Exception as error:  # noqa: BLE001  # A bug in Holon is reported to the client.
             return _rejection(error), patience_s
 
     def _respond_within(self, request: Any, patience_s: float) -> tuple[Any, float]:
-        """Return the reply, and the time limit for the loop at the next request."""
+        """Return the reply, and the patience for the next request.
+
+        The loop counts as blocked if it runs no callback for `patience_s`.
+        """
         pending: Future[Any] = Future()
         self._loop.call_soon_threadsafe(self._begin, request, pending)
         while not pending.done():
@@ -229,7 +238,7 @@ class LocalServer:
             self._loop.call_soon_threadsafe(alive.set)
             wait((pending,), patience_s)
             if not pending.done() and not alive.is_set():
-                pending.cancel()  # a request that was not started must not be carried out later
+                pending.cancel()  # A request that has not started must not be carried out later.
                 return self._respond_blocked(request), _STILL_BLOCKED_S
         return pending.result(), BLOCKED_S
 
@@ -259,10 +268,10 @@ def _rejection(error: Exception) -> Refused:
 def _is_ours(connection: socket.socket) -> bool:
     option = getattr(socket, "SO_PEERCRED", None)
     if option is None:
-        return True  # here only the mode of the directory protects
+        return True  # On this platform, only the mode of the directory keeps other users out.
     try:
         credentials = connection.getsockopt(socket.SOL_SOCKET, option, struct.calcsize("3i"))
     except OSError:
-        return False  # the client has disconnected already
+        return False  # The client has disconnected already.
     _, uid, _ = struct.unpack("3i", credentials)
     return uid in (0, os.getuid())

@@ -1,4 +1,9 @@
-"""Handles the requests of `pause_messages`."""
+"""Lets a client pause an actor, read its mailbox, and step through its messages.
+
+`pause_messages` defines the requests, and `kernel.inspection.holding` does the pausing. A client
+may disappear, so each pause has a timer that resumes the actor. Every request about the actor
+restarts that timer.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +44,7 @@ PAUSING = (PauseActor, ResumeActor, ReadMailbox, StepActor)
 
 _LIMIT_MAX = 1_000
 _LONGEST_S = 24 * 3600.0
-_LOOK_S = 0.005  # nothing reports the end of a handler, and a person waits for this one
+_LOOK_S = 0.005  # No event reports the end of a handler, so a step polls this often.
 
 
 class Pausing:
@@ -48,7 +53,8 @@ class Pausing:
     def __init__(self, system: ActorSystem, queries: QueryHandler) -> None:
         self._system = system
         self._queries = queries
-        self._paused: dict[Cell, tuple[float, asyncio.TimerHandle]] = {}  # seconds, their end
+        # For each paused actor, the length of its pause, and the timer that ends it.
+        self._paused: dict[Cell, tuple[float, asyncio.TimerHandle]] = {}
 
     async def answer(self, request: Any) -> Any:
         """Return the reply to one of the requests in `PAUSING`."""
@@ -93,22 +99,24 @@ class Pausing:
 
     def _renew(self, cell: Cell) -> None:
         if cell in self._paused:
-            for_s = self._paused[cell][0]
+            for_s, _ = self._paused[cell]
             self._end_timer(cell)
             self._paused[cell] = for_s, self._system.loop.call_later(for_s, self._resume, cell)
 
     def _end_timer(self, cell: Cell) -> bool:
         """Forget a pause. Returns whether there was one."""
-        found = self._paused.pop(cell, None)
-        if found is not None:
-            found[1].cancel()
-        return found is not None
+        if cell not in self._paused:
+            return False
+        _, timer = self._paused.pop(cell)
+        timer.cancel()
+        return True
 
     async def _step(self, cell: Cell, timeout_s: float) -> Any:
         if not is_held(cell):
             return Refused("rejected", "ConfigError", f"{cell.path} is not paused")
         mailboxes = mailboxes_of(cell)
-        cell = max(mailboxes, key=lambda each: each.depth, default=cell)
+        # In a pool, the worker with the most unread messages takes the step.
+        cell = max(mailboxes, key=lambda mailbox: mailbox.depth, default=cell)
         until = self._system.clock() + timeout_s
         if not await self._is_free(cell, until):
             return Refused("timeout", "TimeoutError", f"{cell.path} is {doing(cell)}")
@@ -121,13 +129,18 @@ class Pausing:
             listening.cancel()
         if taken is None:
             return Stepped(None, "handled", 0)
-        mine = [failure.error for failure in failures if failure.ref is cell]
-        outcome = f"failed {type(mine[0]).__name__}: {mine[0]}" if mine else "handled"
-        left = sum(each.depth for each in mailboxes)
-        return Stepped(in_words(taken), outcome if mine or ended else "running", left)
+        errors = [failure.error for failure in failures if failure.ref is cell]
+        if errors:
+            outcome = f"failed {type(errors[0]).__name__}: {errors[0]}"
+        elif ended:
+            outcome = "handled"
+        else:
+            outcome = "running"
+        left = sum(mailbox.depth for mailbox in mailboxes)
+        return Stepped(in_words(taken), outcome, left)
 
     async def _is_free(self, cell: Cell, until: float) -> bool:
-        """Wait until the actor is at no message. Returns False if that lasts beyond `until`."""
+        """Wait until the actor can take a step. Return False if it is still busy at `until`."""
         while cell.is_alive and not can_step(cell):
             if self._system.clock() >= until:
                 return False
@@ -136,33 +149,34 @@ class Pausing:
 
 
 def _mailbox(cell: Cell, limit: int, with_content: bool) -> MailboxPage:
-    current, mailboxes = current_message(cell), mailboxes_of(cell)
+    current = current_message(cell)
+    mailboxes = mailboxes_of(cell)
     unread = chain.from_iterable(map(unread_items, mailboxes))
     return MailboxPage(
         path=cell.path,
         paused=is_held(cell),
-        total=sum(each.depth for each in mailboxes),
+        total=sum(mailbox.depth for mailbox in mailboxes),
         current=None if current is None else type(current).__name__,
         messages=[_unread(item, with_content) for item in islice(unread, limit)],
     )
 
 
 def _unread(item: Any, with_content: bool) -> UnreadMessage:
+    message, sender, reply = opened(item)[:3]
     if is_marker(item):
-        found, sender, verb = item[0], item[1], "signal"
+        verb = "signal"
+    elif reply is None:
+        verb = "tell"
     else:
-        found, sender, reply = opened(item)
-        verb = "tell" if reply is None else "ask"
-    return UnreadMessage(
-        verb=verb,
-        sender="-" if sender is None else sender.path,
-        text=in_words(found),
-        content=_content(found) if with_content else None,
-    )
+        verb = "ask"
+    sender_path = "-" if sender is None else sender.path
+    text = in_words(message)
+    content = _content(message) if with_content else None
+    return UnreadMessage(verb=verb, sender=sender_path, text=text, content=content)
 
 
 def _content(message: Any) -> Any:
     try:
         return plain(message, "operator")
-    except TooLarge as error:  # the other messages can still be shown
+    except TooLarge as error:  # The other messages can still be shown.
         return f"<{error}>"

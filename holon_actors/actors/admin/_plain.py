@@ -1,7 +1,9 @@
-"""Converts values to plain data, and messages to short texts, for attached clients.
+"""Shows a program's values to attached clients, which do not have the program's classes.
 
-The functions do not take long, and run no user code except for attributes and serializers. A value
-of an unknown kind becomes a label in angle brackets. Only hidden fields are left out.
+`plain` converts a whole value to the types of JSON, and `in_words` abbreviates a message to one
+line. Both are quick, and run no user code except for attributes and serializers. A value of an
+unknown kind becomes a label in angle brackets. Fields that are hidden from the `Audience` are left
+out.
 """
 
 from __future__ import annotations
@@ -26,11 +28,12 @@ from holon_actors.util.values.hidden_fields import Audience, shown_fields
 _DEPTH_MAX = 48
 _ITEMS_MAX = 1_000_000
 _BYTES_MAX = 16 * 2**20
+# Limits of `in_words`: the characters of the line and of a string, and the items of a collection.
 _WORDS_MAX = 120
 _WORD_MAX = 40
 _LEADING = 6
 
-_Above = tuple[int, ...]  # the ids of the values that contain the current one
+_Above = tuple[int, ...]  # The ids of the values that contain the current one.
 
 
 class TooLarge(ValueError):
@@ -42,12 +45,12 @@ def plain(value: Any, audience: Audience = "caller") -> Any:
 
     A message becomes a dict with its "type", and bytes become base64 text. Raises `TooLarge`.
     """
-    # One limit for the whole value, as a few nested lists can hold each other a vast number of
-    # times.
+    # All parts draw on one budget, because a few nested lists can repeat each other a vast number
+    # of times.
     return _plain(value, (), iter(range(_ITEMS_MAX)), audience)
 
 
-def _plain(value: Any, above: _Above, budget: Iterator[int], to: Audience) -> Any:
+def _plain(value: Any, above: _Above, budget: Iterator[int], audience: Audience) -> Any:
     if next(budget, None) is None:
         raise _too_large(f"has more than {_ITEMS_MAX:,} parts")
     if value is None or isinstance(value, (str, bool, int)):
@@ -55,37 +58,40 @@ def _plain(value: Any, above: _Above, budget: Iterator[int], to: Audience) -> An
     if isinstance(value, float):
         return value if math.isfinite(value) else None
     if id(value) in above:
-        return _label(value)  # it contains itself, and is shown further out
+        return _label(value)  # The value contains itself, and is already shown further out.
     if len(above) >= _DEPTH_MAX:
         raise _too_large(f"has more than {_DEPTH_MAX} levels")
     above = (*above, id(value))
     if isinstance(value, Mapping):
-        return _object(value, above, budget, to)
+        return _object(value, above, budget, audience)
     if isinstance(value, (list, tuple, set, frozenset, deque, range, KeysView, ValuesView)):
-        return [_plain(item, above, budget, to) for item in value]
-    return _rich(value, above, budget, to)
+        return [_plain(item, above, budget, audience) for item in value]
+    return _rich(value, above, budget, audience)
 
 
 def _too_large(reason: str) -> TooLarge:
     return TooLarge(f"the value cannot be shown whole, as it {reason}")
 
 
-def _object(value: Mapping[Any, Any], above: _Above, budget: Iterator[int], to: Audience) -> Any:
+def _object(
+    value: Mapping[Any, Any], above: _Above, budget: Iterator[int], audience: Audience
+) -> Any:
     """Return a dict with strings as keys, or pairs if two keys would be the same."""
-    pairs = [
-        [
-            key if type(key) is str else _plain(key, above, budget, to),
-            _plain(item, above, budget, to),
-        ]
-        for key, item in value.items()
-    ]
-    named = {json.dumps(k) if type(k) in (list, dict) else str(k): item for k, item in pairs}
-    return named if len(named) == len(pairs) else pairs
+    pairs = []
+    by_text = {}
+    for key, member in value.items():
+        plain_key = key if type(key) is str else _plain(key, above, budget, audience)
+        plain_member = _plain(member, above, budget, audience)
+        pairs.append([plain_key, plain_member])
+        text = json.dumps(plain_key) if type(plain_key) in (list, dict) else str(plain_key)
+        by_text[text] = plain_member
+    return by_text if len(by_text) == len(pairs) else pairs
 
 
-def _rich(value: Any, above: _Above, budget: Iterator[int], to: Audience) -> Any:
+def _rich(value: Any, above: _Above, budget: Iterator[int], audience: Audience) -> Any:
+    """Convert a value that is neither a scalar of JSON nor a collection."""
     if isinstance(value, Enum):
-        return _plain(value.value, above, budget, to)
+        return _plain(value.value, above, budget, audience)
     if isinstance(value, (date, time)):
         return value.isoformat()
     if isinstance(value, timedelta):
@@ -100,14 +106,14 @@ def _rich(value: Any, above: _Above, budget: Iterator[int], to: Audience) -> Any
         if len(value) > _BYTES_MAX:
             raise _too_large(f"has a part of more than {_BYTES_MAX:,} bytes")
         return base64.b64encode(value).decode()
-    if hasattr(value, "tolist"):  # numpy's
+    if hasattr(value, "tolist"):  # This is an array or a scalar of numpy.
         if getattr(value, "size", 1) > _ITEMS_MAX:
             raise _too_large(f"has more than {_ITEMS_MAX:,} parts")
-        return _plain(value.tolist(), above, budget, to)
-    named = _fields(value, to)
+        return _plain(value.tolist(), above, budget, audience)
+    named = _fields(value, audience)
     if named is None:
         return _label(value)
-    form = {name: _plain(item, above, budget, to) for name, item in named.items()}
+    form = {name: _plain(item, above, budget, audience) for name, item in named.items()}
     kind = wire_name(type(value))
     return form if kind is None else {"type": kind, **form}
 
@@ -134,8 +140,10 @@ def in_words(message: Any) -> str:
 def _word(value: Any, depth: int) -> str:
     kind = type(value)
     if kind is str:
-        return repr(value if len(value) <= _WORD_MAX else f"{value[:_WORD_MAX]}...")
-    if kind is int:  # converting a huge int to digits takes quadratic time
+        if len(value) > _WORD_MAX:
+            value = f"{value[:_WORD_MAX]}..."
+        return repr(value)
+    if kind is int:  # Converting a huge int to digits would take quadratic time.
         return str(value) if -(2**63) < value < 2**63 else f"<{value.bit_length()}-bit int>"
     if value is None or kind in (bool, float):
         return repr(value)

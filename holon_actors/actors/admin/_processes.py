@@ -1,6 +1,8 @@
-"""Requests about the actors that live in the process of a process actor.
+"""Extends admin requests to the actors that live in the process of a process actor.
 
-Such a process starts an `Admin` of its own at the first request, which this one passes on.
+This system has no cells for those actors. Their process therefore starts an `Admin` of its own at
+the first request, and this module passes requests on to it. For a list of actors, it merges the
+rows from each process into the local ones.
 """
 
 from __future__ import annotations
@@ -8,6 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors.admin.messages import ActorPage, ActorRow, ListActors, Refused, StartTrace
@@ -18,8 +21,8 @@ if TYPE_CHECKING:
     from holon_actors.actors.process.cell import ProcessCell
 
 
-_WAIT_S = 2.0  # a handler may block the event loop of its own process
-_PROMPT_S = 0.2  # after which a live view shows the previous rows of a process
+_WAIT_S = 2.0  # The wait for a process's reply. A handler may be blocking its event loop.
+_PROMPT_S = 0.2  # After this wait, a live view shows the previous rows of a process.
 
 _ROW_KEYS: dict[str, Callable[[ActorRow], float | None]] = {
     "depth": lambda row: row.mailbox_depth,
@@ -47,41 +50,59 @@ async def pass_on(process: ProcessCell, request: Any) -> Any:
 
 def levels_below(request: ListActors, cell: Cell) -> int | None:
     """Return how many levels below a listed actor the request covers, or None for all."""
-    top = max(2, request.path.rstrip("/").count("/"))
-    return request.levels and request.levels - (cell.path.count("/") - top)
+    if not request.levels:
+        return request.levels
+    # Depth is counted in slashes. A listing of a root starts at the top-level actors, at depth 2.
+    top_depth = max(2, request.path.rstrip("/").count("/"))
+    levels_used = cell.path.count("/") - top_depth
+    return request.levels - levels_used
 
 
-async def with_processes(request: ListActors, own: ActorPage, processes: list[Cell]) -> ActorPage:
-    """Return the page of a request. `own` has the rows of this process from the first one on."""
+async def with_processes(request: ListActors, local: ActorPage, processes: list[Cell]) -> ActorPage:
+    """Return the requested page, including the actors inside `processes`.
 
-    async def below(process: Any) -> Any:
-        levels, most = levels_below(request, process), request.offset + request.limit
-        page = await pass_on(process, ListActors(process.path, request.sort, 0, most, levels))
-        # Without levels, the response only adds the number of its children.
-        return ActorPage([], 1) if levels == 0 and isinstance(page, Refused) else page
+    `local` has the rows of this process, without the request's offset applied.
+    """
+    end = request.offset + request.limit
 
-    pages = await asyncio.gather(*map(below, processes))
-    rows, total, unlisted = own.rows, own.total, []
+    async def page_of(process: Any) -> Any:
+        levels = levels_below(request, process)
+        page = await pass_on(process, ListActors(process.path, request.sort, 0, end, levels))
+        if levels == 0 and isinstance(page, Refused):
+            # No row is missing. The reply would only have added the number of children.
+            return ActorPage([], 1)
+        return page
+
+    pages = await asyncio.gather(*map(page_of, processes))
+    rows = local.rows
+    total = local.total
+    unlisted = []
     for process, page in zip(processes, pages, strict=True):
         if isinstance(page, Refused):
             unlisted.append(process.path)
             continue
         rows = _inserted(rows, process.path, page.rows)
-        total += page.total - 1
+        total += page.total - 1  # Both sides have counted the process actor itself.
         unlisted += page.unlisted
-    if (key := _ROW_KEYS.get(request.sort)) is not None:
-        rows.sort(key=lambda row: -1 if key(row) is None else key(row) or 0, reverse=True)
-    return ActorPage(rows[request.offset : request.offset + request.limit], total, unlisted)
+    if request.sort in _ROW_KEYS:
+        rows.sort(key=partial(_sort_value, request.sort), reverse=True)
+    return ActorPage(rows[request.offset : end], total, unlisted)
+
+
+def _sort_value(sort: str, row: ActorRow) -> float:
+    value = _ROW_KEYS[sort](row)
+    return -1 if value is None else value
 
 
 def _inserted(rows: list[ActorRow], path: str, inside: list[ActorRow]) -> list[ActorRow]:
-    """Return rows with those of a process behind that of its actor."""
-    children = [row for row in inside if row.path != path]
-    at = next((at for at, row in enumerate(rows) if row.path == path), None)
-    if at is None:
-        return [*rows, *children]
-    count = next((row.children for row in inside if row.path == path), 0)
-    return [*rows[:at], replace(rows[at], children=count), *children, *rows[at + 1 :]]
+    """Return `rows`, with the rows from `inside` a process right after its actor at `path`."""
+    descendants = [row for row in inside if row.path != path]
+    child_count = next((row.children for row in inside if row.path == path), 0)
+    for index, row in enumerate(rows):
+        if row.path == path:
+            process_row = replace(row, children=child_count)
+            return [*rows[:index], process_row, *descendants, *rows[index + 1 :]]
+    return [*rows, *descendants]
 
 
 class ProcessRows:
@@ -95,13 +116,13 @@ class ProcessRows:
         self._rows: dict[Cell, tuple[list[ActorRow], float]] = {}
 
     async def refresh(self, processes: list[Cell]) -> dict[Cell, tuple[list[ActorRow], float]]:
-        """Return the rows below each process actor, parents first, and the time of their ages."""
+        """Return the rows below each process actor, parents first, and when they were fetched."""
         for process in processes:
             if process not in self._requests:
                 self._requests[process] = process.system._start_task(self._fetch(process))
         if self._requests:
             await asyncio.wait(self._requests.values(), timeout=_PROMPT_S)
-        self._rows = {each: self._rows[each] for each in processes if each in self._rows}
+        self._rows = {cell: self._rows[cell] for cell in processes if cell in self._rows}
         return dict(self._rows)
 
     async def _fetch(self, process: Any) -> None:
@@ -110,7 +131,8 @@ class ProcessRows:
         finally:
             del self._requests[process]
         if isinstance(page, ActorPage):
-            self._rows[process] = page.rows[1:], process.system.clock()
+            descendants = page.rows[1:]  # The first row is the process actor itself.
+            self._rows[process] = descendants, process.system.clock()
 
     def close(self) -> None:
         """Cancel the requests in flight."""

@@ -1,6 +1,8 @@
-"""Handles the requests that change nothing.
+"""Answers the admin requests that only read: lists of actors, details, stacks, facts and events.
 
-The requests are handled on the event loop or, while the loop is blocked, on another thread.
+`QueryHandler.answer` never waits, so another thread can call it while the event loop is blocked.
+On the loop, `list_actors` and `inspect` give fuller answers, because they can also ask the
+processes of process actors.
 """
 
 from __future__ import annotations
@@ -46,13 +48,13 @@ if TYPE_CHECKING:
 
 # Actors that a walk visits before it yields to the event loop.
 _SLICE = 2_000
-_ROWS_SLICE = 500
+_ROWS_SLICE = 500  # Rows that are built between two such yields.
 _ROWS_MAX = 20_000
 _TASKS_MAX = 500
 
 _FRAME = re.compile(r'  File "(?P<file>.*)", line (?P<line>\d+) in (?P<function>.+)')
 _CODE_MAX = 200
-_WAITING = ("select", "_run_once", "run_forever")  # the innermost calls of an idle event loop
+_WAITING = ("select", "_run_once", "run_forever")  # The innermost calls of an idle event loop.
 
 
 class QueryHandler:
@@ -64,10 +66,10 @@ class QueryHandler:
         self._since = system.clock()
 
     def answer(self, request: Any) -> Any:
-        """Return the reply without waiting, or None if there is none, as for no query."""
+        """Return the reply without waiting. Return None if it is not known, or this is no query."""
         match request:
             case ListActors(path=path) | Inspect(path=path) if self.process_above(path):
-                return None  # only that process knows
+                return None  # Only the process that has the actor knows.
             case GetIdentity():
                 return self._identity()
             case ListActors():
@@ -106,11 +108,15 @@ class QueryHandler:
         return await with_processes(request, page, processes) if processes else page
 
     def process_above(self, path: str) -> Any:
-        """Return the cell of the process actor in whose process a path leads, or None."""
-        while path := path.rstrip("/").rpartition("/")[0]:
-            if not self.is_root(path) and (tops := self.tops(path)):
-                return tops[0] if tops[0].has_children_elsewhere else None
-        return None
+        """Return the cell of the process actor whose process contains `path`, or None."""
+        while True:
+            path, _, _ = path.rstrip("/").rpartition("/")
+            if not path:
+                return None
+            tops = [] if self.is_root(path) else self.tops(path)
+            if tops:
+                ancestor = tops[0]
+                return ancestor if ancestor.has_children_elsewhere else None
 
     async def inspect(self, path: str) -> Any:
         """Return the details of an actor, with the stack of its process if it has its own."""
@@ -138,11 +144,14 @@ class QueryHandler:
         """Return the actor at a path, or the top-level actors if the path is a root of the tree."""
         names = [name for name in path.split("/") if name]
         roots = [root for root in (self._system._user, self._system._own) if root is not None]
-        if len(names) <= 1:
-            wanted = [root for root in roots if not names or root.name == names[0]]
-            return [cell for root in wanted for cell in tuple(root.child_cells)]
-        found = self._system._cell_at("/" + "/".join(names))
-        return [] if found is None else [found]
+        if len(names) > 1:
+            cell = self._system._cell_at("/" + "/".join(names))
+            return [] if cell is None else [cell]
+        top_level: list[Cell] = []
+        for root in roots:
+            if not names or root.name == names[0]:
+                top_level += root.child_cells
+        return top_level
 
     def is_root(self, path: str) -> bool:
         """Return True if a path is a root of the tree: "/", "/user" or "/system"."""
@@ -162,9 +171,9 @@ class QueryHandler:
 
     def _listing(self, request: ListActors) -> tuple[Picker, Iterator[Cell]] | Refused:
         if request.sort != "path" and request.sort not in SORTS:
-            known = ", ".join(("path", *SORTS))
+            choices = ", ".join(("path", *SORTS))
             return Refused(
-                "rejected", "ConfigError", f"sort {request.sort!r}: must be one of {known}"
+                "rejected", "ConfigError", f"sort {request.sort!r}: must be one of {choices}"
             )
         if request.offset < 0 or not 0 <= request.limit <= _ROWS_MAX:
             return Refused(
@@ -185,8 +194,9 @@ class QueryHandler:
 
 
 def attempt(reply: Callable[[Any], Any], request: Any) -> Any:
-    """Reply while other threads may change the data. Retries a few times after errors. Returns
-    None if that does not help.
+    """Call `reply(request)` from another thread, while the data that it reads may be changing.
+
+    Such a race can raise almost anything, so try three times. Return None if all three fail.
     """
     for _ in range(3):
         try:
@@ -212,20 +222,24 @@ def _own_page(request: ListActors, picker: Picker, cells: Iterator[Cell]) -> Act
 
 
 def stack_from(text: str, pid: int) -> Stack:
-    """Return the stack of the main thread, which runs the handlers.
+    """Return the stack of a process's main thread, which runs the handlers, from a dump.
 
-    The dump has the main thread last, and the innermost call of each thread first.
+    The dump, by `faulthandler`, has the main thread last, and each thread's innermost call first.
     """
-    blocks = text.strip().split("\n\n")
-    lines = blocks[-1].splitlines()
-    calls = [found.groups() for found in map(_FRAME.fullmatch, reversed(lines)) if found]
+    main_thread = text.strip().split("\n\n")[-1]
+    matches = map(_FRAME.fullmatch, reversed(main_thread.splitlines()))
+    calls = [match.groups() for match in matches if match]
     if not calls:
         return Stack("process", [], f"process {pid}, which does not respond")
-    if calls[-1][2] in _WAITING:
+    _, _, innermost_function = calls[-1]
+    if innermost_function in _WAITING:
         return Stack("process", [], f"an awaitable in the event loop of process {pid}")
-    for index in range(len(calls) - 1, -1, -1):
-        if is_call_of_user_code(calls[index][0], calls[index][2]) and calls[index + 1 :]:
-            return Stack("process", [_frame(*call) for call in calls[index + 1 :]])
+    # Leave out everything up to the kernel's last call of user code.
+    for index in reversed(range(len(calls) - 1)):
+        file, _, function = calls[index]
+        if is_call_of_user_code(file, function):
+            calls = calls[index + 1 :]
+            break
     return Stack("process", [_frame(*call) for call in calls])
 
 

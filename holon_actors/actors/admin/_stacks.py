@@ -56,7 +56,6 @@ _CALLERS = frozenset(
         "_finish",
         "_handle",
         "call_handler",
-        "_rebuild",
         "_run",
         "__call__",
         "handle",
@@ -87,20 +86,20 @@ def of_actor(cell: Cell) -> Stack | None:
         return of_task(task)
     name = f"holon-actor {cell.path}"
     threads = [thread for thread in threading.enumerate() if thread.name == name]
-    return of_thread(threads[-1]) if threads else None  # a kill may have left an earlier thread
+    return of_thread(threads[-1]) if threads else None  # A kill may have left an older thread.
 
 
 def of_task(task: asyncio.Task[Any]) -> Stack:
     """Return the stack of a waiting or running task."""
     frames: list[FrameType] = []
-    last: Any = None
+    innermost: Any = None
     for part in _chain(task.get_coro()):
         frame = _frame_of(part)
         if frame is None:
-            last = part
+            innermost = part
         else:
             frames.append(frame)
-    return Stack("task", _described(_handlers_part(frames)), _awaited(frames, last))
+    return Stack("task", _described(_handlers_part(frames)), _awaited(frames, innermost))
 
 
 def of_thread(thread: threading.Thread) -> Stack:
@@ -141,7 +140,7 @@ def _of_ident(ident: int | None, where: str) -> Stack:
 
 
 def _chain(awaitable: Any) -> Iterator[Any]:
-    """Yield the chain of awaitables, outermost first. The last may be no coroutine."""
+    """Yield the chain of awaitables, outermost first. The last one may be a future or the like."""
     for _ in range(_FRAMES_MAX):
         if isinstance(awaitable, StartsFirst):
             awaitable = awaitable.work
@@ -152,6 +151,7 @@ def _chain(awaitable: Any) -> Iterator[Any]:
 
 
 def _next(awaitable: Any) -> Any:
+    """Return what `awaitable` is waiting for, or None."""
     frame = _frame_of(awaitable)
     if frame is None:
         return None
@@ -159,7 +159,8 @@ def _next(awaitable: Any) -> Any:
     if driven is not None:
         return frame.f_locals.get(driven)
     if isinstance(awaitable, CoroutineType):
-        return getattr(awaitable.cr_await, "watched", awaitable.cr_await)  # of a flow's call
+        # The call of a flow wraps its coroutine in an object that has it as `watched`.
+        return getattr(awaitable.cr_await, "watched", awaitable.cr_await)
     if isinstance(awaitable, GeneratorType):
         return awaitable.gi_yieldfrom
     return awaitable.ag_await
@@ -212,14 +213,14 @@ def _named(ref: ActorRef[Any]) -> str:
     return ref.path if isinstance(ref, Cell) else f"{address.path} of {address.system}"
 
 
-def _awaited(frames: list[FrameType], last: Any) -> str:
+def _awaited(frames: list[FrameType], innermost: Any) -> str:
     """Describe the awaitable of the innermost call, or return "" if there is none."""
     for frame in reversed(frames):
         asked = frame.f_locals.get("self") if frame.f_code.co_name == "ask" else None
         if isinstance(asked, ActorRef):
             kind = type(frame.f_locals.get("message")).__name__
             return f"the reply of {_named(asked)} to {kind}"
-    if last is None:
+    if innermost is None:
         return ""
-    kind = type(last).__name__
+    kind = type(innermost).__name__
     return "a future" if kind == "FutureIter" else kind

@@ -1,7 +1,9 @@
-"""The unread records of a trace. Pure: the time is an argument.
+"""Holds the records of one `holon trace` until its client reads them.
 
-At most `_CAPACITY` records wait to be read, and at most `_PER_SECOND` are accepted per second.
-Further records are only counted. A trace that no client reads for `LEASE_S` seconds ends.
+A busy system must not be slowed down or filled up by a trace. So at most `_CAPACITY` records wait
+to be read, at most `_PER_SECOND` are accepted per second, and the rest are only counted. Each read
+renews the trace's *lease*: a trace that nobody reads for `LEASE_S` seconds ends. The caller passes
+in the time.
 """
 
 from __future__ import annotations

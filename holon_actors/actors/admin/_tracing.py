@@ -1,8 +1,8 @@
 """Records the messages that some actors handle and send, for `holon trace`.
 
-The kernel has one hook for this, as trio has its `Instrument`: the kernel calls
-`SystemBase._instruments` with the cell of each actor that is built. The tracer observes the
-actors that a trace covers (`kernel._behaviours`), until the trace ends.
+The kernel calls `SystemBase._instruments` with the cell of each actor that is built. `ActiveTraces`
+uses that hook to become the observer of the actors that a trace covers, until the trace ends: see
+`kernel.cells.behaviours`. The records wait in a `TraceBuffer` for the client.
 
 Other actors pay nothing for a message. An actor on a thread records from its thread, under a lock.
 """
@@ -34,9 +34,9 @@ class ActiveTraces:
 
     def __init__(self, system: ActorSystem) -> None:
         self._system = system
-        self._cells: dict[Cell, None] = {}  # traced, as far as they have not ended
+        self._cells: dict[Cell, None] = {}  # The traced actors. Some may have ended since.
         self._lock = threading.Lock()
-        self._letters: Subscription | None = None
+        self._dead_letter_subscription: Subscription | None = None
         self.traces: tuple[TraceBuffer, ...] = ()
 
     @property
@@ -51,8 +51,10 @@ class ActiveTraces:
         self.traces = (*self.traces, trace)
         if len(self.traces) == 1:
             self._system._instruments = (*self._system._instruments, self._attach)
-        if self._letters is None:
-            self._letters = self._system.events.subscribe(DeadLetter, self._on_dead_letter)
+        if self._dead_letter_subscription is None:
+            self._dead_letter_subscription = self._system.events.subscribe(
+                DeadLetter, self._on_dead_letter
+            )
         for top in tops:
             for cell in walk(top):
                 self._attach(cell)
@@ -64,11 +66,12 @@ class ActiveTraces:
             for cell in [cell for cell in self._cells if not self._covers(cell)]:
                 del self._cells[cell]
                 observe(cell, None)
-        if not self.traces and self._letters is not None:
-            others = (each for each in self._system._instruments if each != self._attach)
-            self._system._instruments = tuple(others)
-            self._letters.cancel()
-            self._letters = None
+        if not self.traces and self._dead_letter_subscription is not None:
+            self._system._instruments = tuple(
+                instrument for instrument in self._system._instruments if instrument != self._attach
+            )
+            self._dead_letter_subscription.cancel()
+            self._dead_letter_subscription = None
 
     def read(self, trace: TraceBuffer) -> Any:
         """Return the unread records of a trace as a `TraceBatch`."""
@@ -91,8 +94,13 @@ class ActiveTraces:
         """Call the handler of a traced actor, and record the outcome."""
         clock = cell.system.clock
         started = clock()
-        asked = cell.current_item is not None and opened(cell.current_item)[2] is not None
-        verb = "signal" if isinstance(message, Signal) else "ask" if asked else "tell"
+        reply = None if cell.current_item is None else opened(cell.current_item)[2]
+        if isinstance(message, Signal):
+            verb = "signal"
+        elif reply is not None:
+            verb = "ask"
+        else:
+            verb = "tell"
 
         def done(result: Any, error: BaseException | None = None) -> None:
             outcome = "handled"
@@ -130,17 +138,24 @@ class ActiveTraces:
         A trace that covers the recipient skips the outcome "sent", as it gets a record when the
         message is handled.
         """
-        there, here = _label(recipient), _label(sender)
+        recipient_path = _label(recipient)
+        sender_path = _label(sender)
         now = self._system.clock()
-        seen: Seen | None = None
+        record: Seen | None = None
         for trace in self.traces:
-            received = trace.covers(there)
-            if (outcome == "sent" and received) or not (received or trace.covers(here)):
+            if trace.covers(recipient_path):
+                is_wanted = outcome != "sent"
+            else:
+                is_wanted = trace.covers(sender_path)
+            if not is_wanted:
                 continue
             with self._lock:
-                if trace.admits(now):
-                    seen = seen or Seen(now, here, there, verb, in_words(message), outcome, took_s)
-                    trace.put(seen)
+                if not trace.admits(now):
+                    continue
+                if record is None:  # It is built at most once, and only if a trace has room.
+                    text = in_words(message)
+                    record = Seen(now, sender_path, recipient_path, verb, text, outcome, took_s)
+                trace.put(record)
 
     def _on_dead_letter(self, dead_letter: DeadLetter) -> None:
         outcome = f"dead-letter {dead_letter.reason}"

@@ -30,6 +30,7 @@ from holon_actors.actors.kernel.reply import DeferredReply
 _RUNNING_MAX = 256
 _TRACES_MAX = 16
 _SWEEP_S = 2.0
+# The requests about the actor at a `path`, which may live in the process of a process actor.
 _BY_PATH = (
     messages.ListActors,
     messages.Inspect,
@@ -59,7 +60,8 @@ class Admin(Actor):
         self._running = 0
         self._subscription = self._history.listen(self.system)
         self._server: LocalServer | None = None
-        if local:  # not in a hook: clients may attach as soon as the system has started
+        # This is not left to `started`, as clients may attach as soon as the system has started.
+        if local:
             try:
                 self._open()
             except (OSError, RuntimeFolderRefused) as error:
@@ -87,12 +89,12 @@ class Admin(Actor):
 
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> Any:
         try:
-            if isinstance(message, _BY_PATH) and (
-                above := self._queries.process_above(message.path)
-            ):
-                return self._run(pass_on(above, message))
+            if isinstance(message, _BY_PATH):
+                process = self._queries.process_above(message.path)
+                if process:
+                    return self._run(pass_on(process, message))
             return self._handle_request(message, sender)
-        except Exception as error:  # noqa: BLE001  # a bug here ends this request only
+        except Exception as error:  # noqa: BLE001  # A bug here must end only this request.
             return _control.refusal(error)
 
     def _handle_request(self, message: Any, sender: ActorRef[Any] | None) -> Any:
@@ -144,14 +146,14 @@ class Admin(Actor):
     async def _answer(self, reply: DeferredReply, work: Coroutine[Any, Any, Any]) -> None:
         try:
             answer = await work
-        except Exception as error:  # noqa: BLE001  # reported to the client
+        except Exception as error:  # noqa: BLE001  # The client gets it as `Refused`.
             answer = _control.refusal(error)
         finally:
             self._running -= 1
         try:
             reply.send(answer)
         except AlreadyReplied:
-            pass  # this actor has ended, which has failed the ask already
+            pass  # This actor has ended, which has failed the ask already.
 
     # --- traces ---
 

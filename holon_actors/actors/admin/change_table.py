@@ -1,7 +1,7 @@
-"""Rows that several readers follow. Each reader gets only what has changed since its last look.
+"""A table that several readers follow. Each reader gets only what changed since its last look.
 
-The table numbers its updates, and a reader sends the number of the last one that it has. So the
-table keeps nothing for its readers, and a reader that comes back later misses nothing. An update
+Each update of the table has a number, its *revision*. A reader sends the last revision that it has.
+So the table keeps nothing per reader, and a reader that comes back later misses nothing. An update
 goes over all rows: `begin`, then `put` for each row that exists, then `end`.
 """
 
@@ -33,11 +33,11 @@ class Changes:
 @dataclass(slots=True, eq=False, repr=False)
 class _Row:
     number: int
-    fixed: tuple[Any, ...]
+    fixed: tuple[Any, ...]  # The values that never change.
     values: tuple[Any, ...]
-    born: int
-    revision: int  # of the last change
-    seen: int  # the last update that had this row
+    added_in: int  # The revision that added the row.
+    revision: int  # The revision that last changed the row.
+    put_in: int  # The last revision that had the row.
 
 
 class ChangeTable:
@@ -47,11 +47,11 @@ class ChangeTable:
         self.revision = 0
         # Invariant: ordered by `revision`, so that the latest changes are at the end.
         self._rows: dict[Hashable, _Row] = {}
-        self._removed: deque[tuple[int, int]] = deque()  # revision and number
+        self._removed: deque[tuple[int, int]] = deque()  # The revision and number of each removal.
         self._removed_max = removed_max
-        self._complete_since = 0  # removals up to this revision may be missing in `_removed`
-        self._numbers = 0
-        self._put = 0
+        self._complete_since = 0  # Removals up to this revision may be missing from `_removed`.
+        self._last_number = 0
+        self._rows_put = 0  # The number of rows that the current update has had so far.
 
     def __len__(self) -> int:
         return len(self._rows)
@@ -64,7 +64,7 @@ class ChangeTable:
     def begin(self) -> None:
         """Start an update. Until `end`, readers must not be served."""
         self.revision += 1
-        self._put = 0
+        self._rows_put = 0
 
     def put(
         self, key: Hashable, values: tuple[Any, ...], fixed: Callable[[], tuple[Any, ...]]
@@ -72,45 +72,50 @@ class ChangeTable:
         """Add a row, or change it if its values differ. `fixed` is called for new rows only."""
         row = self._rows.get(key)
         if row is None:
-            self._numbers += 1
-            now = self.revision
-            self._rows[key] = _Row(self._numbers, fixed(), values, now, now, now)
-            self._put += 1
+            self._last_number += 1
+            revision = self.revision
+            self._rows[key] = _Row(self._last_number, fixed(), values, revision, revision, revision)
+            self._rows_put += 1
             return
-        if row.seen != self.revision:
-            row.seen = self.revision
-            self._put += 1
+        if row.put_in != self.revision:
+            row.put_in = self.revision
+            self._rows_put += 1
         if row.values != values:
             row.values = values
             row.revision = self.revision
+            # Inserting the row again moves it to the end, which keeps the invariant.
             del self._rows[key]
             self._rows[key] = row
 
     def end(self) -> None:
         """End an update: rows that it did not have are gone."""
-        if self._put == len(self._rows):
+        if self._rows_put == len(self._rows):
             return
-        gone = [key for key, row in self._rows.items() if row.seen != self.revision]
+        gone = [key for key, row in self._rows.items() if row.put_in != self.revision]
         for key in gone:
             self._removed.append((self.revision, self._rows.pop(key).number))
         while len(self._removed) > self._removed_max:
-            self._complete_since = self._removed.popleft()[0]
+            self._complete_since, _ = self._removed.popleft()
 
     def changes(self, after: int) -> Changes:
         """Return what has changed after a revision. 0 stands for a reader that has nothing."""
-        whole = after < max(self._complete_since, 1) or after > self.revision
-        after = 0 if whole else after
+        # A reader starts over if it is new, has missed removals, or claims a future revision.
+        starts_over = after < max(self._complete_since, 1) or after > self.revision
+        removed = []
+        if starts_over:
+            after = 0
+        else:
+            removed = [number for revision, number in self._removed if revision > after]
         rows = []
         for row in reversed(self._rows.values()):
             if row.revision <= after:
                 break
             rows.append(row)
         rows.sort(key=lambda row: row.number)
-        removed = [] if whole else [number for at, number in self._removed if at > after]
         return Changes(
             revision=self.revision,
-            whole=whole,
-            added=[[row.number, *row.fixed] for row in rows if row.born > after],
+            whole=starts_over,
+            added=[[row.number, *row.fixed] for row in rows if row.added_in > after],
             changed=[[row.number, *row.values] for row in rows],
             removed=removed,
         )

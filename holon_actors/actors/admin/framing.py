@@ -1,6 +1,8 @@
-"""Sends and receives values on a local stream.
+"""Sends and receives values on the local socket between a system and an attached client.
 
-A frame has a length of four bytes (big-endian), and the value in the format of the wire codec.
+A stream has no boundaries, so each value goes in a *frame*: its length in four bytes (big-endian),
+and then the value in the format of the wire codec. The server's threads use the blocking functions,
+and the client uses the async ones.
 """
 
 from __future__ import annotations
@@ -36,10 +38,11 @@ def write_blocking(stream: socket.socket, value: Any) -> None:
 
 def read_blocking(stream: socket.socket) -> Any:
     """Return the next value. Raises `CodecError`, OSError, or EOFError at the end of the stream."""
-    return loads(_take(stream, _length(_take(stream, _LENGTH.size))))
+    length = _length(_read_exactly(stream, _LENGTH.size))
+    return loads(_read_exactly(stream, length))
 
 
-def _take(stream: socket.socket, count: int) -> bytes:
+def _read_exactly(stream: socket.socket, count: int) -> bytes:
     data = bytearray()
     while len(data) < count:
         more = stream.recv(min(count - len(data), 1 << 20))
@@ -59,4 +62,5 @@ async def read_value(stream: asyncio.StreamReader) -> Any:
 
     Raises `CodecError`, OSError, or `asyncio.IncompleteReadError` at the end of the stream.
     """
-    return loads(await stream.readexactly(_length(await stream.readexactly(_LENGTH.size))))
+    length = _length(await stream.readexactly(_LENGTH.size))
+    return loads(await stream.readexactly(length))

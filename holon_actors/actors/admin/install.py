@@ -24,10 +24,11 @@ def install(system: ActorSystem) -> None:
     simulation) and either listens for other processes or asks for the socket, by `attach=True` or
     `HOLON_ATTACH=1`.
     """
-    real = isinstance(system._platform, RealPlatform)
-    visible = system.bind is not None and system.bind.startswith(_VISIBLE)
-    wanted = bool(system.attach) or os.environ.get("HOLON_ATTACH") == "1"
-    system._spawn_own(Admin, real and (visible or wanted), name="admin")
+    is_real = isinstance(system._platform, RealPlatform)
+    is_listening = system.bind is not None and system.bind.startswith(_VISIBLE)
+    is_requested = bool(system.attach) or os.environ.get("HOLON_ATTACH") == "1"
+    opens_socket = is_real and (is_listening or is_requested)
+    system._spawn_own(Admin, opens_socket, name="admin")
 
 
 def admin_of(system: ActorSystem) -> ActorRef[Any]:
@@ -37,6 +38,6 @@ def admin_of(system: ActorSystem) -> ActorRef[Any]:
     admin = system.lookup("/system/admin")
     if admin is not None:
         return admin
-    if system.attach is False:  # other nodes could reach the actor, too
+    if system.attach is False:  # Once the actor existed, other nodes could reach it too.
         raise ConfigError(f"{system.name} has attach=False, so no client can attach to it")
     return system._spawn_own(Admin, False, name="admin")

@@ -52,7 +52,7 @@ def runtime_folder(*, create: bool = False, short: bool = False) -> Path:
     """
     runtime = os.environ.get("XDG_RUNTIME_DIR")
     if short:
-        directory = Path(f"/tmp/holon-{os.getuid()}")  # noqa: S108  # checked below
+        directory = Path(f"/tmp/holon-{os.getuid()}")  # noqa: S108  # `_check` verifies it below.
     elif runtime and _is_our_own(runtime):
         directory = Path(runtime) / "holon"
     else:
@@ -118,7 +118,8 @@ class Place:
     @property
     def is_intact(self) -> bool:
         """False once a logout, or a cleanup of temporary files, has removed one of the files."""
-        return os.path.exists(self.socket) and os.path.exists(self._entry)  # noqa: PTH110  # raises nothing
+        # Unlike `Path.exists`, `os.path.exists` never raises.
+        return os.path.exists(self.socket) and os.path.exists(self._entry)  # noqa: PTH110
 
     def remove(self) -> None:
         """Remove the files of the system."""
@@ -135,38 +136,38 @@ def local_systems() -> list[LocalSystem]:
 
 def systems_elsewhere() -> list[LocalSystem]:
     """Like `local_systems`, for the systems of this user that have another runtime directory."""
-    found = []
+    systems = []
     for directory in folders_elsewhere():
-        with suppress(OSError):  # it may be read-only
-            found += _systems_in(directory)
-    return found
+        with suppress(OSError):  # Removing a stale entry fails if the directory is read-only.
+            systems += _systems_in(directory)
+    return systems
 
 
 def folders_elsewhere() -> list[Path]:
     """Return the runtime directories that this user's processes have with another environment."""
     uid = os.getuid()
     directories = {Path(f"/run/user/{uid}/holon"), Path(tempfile.gettempdir()) / f"holon-{uid}"}
-    found = []
+    usable = []
     for directory in sorted(directories - {runtime_folder()}):
-        with suppress(OSError, RuntimeFolderRefused):  # it is missing, or not this user's
+        with suppress(OSError, RuntimeFolderRefused):  # It is missing, or is not this user's.
             _check(directory)
-            found.append(directory)
-    return found
+            usable.append(directory)
+    return usable
 
 
 def _systems_in(directory: Path) -> list[LocalSystem]:
     if not directory.is_dir():
         return []
-    found = []
+    systems = []
     for path in sorted(directory.glob("*.json")):
         entry = _read(path)
         if entry is None:
             continue
         if _responds(entry):
-            found.append(entry)
+            systems.append(entry)
         else:
             _remove(path)
-    return sorted(found, key=lambda entry: (entry.name, entry.pid, entry.socket))
+    return sorted(systems, key=lambda entry: (entry.name, entry.pid, entry.socket))
 
 
 def _sweep(directory: Path) -> None:
@@ -188,7 +189,7 @@ def _runs(pid: int) -> bool:
     except ProcessLookupError:
         return False
     except OSError:
-        pass  # the process runs, and belongs to another user
+        pass  # The process runs, but belongs to another user.
     return True
 
 
@@ -204,9 +205,10 @@ def _read(path: Path) -> LocalSystem | None:
             value = json.loads(file.read(_ENTRY_MAX))
         if value["format"] != _FORMAT:
             return None
-        name, pid, endpoint = str(value["name"]), int(value["pid"]), value["endpoint"]
-        at = str(path.with_suffix(".sock"))  # not the path in the entry, which may be a copy
-        return LocalSystem(name, pid, None if endpoint is None else str(endpoint), at)
+        endpoint = None if value["endpoint"] is None else str(value["endpoint"])
+        # The socket is next to the entry. The path in the entry is wrong if the file was copied.
+        socket_path = str(path.with_suffix(".sock"))
+        return LocalSystem(str(value["name"]), int(value["pid"]), endpoint, socket_path)
     except (OSError, ValueError, KeyError, TypeError):
         return None
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import gc
 import weakref
 
-from holon_actors.actors.admin._history import _KEPT, _PER_SECOND, EventHistory
+from holon_actors.actors.admin._history import _EVENTS_MAX, _PER_SECOND, EventHistory
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.events import ActorFailed, DeadLetter, MailboxHighWater
 from holon_actors.actors.kernel.ref import DeadRef
@@ -68,12 +68,12 @@ def test_a_flood_is_cut_and_counted_but_failures_are_kept():
 def test_only_the_latest_are_kept():
     clock = Clock()
     history = EventHistory(clock)
-    for number in range(2 * _KEPT):
+    for number in range(2 * _EVENTS_MAX):
         clock.now = number / 10
         history.note(letter())
     events = history.page(0).events
-    assert len(events) == _KEPT
-    assert events[-1].number == 2 * _KEPT
+    assert len(events) == _EVENTS_MAX
+    assert events[-1].number == 2 * _EVENTS_MAX
 
 
 async def test_it_hears_a_failure_with_its_traceback(system):

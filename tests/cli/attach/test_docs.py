@@ -18,7 +18,7 @@ FIELDS = dict(re.findall(r"^JSON of (`.+?`): (.+)", PAGE, re.MULTILINE))
 
 
 def test_the_numbers_of_the_page_are_those_of_the_code():
-    assert f"the last {_history._KEPT}" in PAGE
+    assert f"the last {_history._EVENTS_MAX}" in PAGE
     assert f"At most {_trace_buffer._PER_SECOND:,} messages a second" in PAGE
     source = Path(_local_server.__file__).read_text()
     assert "BLOCKED_S = 0.5" in source
