@@ -13,8 +13,9 @@ from holon_actors.testing._choices.tape import Stream
 
 T = TypeVar("T")
 
-_PARTS = 1_000_000
-US = 1_000  # nanoseconds
+_PARTS = 1_000_000  # Probabilities are drawn in millionths.
+# A microsecond and a second, in nanoseconds.
+US = 1_000
 S = 1_000_000_000
 
 
@@ -46,7 +47,8 @@ def pick(stream: Stream, label: str, items: Sequence[T]) -> T:
 
 def shuffled(stream: Stream, label: str, items: Sequence[T]) -> list[T]:
     """Return the items in random order. Draws of 0 keep the given order."""
-    left, order = list(items), []
-    while left:
-        order.append(left.pop(stream.draw(label, len(left)) if len(left) > 1 else 0))
-    return order
+    remaining = list(items)
+    order = []
+    while len(remaining) > 1:
+        order.append(remaining.pop(stream.draw(label, len(remaining))))
+    return order + remaining

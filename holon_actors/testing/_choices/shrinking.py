@@ -7,11 +7,11 @@ may no longer match its run. Where it does not, 0 is drawn.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from holon_actors.testing._choices.tape import Draw, Tape
+from holon_actors.testing._choices.tape import Tape
 
 # The faults come first, as they explain most, and the order of callbacks last, as it has by far the
 # most draws.
@@ -59,7 +59,10 @@ class Shrinker:
         for name in tuple(getattr(self.best.faults, "active", ())):
             fewer = self.best.faults.without(name)
             # The tape may not fail without this fault. Then one of a few seeds may.
-            any(self._try(fewer, source) for source in (self.best.tape, *range(_SEEDS_TRIED)))
+            sources: list[Tape | int] = [self.best.tape, *range(_SEEDS_TRIED)]
+            for source in sources:
+                if self._try(fewer, source):
+                    break
 
     def _zero_draws(self, stream: str) -> None:
         size = len(_nonzero(self.best.tape, stream))
@@ -91,9 +94,9 @@ class Shrinker:
         for place in reversed(_nonzero(self.best.tape, stream)):
             while not self._expired():
                 draws = self.best.tape.streams.get(stream, ())
-                if place >= len(draws) or draws[place][2] < 2:
+                if place >= len(draws) or draws[place].value < 2:
                     break
-                changed = _changed(self.best.tape, stream, [place], draws[place][2] // 2)
+                changed = _changed(self.best.tape, stream, [place], draws[place].value // 2)
                 if not self._try(self.best.faults, changed):
                     break
 
@@ -101,29 +104,23 @@ class Shrinker:
 def shrink(
     attempt: Callable[[Any, Tape | int], Attempt | None],
     expired: Callable[[], bool],
-    found: Attempt,
+    original: Attempt,
 ) -> Attempt:
     """Return the simplest run found before `expired()` returns True. The arguments are those of
     `Shrinker`.
     """
-    return Shrinker(attempt, expired, found).run()
+    return Shrinker(attempt, expired, original).run()
 
 
 def _nonzero(tape: Tape, stream: str) -> list[int]:
+    """Return the places of the draws that could still be set to 0."""
     draws = tape.streams.get(stream, ())
     return [i for i, (label, _, value) in enumerate(draws) if value and label not in _KEPT_LABELS]
 
 
 def _changed(tape: Tape, stream: str, places: list[int], value: int = 0) -> Tape:
-    wanted = set(places)
-    return Tape(
-        {
-            name: tuple(_with(draws, wanted, value)) if name == stream else draws
-            for name, draws in tape.streams.items()
-        }
-    )
-
-
-def _with(draws: tuple[Draw, ...], places: set[int], value: int) -> Iterator[Draw]:
-    for place, draw in enumerate(draws):
-        yield Draw(draw[0], draw[1], value) if place in places else draw
+    """Return a tape in which the draws of one stream have `value` at these places."""
+    draws = list(tape.streams[stream])
+    for place in places:
+        draws[place] = draws[place]._replace(value=value)
+    return Tape(tape.streams | {stream: tuple(draws)})

@@ -1,5 +1,8 @@
-"""Further sources of draws, besides a seed and a fitting tape: a schedule, and a tape that need not
-match the run.
+"""Further sources of draws, besides the seed and the strict replay of `tape`.
+
+- `SteppedChoices`, for state machines of Hypothesis: each step of the run has its own seed.
+- `ScheduledChoices`, for exhaustive exploration: the order of callbacks is given.
+- `LenientChoices`, for shrinking: a tape that need not match the run.
 """
 
 from __future__ import annotations
@@ -10,9 +13,6 @@ from holon_actors.testing._choices import tape
 from holon_actors.testing._choices.tape import STREAMS, Draw, NamedStreams, SeededStream, Tape
 
 _OF_FAULTS = ("plan", "clock", "net", "disk")
-
-
-# NamedStreams for a run in steps. Each step has its own seed, or no random choices.
 
 
 class SteppedStream:
@@ -79,8 +79,8 @@ class LenientStream:
         place = len(self.draws)
         value = 0
         if place < len(self._recorded):
-            known, _, recorded = self._recorded[place]
-            if known == label and recorded < bound:
+            recorded_label, _, recorded = self._recorded[place]
+            if recorded_label == label and recorded < bound:
                 value = recorded
         self.draws.append(Draw(label, bound, value))
         return value

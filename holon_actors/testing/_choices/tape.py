@@ -16,6 +16,8 @@ from typing import Any, NamedTuple, Protocol
 
 from holon_actors.testing.errors import TapeMalformed, TapeMismatch
 
+# The streams are for the order of callbacks, the network, disks and the store, faults of nodes,
+# the scenario's own draws, and the plan that a swarm draws.
 STREAMS = ("sched", "net", "disk", "clock", "work", "plan")
 _VERSION = 1
 
@@ -98,13 +100,14 @@ class ReplayedStream:
             raise self._mismatch(None)
 
     def _next(self) -> Draw | None:
-        at = self._position
-        return self._recorded[at] if at < len(self._recorded) else None
+        if self._position < len(self._recorded):
+            return self._recorded[self._position]
+        return None
 
-    def _mismatch(self, found: str | None) -> TapeMismatch:
+    def _mismatch(self, requested: str | None) -> TapeMismatch:
         expected = self._next()
-        held = None if expected is None else _text(expected.label, expected.bound)
-        return TapeMismatch(self._name, self._position, held, found)
+        recorded = None if expected is None else _text(expected.label, expected.bound)
+        return TapeMismatch(self._name, self._position, recorded, requested)
 
 
 def _text(label: str, bound: int) -> str:

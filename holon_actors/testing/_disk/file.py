@@ -49,20 +49,19 @@ class SimFile:
         self._device.check("read", self._path)
         end = min(offset + size, len(self._inode.content))
         if offset < end and self._device.chance("rot", self._device.profile.rot):
-            self._inode.flip(
-                offset + self._device.draw("rot at", end - offset), self._device.draw("rot bit", 8)
-            )
+            place = offset + self._device.draw("rot at", end - offset)
+            self._inode.flip(place, self._device.draw("rot bit", 8))
         return bytes(self._inode.content[offset:end])
 
     def write(self, offset: int, data: Buffer) -> None:
         check_range(offset, 0)
         self._must_be_open("write")
         self._device.check("write", self._path)
-        wanted = bytes(data)
-        fitting = wanted[: self._room(offset, len(wanted))]
+        content = bytes(data)
+        fitting = content[: self._room(offset, len(content))]
         if fitting:
             self._inode.change(Write(self._state.next_number(), offset, fitting))
-        if len(fitting) < len(wanted):
+        if len(fitting) < len(content):
             raise DiskFull(self._path, "write", errno.ENOSPC)
 
     def append(self, data: Buffer) -> int:
@@ -114,6 +113,7 @@ class SimFile:
             raise StorageClosed(self._path, operation)
 
     def _must_be_sound(self) -> None:
+        """Raise unless the file is open and no sync of it has failed."""
         self._must_be_open("sync")
         if self._inode.poisoned:
             raise SyncFailed(self._path, "sync", errno.EIO, "an earlier sync of it failed")
@@ -128,7 +128,8 @@ class SimFile:
 
     def _start_sync(self, ended: Told) -> None:
         self._must_be_open("sync")
-        inode, number = self._inode, self._state.number
+        inode = self._inode
+        number = self._state.number  # the sync covers only the changes up to this one
         self._device.begin_sync("sync", self._path, lambda: inode.settle(number), ended)
 
     def _synced(self, error: BaseException | None) -> None:

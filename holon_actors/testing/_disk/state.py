@@ -127,14 +127,17 @@ class DiskState:
 
     def inodes(self) -> list[Inode]:
         """Return all files that may exist after a crash, oldest first."""
-        found = {i.serial: i for i in (*self.durable_names.values(), *self.names.values())}
-        found.update((change.inode.serial, change.inode) for change in self.pending_names)
-        return [found[serial] for serial in sorted(found)]
+        inodes = {*self.durable_names.values(), *self.names.values()}
+        inodes.update(renaming.inode for renaming in self.pending_names)
+        return sorted(inodes, key=lambda inode: inode.serial)
 
     def unsynced(self) -> list[tuple[Inode, Change]]:
         """Return the file changes that are not durable, oldest first."""
-        changes = [(inode, change) for inode in self.inodes() for change in inode.pending]
-        return sorted(changes, key=lambda entry: entry[1].number)
+        by_number = {}
+        for inode in self.inodes():
+            for change in inode.pending:
+                by_number[change.number] = inode, change
+        return [by_number[number] for number in sorted(by_number)]
 
     def crash(
         self, keep: Callable[[Change], Change | None], keep_name: Callable[[Rename], bool]
@@ -147,10 +150,10 @@ class DiskState:
         """
         lost = 0
         for inode, change in self.unsynced():
-            kept = keep(change)
-            lost += kept is not change
-            if kept is not None:
-                kept.apply(inode.durable)
+            survivor = keep(change)
+            lost += survivor is not change
+            if survivor is not None:
+                survivor.apply(inode.durable)
         for inode in self.inodes():
             inode.pending.clear()
             inode.content = bytearray(inode.durable)

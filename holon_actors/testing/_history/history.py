@@ -40,7 +40,8 @@ class Operation:
     def __str__(self) -> str:
         """Return client, call, result and times as a line."""
         outcome = "pending" if self.end is None else f"-> {self.result!r}"
-        span = f"[{self.start:g}, {'...' if self.end is None else format(self.end, 'g')}]"
+        end = "..." if self.end is None else format(self.end, "g")
+        span = f"[{self.start:g}, {end}]"
         return f"{self.client!r}: {self.call!r} {outcome} {span}"
 
 
@@ -53,20 +54,21 @@ class OperationHistory:
     - `bits[i]`: a bit that is unique among operations that are open together;
     - `previous[i]`: the operation of the same client that ends exactly when operation i starts, or
       -1. For such pairs the times alone do not give the order;
-    - `awaited`: all operations that are in `previous`.
+    - `awaited`: all operations that are in `previous`;
+    - `return_bits[r]`: the bit of the operation of return r.
 
     Raises `InvalidHistory`.
     """
 
     def __init__(self, operations: Iterable[Operation]) -> None:
-        given = list(operations)
-        seen: set[int] = set()
-        for operation in given:
+        listed = list(operations)
+        object_ids: set[int] = set()
+        for operation in listed:
             _check_times(operation)
-            if id(operation) in seen:
+            if id(operation) in object_ids:
                 raise InvalidHistory(operation, "it is in the history twice")
-            seen.add(id(operation))
-        self.operations = sorted(given, key=lambda op: (op.start, _end(op)))
+            object_ids.add(id(operation))
+        self.operations = sorted(listed, key=lambda op: (op.start, _end(op)))
         self.previous = _previous(self.operations)
         self.awaited = frozenset(self.previous) - {-1}
         order = sorted(
@@ -87,15 +89,17 @@ class OperationHistory:
         open_now: set[int] = set()
         open_at: list[tuple[int, ...]] = []
         bits = [0] * len(self.operations)
-        free: list[int] = []
-        bit, started = 1, 0
+        free: list[int] = []  # the bits of operations that have returned
+        next_bit = 1
+        started = 0  # the number of operations that have started
         for i in order:
             end = _end(self.operations[i])
             while started < len(self.operations) and self.operations[started].start <= end:
                 if free:
                     bits[started] = free.pop()
                 else:
-                    bits[started], bit = bit, bit << 1
+                    bits[started] = next_bit
+                    next_bit <<= 1
                 open_now.add(started)
                 started += 1
             open_at.append(tuple(sorted(open_now, key=lambda j: (self.returned_at[j], j))))

@@ -14,7 +14,9 @@ from typing import Any, Protocol
 
 from holon_actors.testing._history.history import Operation, OperationHistory
 
-_Node = tuple[int, int, Any]  # front, mask, state of the model
+# A node of the search is the front, the mask and the state of the model. It is a plain tuple,
+# because a search makes millions of them.
+_Node = tuple[int, int, Any]
 
 
 class _Model(Protocol):
@@ -31,20 +33,21 @@ class Search:
     def __init__(self, history: OperationHistory, model: _Model) -> None:
         self.history = history
         self._model = model
-        self._whole: list[int] | None = None
+        self._full_order: list[int] | None = None  # an order for the whole history, once found
 
     def first_impossible(self) -> int | None:
         """Return the number of the first return that no order explains, or None if there is an
         order for the whole history.
         """
         goal = len(self.history.returns)
-        self._whole, reached = self._run(goal)
-        if self._whole is not None:
+        self._full_order, reached = self._run(goal)
+        if self._full_order is not None:
             return None
         # The search had to match the results of all calls, including calls still open at return
         # `reached`. Without those results, the returns up to `reached` may have an order. If the
         # first n returns have no order, more returns never give them one: bisect for the least n.
-        low, high = reached, goal - 1
+        low = reached
+        high = goal - 1
         probe = low
         while low < high:
             if self._run(probe + 1)[0] is None:
@@ -56,8 +59,8 @@ class Search:
 
     def explain_all(self) -> list[Operation]:
         """Return the order found by `first_impossible`, if that has returned None."""
-        assert self._whole is not None
-        return [self.history.operations[i] for i in self._whole]
+        assert self._full_order is not None
+        return [self.history.operations[i] for i in self._full_order]
 
     def explain_before(self, failed: int) -> tuple[list[Operation], Any]:
         """Return an order of the calls that returned before `failed`, and the result of `failed` in
@@ -66,13 +69,15 @@ class Search:
         order, _ = self._run(failed)
         assert order is not None
         operation = self.history.returns[failed]
-        state, answer, asked = self._model.initial(), None, False
+        state = self._model.initial()
+        results = {}  # by the id of the operation
         for i in order:
-            state, result = self._model.apply(state, self.history.operations[i].call)
-            if self.history.operations[i] is operation:
-                answer, asked = result, True
-        if not asked:
-            answer = self._model.apply(state, operation.call)[1]
+            applied = self.history.operations[i]
+            state, results[id(applied)] = self._model.apply(state, applied.call)
+        if id(operation) in results:
+            answer = results[id(operation)]
+        else:
+            _, answer = self._model.apply(state, operation.call)
         return [self.history.operations[i] for i in order], answer
 
     def _run(self, goal: int) -> tuple[list[int] | None, int]:
@@ -131,6 +136,7 @@ class Search:
         return front, mask, after
 
     def _is_its_turn(self, i: int, front: int, mask: int) -> bool:
+        """Return whether the client's call just before operation `i` is in the order already."""
         previous = self.history.previous[i]
         if previous < 0 or self.history.returned_at[previous] < front:
             return True
@@ -151,8 +157,9 @@ class _Memo:
                 return False
             self._hashed.add(node)
         except TypeError:
-            states = self._compared.setdefault(node[:2], [])
-            if node[2] in states:
+            front, mask, state = node
+            states = self._compared.setdefault((front, mask), [])
+            if state in states:
                 return False
-            states.append(node[2])
+            states.append(state)
         return True

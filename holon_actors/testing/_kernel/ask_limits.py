@@ -57,18 +57,20 @@ class _Bucket:
         self._waits = deadlines.waits
 
     def add(self, reply: asyncio.Future[Any], cell: Any, message: Any) -> None:
-        (self._own if NODE.get() is self._life else self._foreign).add(reply, cell, message)
+        bucket = self._own if NODE.get() is self._life else self._foreign
+        bucket.add(reply, cell, message)
         if not isinstance(cell, Cell):
             self._deadlines.start_remote(reply, cell, message)
 
     def discard(self, reply: asyncio.Future[Any]) -> None:
-        (self._own if NODE.get() is self._life else self._foreign).discard(reply)
+        bucket = self._own if NODE.get() is self._life else self._foreign
+        bucket.discard(reply)
         wait = self._waits.end(reply)
         if wait is not None and reply.done() and not reply.cancelled():
             recorder = self._recorder
             error = reply.exception()
-            what = reply.result() if error is None else error
-            recorder.append((recorder.now_ns, "answered", wait.target, wait.asker, what))
+            outcome = reply.result() if error is None else error
+            recorder.append((recorder.now_ns, "answered", wait.target, wait.asker, outcome))
 
 
 class SimDeadlines(AskDeadlines):
@@ -101,5 +103,5 @@ class SimDeadlines(AskDeadlines):
         self.waits.start_remote(asker, self._find(ref), message, reply)
 
     def bucket(self, timeout_s: float) -> Any:
-        own = super().bucket(timeout_s)
-        return _Bucket(own, self._foreign.bucket(timeout_s), self._life, self)
+        of_node = super().bucket(timeout_s)
+        return _Bucket(of_node, self._foreign.bucket(timeout_s), self._life, self)

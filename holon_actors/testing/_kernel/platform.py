@@ -63,6 +63,7 @@ class SimPlatform:
     def __init__(self, loop: SimLoop, recorder: RunRecorder, waits: Waits, seed: int) -> None:
         self.recorder = recorder
         self.waits = waits
+        # The time limits of asks that come from outside of the asked actor's node.
         self.foreign = AskDeadlines(RootClock(loop))  # type: ignore[arg-type]
         # Oldest first; the value counts the systems with the same name, from 1.
         self.systems: dict[ActorSystem, int] = {}
@@ -98,16 +99,15 @@ class SimPlatform:
 
     def deadlines(self, system: ActorSystem) -> AskDeadlines:
         life = system._context.get(NODE)
-        recorder, waits = self.recorder, self.waits
-        return SimDeadlines(self._loop, self.foreign, life, recorder, waits, self._find)
+        return SimDeadlines(self._loop, self.foreign, life, self.recorder, self.waits, self._find)
 
     def _find(self, ref: ActorRef[Any]) -> Cell | None:
         """Return the living actor that a reference to another node means now, or None."""
         address = ref.address
         for system in reversed(self.systems):
             if system.name == address.system:
-                found = system.lookup(address.path)
-                return found if isinstance(found, Cell) and found.is_alive else None
+                actor = system.lookup(address.path)
+                return actor if isinstance(actor, Cell) and actor.is_alive else None
         return None
 
     def transport(self, system: ActorSystem, endpoint: str) -> Transport:
@@ -158,7 +158,8 @@ class SimCell(Cell):
 
     def _post(self, envelope: Envelope) -> None:
         recorder = self._recorder
-        asker = envelope[1] or recorder.current
-        recorder.append((recorder.now_ns, "asked", asker, self, envelope[0]))
+        message, sender = envelope[:2]
+        asker = sender or recorder.current
+        recorder.append((recorder.now_ns, "asked", asker, self, message))
         self._platform.waits.begin(asker, self, envelope)
         super()._post(envelope)

@@ -104,7 +104,8 @@ class SimDispatcher(Dispatcher, TurnGiver):
 
     def _record(self, cell: Cell, envelope: Envelope) -> None:
         recorder = self._recorder
-        recorder.append((recorder.now_ns, "handled", cell, envelope[1], envelope[0]))
+        message, sender = envelope[:2]
+        recorder.append((recorder.now_ns, "handled", cell, sender, message))
 
     @types.coroutine
     def watched(self, cell: Cell, awaitable: Awaitable[T]) -> Generator[Any, Any, T]:
@@ -116,7 +117,7 @@ class SimDispatcher(Dispatcher, TurnGiver):
             before = recorder.current
             self.current = recorder.current = cell
             try:
-                wanted = next(steps) if error is None else steps.throw(error)
+                awaited = next(steps) if error is None else steps.throw(error)
             except StopIteration as stop:
                 result: T = stop.value
                 return result
@@ -124,7 +125,7 @@ class SimDispatcher(Dispatcher, TurnGiver):
                 self.current = recorder.current = before
             error = None
             try:
-                yield wanted
+                yield awaited
             except GeneratorExit:
                 steps.close()
                 raise

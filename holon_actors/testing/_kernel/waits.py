@@ -42,7 +42,7 @@ class Waits:
 
     def begin(self, asker: Any, target: Cell, envelope: Envelope) -> None:
         """Add the ask in `envelope`, from an actor in the same process without the network."""
-        reply = envelope[2]
+        _, _, reply = envelope[:3]
         if not isinstance(reply, asyncio.Future):
             return  # sent by another node, where `start_remote` has added the ask
         self._begin(reply, Wait(asker, target, envelope, NODE.get(), remote=False))
@@ -85,11 +85,7 @@ class Waits:
             if cell is first:
                 break
         assert self._on_cycle is not None
-        self._on_cycle(
-            AskCycle(
-                [(_name(w.asker), _name(w.target), type(w.envelope[0]).__name__) for w in steps]
-            )
-        )
+        self._on_cycle(AskCycle([_described(wait) for wait in steps]))
 
     def node_crashed(self, life: Life, deadlines: AskDeadlines) -> None:
         """End the asks from outside that are pending at a crashed node, and forget the asks of the
@@ -106,11 +102,17 @@ class Waits:
 
 def _needs_the_handler(wait: Wait) -> bool:
     """Return True if the reply can come only when the handler of the asked actor is done."""
-    reply = wait.envelope[2]
+    _, _, reply = wait.envelope[:3]
     if reply is None or reply.done():
         return False
     # For an ask from another node, any of the deferred replies may be the one.
-    return not is_deferred(wait.target, None if wait.remote else reply)
+    specific_reply = None if wait.remote else reply
+    return not is_deferred(wait.target, specific_reply)
+
+
+def _described(wait: Wait) -> tuple[str, str, str]:
+    message = wait.envelope[0]
+    return _name(wait.asker), _name(wait.target), type(message).__name__
 
 
 def _name(ref: Any) -> str:

@@ -65,7 +65,8 @@ def _wind_down(loop: SimLoop) -> None:
         _cancel(loop, loop.living_tasks())
     loop.stop_tracing()  # async generators end in an order that the program does not determine
     generators = asyncio_private.async_generators_of(loop)
-    generators -= {each for each in generators if each.ag_running}  # those of crashed nodes
+    # A generator that still runs belongs to a crashed node, and cannot be closed.
+    generators -= {generator for generator in generators if generator.ag_running}
     loop.run_until_complete(loop.shutdown_asyncgens())
     failures = loop.take_failures()
     for task in loop.tasks:

@@ -17,6 +17,7 @@ _THREADS = "call the function itself, after asyncio.sleep() for the time that it
 _PROCESSES = "start a task that simulates the process"
 _SIGNALS = "call the handler with loop.call_later() at the time of the signal"
 
+# The operations, by the advice that their error gives.
 _REFUSED = {
     _THREADS: ("run_in_executor", "set_default_executor"),
     _READY: (

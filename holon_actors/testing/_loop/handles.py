@@ -62,11 +62,11 @@ def owner(handle: asyncio.Handle) -> object | None:
     callback: Any = callback_of(handle)
     while isinstance(callback, functools.partial):
         callback = callback.func
-    found = getattr(callback, "__self__", None)
-    if isinstance(found, TurnGiver):
+    bound_to = getattr(callback, "__self__", None)
+    if isinstance(bound_to, TurnGiver):
         whose: object = arguments_of(handle)[0]
         return whose
-    return None if isinstance(found, types.ModuleType) else found
+    return None if isinstance(bound_to, types.ModuleType) else bound_to
 
 
 def label(handle: asyncio.Handle) -> str:
@@ -74,16 +74,16 @@ def label(handle: asyncio.Handle) -> str:
     callback: Any = callback_of(handle)
     while isinstance(callback, functools.partial):
         callback = callback.func
-    found = owner(handle)
-    if isinstance(found, asyncio.Task):
-        return task_label(found)
-    if isinstance(found, ActorRef):
-        return f"turn of {found.path} in {found.system.name}"
+    its_owner = owner(handle)
+    if isinstance(its_owner, asyncio.Task):
+        return task_label(its_owner)
+    if isinstance(its_owner, ActorRef):
+        return f"turn of {its_owner.path} in {its_owner.system.name}"
     name = getattr(callback, "__qualname__", None) or type(callback).__qualname__
-    if found is None or isinstance(found, type):
+    if its_owner is None or isinstance(its_owner, type):
         return str(name)
     # The name of the object's class: `__qualname__` of an inherited method has that of the base.
-    return f"{type(found).__qualname__}.{callback.__name__}"
+    return f"{type(its_owner).__qualname__}.{callback.__name__}"
 
 
 def task_label(task: asyncio.Task[Any]) -> str:

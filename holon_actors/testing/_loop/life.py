@@ -16,13 +16,14 @@ UP = "up"
 PAUSED = "paused"
 CRASHED = "crashed"
 
-_PARTS = 1_000_000_000
+_PARTS = 1_000_000_000  # The rate of a clock is in billionths of the true rate.
 
 
 @dataclass(slots=True, eq=False, repr=False)
 class Clock:
     """The clock of a node, relative to the true virtual time. All times are whole nanoseconds."""
 
+    # At the true time `_true_ns` the clock showed `_local_ns`, and it has run at `_rate` since.
     _true_ns: int = 0
     _local_ns: int = 0
     _rate: int = _PARTS
@@ -42,7 +43,7 @@ class Clock:
 
     def lasting(self, local_ns: int) -> int:
         """Return the true time in which the clock advances by `local_ns`."""
-        return -(-local_ns * _PARTS // self._rate)
+        return -(-local_ns * _PARTS // self._rate)  # rounded up
 
     def set(self, true_ns: int, step_ns: int, drift_ppb: int | None) -> None:
         """Let the clock jump by `step_ns` at a true time. `drift_ppb` is its new gain in

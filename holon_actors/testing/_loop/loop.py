@@ -49,7 +49,7 @@ _NS = 1_000_000_000
 _ENDED_KEPT = 64  # the list of tasks is not cleaned up below this length
 _READY_SHOWN = 5
 _HAS_BOOKKEEPING = sys.version_info >= (3, 14)
-_SWEEP_EVERY = 500_000  # steps
+_SWEEP_EVERY = 500_000  # The steps between two garbage collections.
 _FROM_THREAD = (
     "a thread outside of the simulation cannot call into it; let a task do its work, after "
     "asyncio.sleep() for the time that it would take"
@@ -70,9 +70,8 @@ class SimLoop(VirtualTimeLoop):
     _debug: bool
     _task_factory: Any
     holon_platform: Any  # the platform of actor systems on this loop
-    holon_idlers_of: Callable[
-        [object], Idlers | None
-    ]  # see `holon_actors.durable.connection.idling`
+    # Durable engines find their `Idlers` by this. See `holon_actors.durable.connection.idling`.
+    holon_idlers_of: Callable[[object], Idlers | None]
 
     def __init__(
         self,
@@ -123,12 +122,13 @@ class SimLoop(VirtualTimeLoop):
         context: contextvars.Context | None = None,
     ) -> asyncio.Handle:
         if _HAS_BOOKKEEPING and (callback is LOG_SHIELDED_ERROR or is_bookkeeping(callback)):
+            # These callbacks must not become steps, or a seed would differ between Pythons.
             if callback is not LOG_SHIELDED_ERROR:
                 callback(*args)
             return asyncio.Handle(callback, args, self, context)
         if self._debug or self._closed:
             return super().call_soon(callback, *args, context=context)
-        # The code of asyncio for this case, without its inner calls, as this is called most often.
+        # This is what asyncio does in this case, without its inner calls, which cost every step.
         handle = asyncio.Handle(callback, args, self, context)
         self._ready.append(handle)
         return handle
@@ -186,7 +186,8 @@ class SimLoop(VirtualTimeLoop):
         if due_ns is None:
             raise errors.SimulationDeadlock(self._now_ns / _NS, self._waiting())
         if due_ns > self._time_max_ns:
-            limit_s, self._time_max_ns = self._time_max_ns / _NS, math.inf
+            limit_s = self._time_max_ns / _NS
+            self._time_max_ns = math.inf  # cancelling the remaining tasks may take time too
             raise errors.TimeLimitReached(limit_s, self._waiting())
         self._now_ns = due_ns
         self._moved_at = self._steps
@@ -200,9 +201,12 @@ class SimLoop(VirtualTimeLoop):
         return [waiting_label(task) for task in self.living_tasks()]
 
     def _step_limit(self) -> errors.StepLimitReached:
-        standing, self._steps, self._moved_at = self._steps - self._moved_at, 0, 0
-        shown = [label(handle) for handle in islice(self._ready, _READY_SHOWN)]
-        return errors.StepLimitReached(self._steps_max, self._now_ns / _NS, standing, shown)
+        standing_steps = self._steps - self._moved_at
+        # The count starts again, so that the remaining tasks can still be cancelled.
+        self._steps = 0
+        self._moved_at = 0
+        labels = [label(handle) for handle in islice(self._ready, _READY_SHOWN)]
+        return errors.StepLimitReached(self._steps_max, self._now_ns / _NS, standing_steps, labels)
 
     def abort(self, error: BaseException) -> None:
         """End the run with an error when the current callback returns. If called again, the first
@@ -244,6 +248,7 @@ class SimLoop(VirtualTimeLoop):
         life.held.clear()
 
     def _held_back(self, handle: asyncio.Handle) -> bool:
+        """Return True if a callback's node is not up. That of a paused node is kept for later."""
         life = context_of(handle).get(NODE)
         if life is None or life.state is UP:
             return False

@@ -89,16 +89,17 @@ class Pct:
         return priority
 
     def _key(self, handle: asyncio.Handle) -> int:
-        found = owner(handle)
+        its_owner = owner(handle)
         try:
-            return self._known(handle if found is None else found)
+            return self._register(handle if its_owner is None else its_owner)
         except TypeError:  # no weak references to this owner: the callback counts as its own owner
-            return self._known(handle)
+            return self._register(handle)
 
-    def _known(self, found: object) -> int:
-        key = id(found)
+    def _register(self, its_owner: object) -> int:
+        """Return the key of an owner, and forget its priority when the owner is freed."""
+        key = id(its_owner)
         if key not in self._owners:
-            self._owners[key] = weakref.ref(found, lambda _: self._forget(key))
+            self._owners[key] = weakref.ref(its_owner, lambda _: self._forget(key))
         return key
 
     def _forget(self, key: int) -> None:

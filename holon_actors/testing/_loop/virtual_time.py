@@ -55,6 +55,7 @@ class VirtualTimeLoop(FencedLoop):
         super().__init__()
         self._check_inherited_members()
         self._now_ns = 0
+        # A heap of (due time, number, timer). Plain tuples compare faster than timers.
         self._timers: list[tuple[int, int, _Timer]] = []
         self._timer_number = 0
         self._timers_cancelled = 0
@@ -69,7 +70,8 @@ class VirtualTimeLoop(FencedLoop):
         """Return the virtual seconds since the start, by the clock of the node whose code is
         running.
         """
-        if self._skewed and (life := NODE.get()) is not None:
+        life = NODE.get() if self._skewed else None
+        if life is not None:
             return life.clock.local(self._now_ns) / _NS
         return self._now_ns / _NS
 
@@ -89,8 +91,10 @@ class VirtualTimeLoop(FencedLoop):
             raise TypeError("delay must not be None")
         if delay * _NS == math.inf:
             return self._set_timer(math.inf, math.inf, callback, args, context)
-        now_ns, wait_ns = self._now_ns, round(delay * _NS)
-        if self._skewed and (life := _life(context)) is not None:
+        now_ns = self._now_ns
+        wait_ns = round(delay * _NS)
+        life = _life(context) if self._skewed else None
+        if life is not None:
             due_ns = now_ns + life.clock.lasting(wait_ns)
             when = (life.clock.local(now_ns) + wait_ns) / _NS
             return self._set_timer(due_ns, when, callback, args, context)
@@ -110,7 +114,8 @@ class VirtualTimeLoop(FencedLoop):
         # Rounded up: if a timer fired early by time(), its callback might set the timer again.
         if due_ns / _NS < when:
             due_ns += 1
-        if self._skewed and due_ns != math.inf and (life := _life(context)) is not None:
+        life = _life(context) if self._skewed else None
+        if life is not None and due_ns != math.inf:
             return self._set_timer(life.clock.true(int(due_ns)), when, callback, args, context)
         return self._set_timer(due_ns, due_ns / _NS, callback, args, context)
 
@@ -159,14 +164,18 @@ class VirtualTimeLoop(FencedLoop):
             return
         self._timers_cancelled += 1
         if self._timers_cancelled > max(_CANCELLED_KEPT, len(self._timers) // 2):
-            self._timers = [entry for entry in self._timers if not entry[2]._cancelled]
+            self._timers = [
+                (due_ns, number, timer)
+                for due_ns, number, timer in self._timers
+                if not timer._cancelled
+            ]
             heapq.heapify(self._timers)
             self._timers_cancelled = 0
 
     def _take_due_timers(self) -> None:
         timers = self._timers
         while timers and timers[0][0] <= self._now_ns:
-            timer = heapq.heappop(timers)[2]
+            _, _, timer = heapq.heappop(timers)
             timer._scheduled = False
             if timer._cancelled:
                 self._timers_cancelled -= 1
@@ -176,10 +185,14 @@ class VirtualTimeLoop(FencedLoop):
     def _next_due_ns(self) -> int | None:
         """Return the time of the next timer that is not cancelled, or None."""
         timers = self._timers
-        while timers and timers[0][2]._cancelled:
-            heapq.heappop(timers)[2]._scheduled = False
+        while timers:
+            due_ns, _, timer = timers[0]
+            if not timer._cancelled:
+                return due_ns
+            heapq.heappop(timers)
+            timer._scheduled = False
             self._timers_cancelled -= 1
-        return timers[0][0] if timers else None
+        return None
 
     def close(self) -> None:
         self._timers.clear()

@@ -138,6 +138,7 @@ class FaultPlanner:
         self._plan = plan
         self._net = choices.stream("net")
         self._clock = choices.stream("clock")  # for faults of nodes: crashes, pauses, clocks
+        # A heap of (time, number, function). The function returns the actions for that time.
         self._agenda: list[tuple[int, int, Callable[[int, NodesView], list[Act]]]] = []
         self._number = 0
         self._undo: dict[Act, Act] = {}  # faults in effect -> the actions that end them, in order
@@ -156,12 +157,14 @@ class FaultPlanner:
         """Return the actions of the first plan that is due, if any."""
         if not self._agenda or self._agenda[0][0] > now_ns:
             return []
-        return heappop(self._agenda)[2](now_ns, view)
+        _, _, plan_actions = heappop(self._agenda)
+        return plan_actions(now_ns, view)
 
     def end(self) -> list[Act]:
         """Plan no more faults, and return the actions that end all faults in effect."""
         self._agenda.clear()
-        undo, self._undo = list(self._undo.values()), {}
+        undo = list(self._undo.values())
+        self._undo = {}
         return undo
 
     # The schedules of the faults
@@ -219,6 +222,7 @@ class FaultPlanner:
     # Helpers
 
     def _next(self, fault: str, now_ns: int) -> None:
+        """Plan the next time of a fault, if the plan has it."""
         every_s = getattr(self._plan, f"{fault}_every_s")
         if every_s is not None:
             wait_ns = Exponential(every_s).draw_ns(self._stream(fault), f"{fault} after")
@@ -232,6 +236,7 @@ class FaultPlanner:
         undo: Act,
         after: Callable[[int], None] | None = None,
     ) -> list[Act]:
+        """Start a fault that lasts, and plan its end. `after` is then called with the time."""
         if act in self._undo:
             return []  # already in effect
         self._undo[act] = undo
@@ -271,7 +276,9 @@ class FaultPlanner:
         return pick(self._clock, f"{fault} node", candidates)
 
     def _signed(self, label: str, most: float) -> float:
+        """Draw a number from `-most` to `most`."""
         if not most:
             return 0.0
         size_ns = uniform_ns(self._clock, label, 0, most)
-        return (-1 if self._clock.draw(f"{label} back", 2) else 1) * size_ns / S
+        sign = -1 if self._clock.draw(f"{label} back", 2) else 1
+        return sign * size_ns / S

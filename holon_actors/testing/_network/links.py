@@ -78,7 +78,8 @@ class SimLink(Generic[T]):
         return start_ns + delay_ns + self.extra_ns
 
     def _accept(self, due_ns: int, item: T) -> None:
-        profile, stream = self.profile, self._stream
+        profile = self.profile
+        stream = self._stream
         if chance(stream, self._reorder_label, profile.reorder):
             self._reordered += 1
             self._push(due_ns + self._late_ns(self._overtaken_label), item)
@@ -118,7 +119,8 @@ class SimLink(Generic[T]):
     @property
     def next(self) -> T:
         """The item that arrives next."""
-        return self._waiting[0][2]
+        _, _, item = self._waiting[0]
+        return item
 
     def take(self, *, delivered: bool) -> T:
         """Remove the next item, and count it as delivered or as dropped."""
@@ -126,7 +128,8 @@ class SimLink(Generic[T]):
             self._delivered += 1
         else:
             self.dropped += 1
-        return heappop(self._waiting)[2]
+        _, _, item = heappop(self._waiting)
+        return item
 
     @property
     def half_empty(self) -> bool:
@@ -137,12 +140,14 @@ class SimLink(Generic[T]):
 
     def lose(self, doomed: Callable[[T], bool]) -> int:
         """Drop the items for which `doomed` returns True, and return how many were dropped."""
-        kept = [entry for entry in self._waiting if not doomed(entry[2])]
-        lost = len(self._waiting) - len(kept)
+        remaining = [
+            (due_ns, number, item) for due_ns, number, item in self._waiting if not doomed(item)
+        ]
+        lost = len(self._waiting) - len(remaining)
         self.dropped += lost
-        self._waiting = kept
-        heapify(kept)
-        if not kept:
+        self._waiting = remaining
+        heapify(remaining)
+        if not remaining:
             self._last_due_ns = self._free_at_ns = 0
         return lost
 

@@ -93,7 +93,8 @@ class Route:
         self.arm()
         self._signal_capacity()
         if cut_off or transport is None:
-            self._lost("cut off" if cut_off else "nobody listens")
+            reason = "cut off" if cut_off else "nobody listens"
+            self._lost(reason)
         else:
             _hand_over(transport, packet, self._timing.now_ns)
 

@@ -46,7 +46,7 @@ class SimNode:
     system: ActorSystem = field(init=False)
     clock: Clock = field(default_factory=Clock)
     lives: int = 0
-    busy: bool = False  # its life is paused, while its connections show that it runs
+    busy: bool = False  # Its life is paused, but its connections stay alive.
     busy_timer: asyncio.TimerHandle | None = None
 
 
@@ -100,7 +100,7 @@ class SimNodes:
 
     def crash(self, name: str, torn: bool = False) -> None:
         """End a node at once. Does nothing if the node has already crashed."""
-        node = self._known(name)
+        node = self._node_named(name)
         life = node.life
         if life.state is CRASHED or self._closed:
             return
@@ -127,14 +127,14 @@ class SimNodes:
         """Start a crashed node again, with a new life and the same name. Does nothing if the node
         is not crashed.
         """
-        node = self._known(name)
+        node = self._node_named(name)
         if node.life.state is CRASHED and not self._closed:
             self._begin(node)
         return node.system
 
     def pause(self, name: str) -> None:
         """Stop a node, as SIGSTOP does, while time goes on."""
-        node = self._known(name)
+        node = self._node_named(name)
         if (node.life.state is UP or node.busy) and not self._closed:
             self._end_busy(node)
             self._loop.pause(node.life)
@@ -142,7 +142,7 @@ class SimNodes:
 
     def busy(self, name: str, seconds: float | None = None) -> None:
         """Block the event loop of a node that is up or busy, for `seconds` or until `resume`."""
-        node = self._known(name)
+        node = self._node_named(name)
         if seconds is not None and not 0 <= seconds < math.inf:
             raise ConfigError(f"seconds={seconds}: expected a finite number of at least 0, or None")
         if not (node.life.state is UP or node.busy) or self._closed:
@@ -162,11 +162,12 @@ class SimNodes:
             node.busy_timer.cancel()
         if node.busy:
             self._listener.node_busy(node.name, False)
-        node.busy, node.busy_timer = False, None
+        node.busy = False
+        node.busy_timer = None
 
     def resume(self, name: str) -> None:
         """Continue a paused or busy node. Callbacks that have become due run now."""
-        node = self._known(name)
+        node = self._node_named(name)
         self._end_busy(node)
         if node.life.state is PAUSED:
             self._loop.resume(node.life)
@@ -176,7 +177,7 @@ class SimNodes:
         """Move the clock of a node by `offset` seconds, and let it gain `drift` seconds per
         second.
         """
-        node = self._known(name)
+        node = self._node_named(name)
         if drift is not None and drift <= -1:
             raise ConfigError(f"drift={drift}: expected a number above -1, or the clock would stop")
         drift_ppb = None if drift is None else round(drift * _NS)
@@ -208,7 +209,7 @@ class SimNodes:
             if node.start is not None:
                 self.restart(name)
 
-    def _known(self, name: str) -> SimNode:
+    def _node_named(self, name: str) -> SimNode:
         node = self._nodes.get(name)
         if node is None:
             raise UnknownNode(name, tuple(self._nodes))

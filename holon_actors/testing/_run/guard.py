@@ -138,21 +138,24 @@ def _loggers() -> list[logging.Logger]:
     """Return Holon's loggers. All are needed, as a filter does not apply to the records of child
     loggers.
     """
-    known = (name for name in logging.root.manager.loggerDict if name.startswith("holon_actors."))
-    return [logging.getLogger(name) for name in ("holon_actors", *known)]
+    children = (
+        name for name in logging.root.manager.loggerDict if name.startswith("holon_actors.")
+    )
+    return [logging.getLogger(name) for name in ("holon_actors", *children)]
 
 
+# Gets the real function and the guards by thread, and returns the replacement.
 Make = Callable[[Any, dict[int, Guard]], Any]
 
 
-def _clock(origin_ns: int, per_second: bool) -> Make:
+def _clock(origin_ns: int, in_seconds: bool) -> Make:
     def make(real: Any, active: dict[int, Guard]) -> Any:
         def read() -> Any:
             guard = active.get(_get_ident())
             if guard is None:
                 return real()
             now_ns = origin_ns + guard.now_ns()
-            return now_ns / 1e9 if per_second else now_ns
+            return now_ns / 1e9 if in_seconds else now_ns
 
         return read
 
@@ -192,7 +195,9 @@ def _seed(real: Any, active: dict[int, Guard]) -> Any:
 def _global_seed(real: Any, active: dict[int, Guard]) -> Any:
     def seed(a: Any = None, version: int = 2) -> None:
         guard = active.get(_get_ident())
-        real(guard.rng.getrandbits(64) if a is None and guard is not None else a, version)
+        if a is None and guard is not None:
+            a = guard.rng.getrandbits(64)
+        real(a, version)
 
     return seed
 
@@ -234,12 +239,12 @@ def _is_of_the_program(file: Any) -> bool:
 
 
 _CHANGES: tuple[tuple[Any, str, Make], ...] = (
-    (time, "time", _clock(EPOCH_NS, True)),
-    (time, "time_ns", _clock(EPOCH_NS, False)),
-    (time, "monotonic", _clock(0, True)),
-    (time, "monotonic_ns", _clock(0, False)),
-    (time, "perf_counter", _clock(0, True)),
-    (time, "perf_counter_ns", _clock(0, False)),
+    (time, "time", _clock(EPOCH_NS, in_seconds=True)),
+    (time, "time_ns", _clock(EPOCH_NS, in_seconds=False)),
+    (time, "monotonic", _clock(0, in_seconds=True)),
+    (time, "monotonic_ns", _clock(0, in_seconds=False)),
+    (time, "perf_counter", _clock(0, in_seconds=True)),
+    (time, "perf_counter_ns", _clock(0, in_seconds=False)),
     (time, "sleep", _refused("time.sleep", _SLEEP)),
     (os, "urandom", _urandom),
     (random, "_urandom", _urandom),

@@ -17,15 +17,22 @@ from holon_actors.storage.memory_store import Table
 from holon_actors.storage.store import Range, Row, Write
 from holon_actors.testing._loop.life import NODE, UP, Life
 
-_QUIET_S = 1.0  # in which each part of an engine sees what another one has made of a change
-_DRIFT_MAX = 0.1  # beyond which it matters how often an engine reads the store's clock
+# Work is parked only after this time without a commit, so that every part of an engine has seen
+# the effects of the last one.
+_QUIET_S = 1.0
+# With a larger drift of its clock, it matters how often an engine reads the store's time.
+_DRIFT_MAX = 0.1
 
 
 class _Parked:
+    """One piece of parked work, such as a poll. `wake` resumes it in the context of its node."""
+
     def __init__(self, idlers: Idlers, idle: Idle, wake: Callable[[], None], now: float) -> None:
-        self.idle, self.wake = idle, wake
-        self.since = now  # its last turn
-        self.context, self.life = copy_context(), NODE.get()
+        self.idle = idle
+        self.wake = wake
+        self.since = now  # when the work last ran
+        self.context = copy_context()
+        self.life = NODE.get()
         self.timer: asyncio.TimerHandle | None = None
         self._idlers = idlers
 
@@ -45,7 +52,9 @@ class Idlers:
         clock: Callable[[], float],
         is_reachable: Callable[[Life | None], bool],
     ) -> None:
-        self._loop, self._table, self._clock = loop, table, clock
+        self._loop = loop
+        self._table = table
+        self._clock = clock
         self._is_reachable = is_reachable
         self._parked: dict[_Parked, None] = {}
         self._changed_at = clock()
@@ -60,9 +69,11 @@ class Idlers:
     def park(self, idle: Idle, took_s: float, wake: Callable[[], None]) -> _Parked | None:
         """See `holon_actors.durable.connection.idling.park`."""
         now = self._clock()
-        if now - self._changed_at < _QUIET_S + abs(took_s) or not self._is_well(NODE.get()):
-            return None  # `took_s` is negative if the node's clock was set back
-        parked_s = min([idle.max_idle_s, *(at - now for at in self._times(idle))]) - idle.delay_s
+        quiet_s = _QUIET_S + abs(took_s)  # `took_s` is negative if the node's clock was set back
+        if now - self._changed_at < quiet_s or not self._is_well(NODE.get()):
+            return None
+        waits_s = [wake_at - now for wake_at in self._times(idle)]
+        parked_s = min([idle.max_idle_s, *waits_s]) - idle.delay_s
         if parked_s <= idle.delay_s:
             return None
         parked = _Parked(self, idle, wake, now)
@@ -71,14 +82,18 @@ class Idlers:
         return parked
 
     def _times(self, idle: Idle) -> Iterator[float]:
-        renewed = {each.idle.renewal.key for each in self._parked if each.idle.renewal}
+        """Yield the times at which the store's rows give this work something to do."""
+        renewed = {parked.idle.renewal.key for parked in self._parked if parked.idle.renewal}
         return wake_times(idle, self._read, renewed)
 
-    def _read(self, wanted: Range) -> Sequence[Row]:
-        return self._table.read(0.0, [wanted], ()).rows[0]
+    def _read(self, keys: Range) -> Sequence[Row]:
+        return self._table.read(0.0, [keys], ()).rows[0]
 
     def _is_well(self, life: Life | None) -> bool:
-        is_steady = life is None or (life.state is UP and abs(life.clock.drift) <= _DRIFT_MAX)
+        """Return whether a node's work may be parked, as no fault concerns it."""
+        if life is None:
+            return self._is_reachable(life)
+        is_steady = life.state is UP and abs(life.clock.drift) <= _DRIFT_MAX
         return is_steady and self._is_reachable(life)
 
     # --- waking ---
@@ -87,8 +102,10 @@ class Idlers:
         """Forget work that has ended, or is done earlier than planned."""
         if parked.timer is not None:
             parked.timer.cancel()
-        if self._parked.pop(parked, False) is None and parked.idle.renewal is not None:
-            self.wake_all()  # they rely on this lease
+        if parked in self._parked:
+            del self._parked[parked]
+            if parked.idle.renewal is not None:
+                self.wake_all()  # the other work was parked on the promise of this renewal
 
     def _wake(self, parked: _Parked) -> None:
         self._parked.pop(parked, None)
@@ -111,8 +128,8 @@ class Idlers:
     # --- when time moves ---
 
     def before_jump(self) -> None:
-        """Wake all if a fault has started that concerns one of them."""
-        if self._parked and not all(map(self._is_well, {each.life for each in self._parked})):
+        """Wake all parked work if a fault has started that concerns any of it."""
+        if self._parked and not all(map(self._is_well, {parked.life for parked in self._parked})):
             self.wake_all()
 
     def after_jump(self) -> None:
@@ -121,6 +138,7 @@ class Idlers:
         for parked in self._parked:
             renewal = parked.idle.renewal
             if renewal is not None and now - parked.since >= parked.idle.delay_s:
-                row, parked.since = self._table.rows[renewal.key], now
+                parked.since = now
+                row = self._table.rows[renewal.key]
                 self._table.rows[row.key] = renewed_lease(row, now)
                 parked.context.run(renewal.renewed, now)

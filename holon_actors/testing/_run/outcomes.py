@@ -1,7 +1,11 @@
-"""Keeps the exceptions that end a test, even if they are caught: those of pytest, and rejections.
+"""Makes sure that an *outcome* ends the test, even if the program catches it.
 
-Supervisors, retries and the user's own code catch exceptions in many places, so these are noted
-where they are created. Their constructors stay wrapped, which has no effect outside of a test.
+An outcome is an exception of `pytest.fail`, `skip` or `exit`, or a `RealWorldRefused`. Supervisors,
+retries and the user's own code catch exceptions in many places, so outcomes are noted where they
+are created. Their constructors stay wrapped, which has no effect outside of a test.
+
+A test may expect an outcome, as with `pytest.raises`. Only its bytecode shows that. This is a guess
+and is frozen: it runs only in tests, and gains no further rule.
 """
 
 from __future__ import annotations
@@ -12,6 +16,7 @@ import sys
 import traceback
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from itertools import chain
 from types import FrameType
 from typing import Any
 
@@ -21,7 +26,7 @@ _watching: list[Outcomes] = []
 
 
 class Outcomes:
-    """Those that are created during `watching`, if `is_ours(error)` at that moment."""
+    """Collects the outcomes that are created during `watching`, if `is_ours` accepts them then."""
 
     def __init__(self, is_ours: Callable[[BaseException], bool]) -> None:
         self.is_ours = is_ours
@@ -29,10 +34,11 @@ class Outcomes:
 
     @contextmanager
     def watching(self) -> Iterator[None]:
-        """Note them during a block."""
+        """Note the outcomes that are created during a block."""
         _wrap(RealWorldRefused)
-        if pytest := sys.modules.get("pytest"):
-            for outcome in (pytest.fail, pytest.skip, pytest.exit):  # that of `xfail` inherits
+        pytest = sys.modules.get("pytest")
+        if pytest:
+            for outcome in (pytest.fail, pytest.skip, pytest.exit):  # `xfail` raises a subclass
                 _wrap(outcome.Exception)
         _watching.append(self)
         try:
@@ -41,11 +47,12 @@ class Outcomes:
             _watching.remove(self)
 
     def raise_first(self, error: BaseException | None = None) -> None:
-        """Raise the first that the test has not expected, unless it is `error`, which the caller is
-        raising. Forgets all of them.
+        """Raise the first outcome that the test has not expected, and forget all of them.
+
+        `error` is what the caller is raising already, and is not raised again.
         """
         created, self.created = self.created, []
-        first = next((each for each in created if not _is_expected(each)), error)
+        first = next((outcome for outcome in created if not _is_expected(outcome)), error)
         if first is not None and first is not error:
             raise first
 
@@ -65,8 +72,9 @@ def _wrap(kind: Any) -> None:
 
 
 def _is_expected(error: BaseException) -> bool:
-    """Return True if it has reached a function that names its class, as in `pytest.raises`, or was
-    caught during an import, where libraries try what the platform supports.
+    """Return True if an outcome has reached a function that names its class, as for
+    `pytest.raises`. So does one that was caught during an import, where libraries try what the
+    platform supports.
     """
     frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
     if not frames:  # it was never raised
@@ -76,27 +84,39 @@ def _is_expected(error: BaseException) -> bool:
             break
         if frame.f_code.co_name == "<module>":
             return True
-    is_rejection = isinstance(error, RealWorldRefused)
-    return any(
-        each.argval == type(error).__name__
-        or _stands_for(type(error), each, frame)
-        or (not is_rejection and (each.opname, each.argval) == ("LOAD_ATTR", "Exception"))
-        for frame in frames
-        if not frame.f_globals.get("__name__", "").startswith(("holon_actors.", "_pytest."))
-        for each in dis.get_instructions(frame.f_code)
-        if each.opname != "LOAD_CONST"
-    )
+    return any(_names_class_of(error, frame) for frame in frames)
+
+
+def _names_class_of(error: BaseException, frame: FrameType) -> bool:
+    """Return whether the code of a frame is the user's, and refers to the class of an outcome."""
+    if frame.f_globals.get("__name__", "").startswith(("holon_actors.", "_pytest.")):
+        return False
+    is_of_pytest = not isinstance(error, RealWorldRefused)
+    for instruction in dis.get_instructions(frame.f_code):
+        if instruction.opname == "LOAD_CONST":
+            continue
+        if instruction.argval == type(error).__name__ or _stands_for(
+            type(error), instruction, frame
+        ):
+            return True
+        # pytest's classes are written as in `pytest.fail.Exception`.
+        if is_of_pytest and (instruction.opname, instruction.argval) == ("LOAD_ATTR", "Exception"):
+            return True
+    return False
 
 
 def _stands_for(kind: type, instruction: dis.Instruction, frame: FrameType) -> bool:
-    """Return True if it loads a global or an argument that is the class, or a tuple with it."""
+    """Return True if an instruction loads a global or an argument that is or contains `kind`."""
     code = frame.f_code
     if instruction.opname == "LOAD_GLOBAL":
         loaded = [frame.f_globals.get(instruction.argval)]
     else:  # from Python 3.13, one instruction may load two names
-        given = (*code.co_varnames[: code.co_argcount + code.co_kwonlyargcount], *code.co_freevars)
-        loaded = [frame.f_locals.get(name) for name in _items(instruction.argval) if name in given]
-    return any(each is kind for value in loaded for each in _items(value))
+        arguments = code.co_varnames[: code.co_argcount + code.co_kwonlyargcount]
+        names = [
+            name for name in _items(instruction.argval) if name in arguments + code.co_freevars
+        ]
+        loaded = [frame.f_locals.get(name) for name in names]
+    return any(candidate is kind for candidate in chain.from_iterable(map(_items, loaded)))
 
 
 def _items(value: Any) -> tuple[Any, ...]:

@@ -129,7 +129,8 @@ class SimulationRun:
         """
         disk = self._disks.get(node)
         if disk is None:
-            stream, profile = self.choices.stream("disk"), self._disk_profile
+            stream = self.choices.stream("disk")
+            profile = self._disk_profile
             disk = SimDisk(self.loop, stream, node, profile=profile, trace=self._disk_note)
             self._disks[node] = disk
         return disk
@@ -162,7 +163,8 @@ class SimulationRun:
             disks=len(self._disks),
             stores=self.store is not None,
         )
-        for fault in plan.without("reset").active:  # `FaultPlan.lossy` suits short runs too
+        # Resets are left out, so that `FaultPlan.lossy` causes no warning in a short run.
+        for fault in plan.without("reset").active:
             every_s = getattr(plan, f"{fault}_every_s", None)
             if every_s is not None and self.loop.now_ns / 1e9 < every_s * _LEAST_CHANCE:
                 unusable.setdefault(fault, "more virtual time")

@@ -58,11 +58,11 @@ def _composite(value: Any, depth: int) -> str:
         fields = [f for f in dataclasses.fields(value) if f.metadata.get("traced", True)]
         if len(fields) == 1:
             return f"{name}({describe(getattr(value, fields[0].name), depth)})"
-        shown = (f"{f.name}={describe(getattr(value, f.name, '?'), depth)}" for f in fields)
-        return f"{name}({_joined(shown)})"
+        parts = (f"{f.name}={describe(getattr(value, f.name, '?'), depth)}" for f in fields)
+        return f"{name}({_joined(parts)})"
     if isinstance(value, dict):
-        shown = (f"{describe(k, depth)}: {describe(v, depth)}" for k, v in value.items())
-        return "{" + _joined(shown) + "}"
+        parts = (f"{describe(k, depth)}: {describe(v, depth)}" for k, v in value.items())
+        return "{" + _joined(parts) + "}"
     if isinstance(value, set | frozenset):
         return "{" + _joined(sorted(describe(item, depth) for item in value)) + "}"
     if isinstance(value, list | tuple):
@@ -84,13 +84,13 @@ def _text_of(write: Callable[[Any], str], value: Any) -> str:
 
 
 def _joined(texts: Iterable[str]) -> str:
-    shown: list[str] = []
+    parts: list[str] = []
     for text in texts:
-        if len(shown) == _ITEMS_MAX:
-            shown.append("..")
+        if len(parts) == _ITEMS_MAX:
+            parts.append("..")
             break
-        shown.append(text)
-    return ", ".join(shown)
+        parts.append(text)
+    return ", ".join(parts)
 
 
 def _cut(text: str) -> str:

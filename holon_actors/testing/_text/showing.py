@@ -10,9 +10,9 @@ from typing import Any
 
 def short_repr(value: Any) -> str:
     """Return the `repr` of a dataclass whose fields all have plain defaults."""
-    shown = [
+    arguments = [
         f"{field.name}={getattr(value, field.name)!r}"
         for field in fields(value)
         if getattr(value, field.name) != field.default
     ]
-    return f"{type(value).__name__}({', '.join(shown)})"
+    return f"{type(value).__name__}({', '.join(arguments)})"

@@ -7,13 +7,15 @@ from html import escape
 
 from holon_actors.durable.testing import Entry
 
-_ROW = 24  # pixels
+# These sizes are in pixels.
+_ROW = 24
 _TOP = 84
 _MARGIN = 20
-_CHARACTER = 7.9  # the width of one
-_LANE = 16
-_LANES_MAX = 12  # further jobs share the last line
-_TEXT_MAX = 110  # characters
+_CHARACTER = 7.9
+_LANE = 16  # A lane is the vertical line of one job.
+
+_LANES_MAX = 12  # Further jobs share the last lane.
+_TEXT_MAX = 110  # Longer texts are cut to this number of characters.
 _STYLE = """
 text { font: 13px ui-monospace, Menlo, Consolas, monospace; fill: #1f2328 }
 .page { fill: #fff } .title { font-size: 16px; font-weight: bold } .muted { fill: #59636e }
@@ -32,17 +34,18 @@ text.fault { font-weight: bold }
 
 def timeline_svg(point: str, cause: str, entries: Sequence[Entry]) -> str:
     """Return the picture."""
-    lanes = [*dict.fromkeys(each.lane for each in entries)]
-    lanes_x = _MARGIN + _width(each.after for each in entries) + _LANE
+    lanes = [*dict.fromkeys(entry.lane for entry in entries)]
+    lanes_x = _MARGIN + _width(entry.after for entry in entries) + _LANE
     names_x = lanes_x + min(len(lanes), _LANES_MAX) * _LANE
     texts_x = names_x + _width(lanes) + _LANE
-    title, cause = _short(f"Fails with: {point}"), _short(cause)
+    title = _short(f"Fails with: {point}")
+    cause = _short(cause)
     title_width = _MARGIN + round(_width([title]) * 1.25)
-    widths = (texts_x + _width(_short(each.text) for each in entries), _MARGIN + _width([cause]))
+    widths = (texts_x + _width(_short(entry.text) for entry in entries), _MARGIN + _width([cause]))
     width = max(title_width, *widths) + _MARGIN
     height = _TOP + len(entries) * _ROW
-    x_of = {lane: lanes_x + min(at, _LANES_MAX - 1) * _LANE for at, lane in enumerate(lanes)}
-    rows = [(_TOP + at * _ROW, each) for at, each in enumerate(entries)]
+    x_of = {lane: lanes_x + min(index, _LANES_MAX - 1) * _LANE for index, lane in enumerate(lanes)}
+    rows = [(_TOP + index * _ROW, entry) for index, entry in enumerate(entries)]
 
     size = f'width="{width}" height="{height}" viewBox="0 0 {width} {height}"'
     parts = [
@@ -73,7 +76,7 @@ def timeline_svg(point: str, cause: str, entries: Sequence[Entry]) -> str:
 
 def _short(text: str) -> str:
     """Return the start of a string, with only characters that XML allows."""
-    line = "".join(each if each.isprintable() else " " for each in text[: _TEXT_MAX + 1])
+    line = "".join(char if char.isprintable() else " " for char in text[: _TEXT_MAX + 1])
     return line if len(line) <= _TEXT_MAX else f"{line[: _TEXT_MAX - 3]}..."
 
 
