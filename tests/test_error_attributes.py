@@ -18,8 +18,8 @@ from holon_actors.cli.options.cluster import naming_key_options
 from holon_actors.cli.output.reporting import report
 from holon_actors.cli.settings import Settings
 from holon_actors.distributed import PoisonTask
-from holon_actors.distributed.failed_task import FailedTask, set_failed_task
 from holon_actors.flows.signatures.schema import coerce_input
+from holon_actors.util.failed_task import FailedTask, set_failed_task
 
 
 class Shade(Enum):

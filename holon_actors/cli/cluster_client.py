@@ -21,12 +21,12 @@ from holon_actors.cli.output.logs import only_errors
 from holon_actors.cli.output.progress import progress_bar
 from holon_actors.distributed import JobError, Progress
 from holon_actors.distributed.client.reducers import Reduce, known_by_name
-from holon_actors.distributed.failed_task import failed_task_of
 from holon_actors.errors import ConfigError, HolonError
 from holon_actors.flows import Flow
 from holon_actors.flows.combinators.keep_going import keep_going as with_failures
 from holon_actors.flows.errors import is_in_flow
 from holon_actors.serving import StreamNeeded
+from holon_actors.util.failed_task import failed_task_of
 
 if TYPE_CHECKING:
     from holon_actors.cli.execution import FinishedRun

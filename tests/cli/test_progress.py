@@ -10,7 +10,7 @@ import pytest
 
 from holon_actors.cli.output import progress
 from holon_actors.cli.output.progress import job_progress, progress_bar
-from holon_actors.durable.admin.progress_values import shown_progress
+from holon_actors.util.values.progress_values import shown_progress
 
 
 class Terminal(io.StringIO):

@@ -10,7 +10,7 @@ from holon_actors.cli.output.reporting import counted, printable, shortened
 from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.terminal_text import json_line, visible
 from holon_actors.durable import DurableJobDetails, JobInfo, StepInfo
-from holon_actors.durable.admin.progress_values import shown_progress
+from holon_actors.util.values.progress_values import shown_progress
 
 if TYPE_CHECKING:
     from holon_actors.durable.admin import CheckReport

@@ -13,8 +13,8 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.cli.output.reporting import printable
-from holon_actors.durable.admin.progress_values import shown_progress
 from holon_actors.errors import HolonError
+from holon_actors.util.values.progress_values import shown_progress
 
 if TYPE_CHECKING:
     from rich.console import Console, RenderableType

@@ -18,8 +18,8 @@ from holon_actors.cli.exits import ExitCode, exit_code_of
 from holon_actors.cli.output.log_formats import log_line
 from holon_actors.cli.output.terminal_text import json_line, visible
 from holon_actors.cli.settings import Settings
-from holon_actors.distributed.failed_task import failed_task_of
 from holon_actors.errors import HolonError, see_manual
+from holon_actors.util.failed_task import failed_task_of
 from holon_actors.util.values.secret_errors import without_secrets
 
 MESSAGE_LIMIT = 2_000

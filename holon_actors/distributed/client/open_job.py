@@ -9,12 +9,12 @@ from typing import Any
 
 from holon_actors.actors.remote.error_codec import rebuild
 from holon_actors.distributed.client.reducers import Reduce
-from holon_actors.distributed.failed_task import FailedTask, set_failed_task
 from holon_actors.distributed.messages import AddInput, JobEnded, OpenJob, Results
 from holon_actors.distributed.packed import Packed, pack, size_of, unpack
 from holon_actors.distributed.scheduling import Spans
 from holon_actors.distributed.slices import sliced
 from holon_actors.jobs import JobCancelled
+from holon_actors.util.failed_task import FailedTask, set_failed_task
 
 
 @dataclass(frozen=True, slots=True)

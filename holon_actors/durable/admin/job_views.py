@@ -13,7 +13,6 @@ from holon_transports import CodecError
 from holon_actors.durable.admin.dead_letters import count_dead_letters
 from holon_actors.durable.admin.job_search import Search, find_jobs
 from holon_actors.durable.admin.plain_values import plain_of, read_secret_flows, shown_input
-from holon_actors.durable.admin.progress_values import shown_progress
 from holon_actors.durable.client import JobStore, read_schedules, why_held, with_paused_children
 from holon_actors.durable.codec import error_traceback, values
 from holon_actors.durable.connection import StoreConnection
@@ -34,6 +33,7 @@ from holon_actors.durable.rows import (
 from holon_actors.jobs import FINISHED, STATUSES
 from holon_actors.runtime.monitoring.call_log import input_text
 from holon_actors.storage.store import Range, Row
+from holon_actors.util.values.progress_values import shown_progress
 
 # The statuses that each filter lets pass.
 FILTERS = {"failed": ("failed",), "unfinished": ("running", "waiting", "interrupted")}

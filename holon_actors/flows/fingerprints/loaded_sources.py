@@ -16,10 +16,9 @@ from importlib.machinery import SourceFileLoader
 from types import FunctionType, MethodType, ModuleType
 from typing import Any, NamedTuple
 
-import holon_actors
 from holon_actors.util.libraries import is_installed
 
-_HOLON = os.path.dirname(os.path.abspath(holon_actors.__file__)) + os.sep
+_HOLON = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)))) + os.sep
 _STANDARD = os.path.dirname(os.__file__) + os.sep
 _FILES_MAX = 500  # that are read at once, before they are needed
 
