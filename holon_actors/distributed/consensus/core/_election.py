@@ -32,7 +32,8 @@ class Election:
     def __init__(self, state: CoreState, lead: Callable[[], None]) -> None:
         self._state = state
         self._lead = lead
-        self._own_vote_in: int | None = None  # the record that holds this candidate's own vote
+        # The number of the record that holds this candidate's own vote, until that is durable.
+        self._own_vote_in: int | None = None
 
     # --- campaigning ---
 
@@ -73,7 +74,9 @@ class Election:
         self._own_vote_in = state.journal.number + 1
 
     def _requests(self, term: int, pre: bool, transfer: bool) -> list[VoteRequest]:
-        log, node, configuration = self._state.log, self._state.node, self._state.log.configuration
+        node = self._state.node
+        log = self._state.log
+        configuration = log.configuration
         return [
             VoteRequest(node, name, term, log.last_index, log.last_term, pre, transfer)
             for name in configuration.members
@@ -96,6 +99,7 @@ class Election:
             self._take_vote(message.sender, message.granted)
 
     def _is_awaited(self, message: VoteReply) -> bool:
+        """Return True if the reply belongs to the election or pre-vote that is in progress."""
         state = self._state
         if message.pre:
             term = state.term + 1 if message.granted else state.term
@@ -146,7 +150,8 @@ class Election:
 
     def _is_protected(self, message: VoteRequest) -> bool:
         """Return True if this election would disturb a leader, or a possible leader."""
-        state, settings = self._state, self._state.settings
+        state = self._state
+        settings = state.settings
         if message.transfer:
             return False
         if self._is_promised(message):
@@ -162,7 +167,8 @@ class Election:
         no election. The promise outlasts the term in which it was given, and a restart of this
         member.
         """
-        state, settings = self._state, self._state.settings
+        state = self._state
+        settings = state.settings
         if not settings.lease_reads or message.transfer:
             return False
         return state.ticks - state.leader_heard_at < settings.election_ticks
@@ -172,7 +178,9 @@ class Election:
         state = self._state
         if message.pre and message.term > state.term:
             return True
-        return state.vote == message.sender or (state.vote is None and state.leader is None)
+        if state.vote is not None:
+            return state.vote == message.sender
+        return state.leader is None
 
     def _is_up_to_date(self, message: VoteRequest) -> bool:
         """Return True if the log of the candidate is at least as up to date (paper, 5.4.1)."""

@@ -16,7 +16,7 @@ from holon_actors.distributed.consensus.core.roles import Role
 
 _COMMAND = EntryKind.COMMAND
 _CONFIGURATION = EntryKind.CONFIGURATION
-_checked = lru_cache(changes.check)  # few configurations, checked very often
+_checked = lru_cache(changes.check)  # Simulations check the same few configurations very often.
 
 
 def check_invariants(state: CoreState) -> None:
@@ -29,17 +29,18 @@ def check_invariants(state: CoreState) -> None:
 
 
 def _check_log(state: CoreState) -> None:
-    log, journal = state.log, state.journal
+    log = state.log
+    journal = state.journal
     assert log.compacted_index <= log.snapshot.index <= log.emitted <= log.commit <= log.last_index
     assert log.applied <= log.emitted
     assert journal.durable <= journal.written == log.last_index
     assert journal.stored <= journal.number
-    index, term = log.compacted_index, log.compacted_term
+    index = log.compacted_index
+    term = log.compacted_term
     for entry in log:
-        before = (index + 1, term)
+        assert entry.index == index + 1, entry
+        assert entry.term >= term, entry
         index, term, _, _ = entry
-        assert index == before[0], entry
-        assert term >= before[1], entry
     assert (index, term) == (log.last_index, log.last_term)
     assert term <= state.term
 
@@ -65,23 +66,20 @@ def _check_role(state: CoreState) -> None:
 
 def _check_leader_state(state: CoreState, leader_state: LeaderState) -> None:
     log = state.log
-    others = {*log.configuration.members, *leader_state.departing} - {state.node}
-    assert {*leader_state.progress} == others
+    recipients = {*log.configuration.members, *leader_state.departing} - {state.node}
+    assert {*leader_state.progress} == recipients
     assert not {*leader_state.departing} & {*log.configuration.members}
     for progress in leader_state.progress.values():
         assert progress.match < progress.next <= log.last_index + 1
         assert (progress.meta is not None) == (progress.state is Sending.SNAPSHOT)
         assert progress.round <= leader_state.round
         assert progress.inflight_bytes >= 0
-    numbers = [each.number for each in leader_state.rounds]
+    numbers = [round_.number for round_ in leader_state.rounds]
     assert numbers == sorted(set(numbers))
     assert leader_state.reads == len(leader_state.waiting) + sum(
-        len(each.reads) for each in leader_state.rounds
+        len(round_.reads) for round_ in leader_state.rounds
     )
-    assert leader_state.uncommitted_bytes == sum(
-        len(entry.data)
-        for entry in log
-        if entry.index > log.commit
-        and entry.index >= leader_state.first_index
-        and entry.kind == _COMMAND
-    )
+    first_uncommitted = max(log.commit + 1, leader_state.first_index)
+    commands = [entry for entry in log if entry.kind == _COMMAND]
+    sizes = [len(entry.data) for entry in commands if entry.index >= first_uncommitted]
+    assert leader_state.uncommitted_bytes == sum(sizes)

@@ -1,5 +1,8 @@
 """The volatile state on leaders (paper, figure 2). It is created when a member is elected and
 dropped when the member steps down, so nothing of one term is left over in another.
+
+These are plain records. The modules that change them are `_replication`, `_reads`, `_proposals`,
+`_membership` and `_transfer`. Fields that end in `_at` hold a tick.
 """
 
 from __future__ import annotations
@@ -36,21 +39,24 @@ class CatchUp:
     """A new voter that catches up with the log, in rounds (Ongaro's thesis, section 4.2.1)."""
 
     target: int  # the last index when the round started
-    started_at: int  # tick
+    started_at: int  # the tick in which the round started
     rounds: int = 1
     ready: bool = False
-    seen: tuple[int, int] = (0, 0)  # match and snapshot offset
-    moved_at: int = 0  # tick in which `seen` last changed
+    position: tuple[int, int] = (0, 0)  # the member's match index and snapshot offset
+    moved_at: int = 0  # the tick in which `position` last changed
 
 
 @dataclass(slots=True)
 class QuorumCheck:
-    """Finds the live members: those that reply to `round` or a later one, and have `index`."""
+    """Finds out which members are alive before a change of members. A member counts as alive if it
+    replies to the heartbeat round `round` or a later one, and has the entries up to `index`.
+    """
 
     round: int
     index: int
-    ends_at: int  # tick
-    behind: dict[str, tuple[int, int]]  # match and snapshot offset of those that lacked `index`
+    ends_at: int
+    # The match index and snapshot offset of each member that lacked `index` when the check started.
+    behind: dict[str, tuple[int, int]]
 
 
 @dataclass(slots=True)
@@ -68,8 +74,8 @@ class PendingChange:
 class Departing:
     """A removed member that gets entries until it knows of its removal, or until `ends_at`."""
 
-    index: int  # of the first configuration without the member
-    ends_at: int  # tick
+    index: int  # the entry with the first configuration that lacks the member
+    ends_at: int
 
 
 @dataclass(slots=True)
@@ -78,7 +84,7 @@ class LeadershipTransfer:
 
     request: int
     target: str
-    ends_at: int  # tick
+    ends_at: int
     timeout_now_sent: bool = False  # the target may start an election
 
 
@@ -91,11 +97,13 @@ class LeaderState:
     this term's commands after the commit index.
     """
 
-    first_index: int  # the term's first; once it is committed, so are all entries of earlier terms
+    # The index of the term's first entry. Once it is committed, so are all entries of earlier
+    # terms.
+    first_index: int
     progress: dict[str, Progress] = field(default_factory=dict)
     departing: dict[str, Departing] = field(default_factory=dict)  # removed members
     uncommitted_bytes: int = 0
-    heartbeat_elapsed: int = 0  # ticks
+    heartbeat_elapsed: int = 0  # the ticks since the last round of heartbeats
     round: int = 0  # the number of the last round sent
     confirmed: int = 0  # the last round with replies from a quorum
     lease_from: int | None = None  # the tick in which the confirmed round was sent
@@ -105,7 +113,8 @@ class LeaderState:
     reads: int = 0  # the number of all reads that wait
     change: PendingChange | None = None
     transfer: LeadershipTransfer | None = None
-    seen: dict[tuple[str, int], None] = field(default_factory=dict)  # forwarded: sender, request
+    # The sender and first request number of recently forwarded proposals, to detect duplicates.
+    recent_forwards: dict[tuple[str, int], None] = field(default_factory=dict)
 
     @property
     def is_asking(self) -> bool:

@@ -5,6 +5,9 @@ The log does not know the member's current term, nor which entries are durable.
 
 Invariants: compacted_index <= snapshot.index <= emitted <= commit <= last_index; indexes have no
 gaps; terms never fall; a configuration is in force from its entry on.
+
+An entry is *emitted* once the core has handed it to the shell to be applied. It is *compacted* once
+it has been dropped from memory, because a snapshot covers it.
 """
 
 from __future__ import annotations
@@ -54,12 +57,14 @@ class Log:
         self.compacted_term = recovered.compacted_term
         self.earlier: list[int] = []  # the indexes of the last few snapshots before this one
         self._entries: list[Entry] = []
+        # Each configuration since the snapshot, with the index from which it is in force.
         self._history = [(self.snapshot.index, self.snapshot.configuration)]
         self.configuration = self.snapshot.configuration
         self.last_index = recovered.compacted_index
         self.last_term = recovered.compacted_term
+        # The last results of `between` and `fit`, and the indexes for which they hold.
         self._slice: tuple[Entry, ...] = ()
-        self._slice_first = self._slice_last = 0  # no caller uses index 0
+        self._slice_first = self._slice_last = 0  # Index 0 marks an empty cache.
         self._fit = (0, 0)
         self._fit_first = self._fit_last = 0
         self.append(recovered.entries)
@@ -67,8 +72,8 @@ class Log:
         self.commit = max(self.snapshot.index, min(recovered.commit, self.last_index))
         self.emitted = self.snapshot.index
         self.applied = self.snapshot.index
-        # A configuration was added or removed since the last report, which clears this. The one in
-        # force may equal the one before: a member can be replaced by another of the same name.
+        # True if a configuration was added or removed since `Raft` last reported one. Comparing
+        # configurations would miss a member that is replaced by another of the same name.
         self.reconfigured = False
 
     # --- reading ---
@@ -102,7 +107,8 @@ class Log:
                 self._slice = (self._entries[start],)
             else:
                 self._slice = tuple(self._entries[start : last - self.compacted_index])
-            self._slice_first, self._slice_last = first, last
+            self._slice_first = first
+            self._slice_last = last
         return self._slice
 
     def fit(self, first: int, entries_max: int, bytes_max: int) -> tuple[int, int]:
@@ -113,13 +119,16 @@ class Log:
         if first == self._fit_first and self.last_index == self._fit_last:
             return self._fit
         offset = self.compacted_index + 1
-        index, size = first, len(self._entries[first - offset].data)
+        index = first
+        size = len(self._entries[first - offset].data)
         for entry in self._entries[first - offset + 1 : first - offset + entries_max]:
             if size + len(entry.data) > bytes_max:
                 break
             size += len(entry.data)
             index += 1
-        self._fit, self._fit_first, self._fit_last = (index, size), first, self.last_index
+        self._fit = (index, size)
+        self._fit_first = first
+        self._fit_last = self.last_index
         return self._fit
 
     def count_back(self, index: int, entries_max: int, bytes_max: int) -> int:
@@ -189,7 +198,7 @@ class Log:
         self.last_index, self.last_term, _, _ = entries[-1]
         if configurations:
             self._history += configurations
-            self.configuration = configurations[-1][1]
+            _, self.configuration = configurations[-1]
             self.reconfigured = True
 
     def truncate(self, index: int) -> None:
@@ -201,7 +210,7 @@ class Log:
         while self._history[-1][0] >= index:
             self._history.pop()
             self.reconfigured = True
-        self.configuration = self._history[-1][1]
+        _, self.configuration = self._history[-1]
         self._forget_slice()
 
     def commit_to(self, index: int) -> bool:
@@ -217,7 +226,8 @@ class Log:
         end = min(self.commit, durable)
         if end <= self.emitted:
             return ()
-        first, self.emitted = self.emitted + 1, end
+        first = self.emitted + 1
+        self.emitted = end
         return self.between(first, end)
 
     def take(self, meta: SnapshotMeta, trailing: int) -> None:
@@ -227,16 +237,12 @@ class Log:
         assert self.snapshot.index < meta.index <= self.emitted
         self.earlier = [*self.earlier, self.snapshot.index][-_EARLIER_MAX:]
         self.snapshot = meta
-        self._history = [(meta.index, meta.configuration)] + [
-            item for item in self._history if item[0] > meta.index
-        ]
+        later = [(start, members) for start, members in self._history if start > meta.index]
+        self._history = [(meta.index, meta.configuration), *later]
         index = max(self.compacted_index, meta.index - trailing)
-        self.compacted_index, self.compacted_term, count = (
-            index,
-            self.term_at(index),
-            index - self.compacted_index,
-        )
-        del self._entries[:count]
+        self.compacted_term = self.term_at(index)
+        del self._entries[: index - self.compacted_index]
+        self.compacted_index = index
 
     def reset(self, meta: SnapshotMeta) -> None:
         """Replace the whole log by a snapshot from another member."""
@@ -244,7 +250,8 @@ class Log:
         self._entries.clear()
         self.earlier.clear()
         self._history = [(meta.index, meta.configuration)]
-        self.snapshot, self.configuration = meta, meta.configuration
+        self.snapshot = meta
+        self.configuration = meta.configuration
         self.reconfigured = True
         self.compacted_index = self.last_index = self.commit = self.emitted = meta.index
         self.compacted_term = self.last_term = meta.term

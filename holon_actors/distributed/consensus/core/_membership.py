@@ -75,6 +75,7 @@ class Membership:
     def _rejection(
         self, leader_state: LeaderState | None, event: ConfigurationChange
     ) -> tuple[str, str] | None:
+        """Return the reason and the detail if the change cannot start now, else None."""
         state = self._state
         if leader_state is None:
             return (NO_LEADER, "") if state.leader is None else (NOT_LEADER, state.leader)
@@ -107,24 +108,26 @@ class Membership:
         if waiting:
             self._append(leader_state, changes.prepare(state.log.configuration, event))
             for catch_up in waiting.values():
-                # The entry that adds a member: an earlier life of the member cannot have had it.
+                # The member has to acknowledge the entry that adds it. An earlier member of the
+                # same name cannot have done that.
                 catch_up.target = state.log.last_index
         else:
             self._enter(leader_state, leader_state.change)
-        self._watch(leader_state, leader_state.change)
+        self._check_catch_ups(leader_state, leader_state.change)
 
     def _enter(self, leader_state: LeaderState, change: PendingChange) -> None:
         """Append the requested configuration, unless it has yet to show a live quorum."""
-        wanted = self._wanted(change.event)
-        if wanted.joint and not change.event.force:
+        requested = self._requested_configuration(change.event)
+        if requested.joint and not change.event.force:
             if change.check is None:
                 change.check = self._start_check(leader_state, self._state.log.commit)
-            if not quorum.reached(wanted, self._live(leader_state, change.check)):
+            if not quorum.reached(requested, self._live(leader_state, change.check)):
                 return
-        change.entered, change.check = True, None
-        self._append(leader_state, wanted)
+        change.entered = True
+        change.check = None
+        self._append(leader_state, requested)
 
-    def _wanted(self, event: ConfigurationChange) -> Configuration:
+    def _requested_configuration(self, event: ConfigurationChange) -> Configuration:
         return changes.enter(changes.prepare(self._state.log.configuration, event), event)
 
     def _append(self, leader_state: LeaderState, configuration: Configuration) -> None:
@@ -159,10 +162,10 @@ class Membership:
     ) -> None:
         """Reject the change, or check again if a member is catching up."""
         behind = _behind(leader_state, check.index)
-        if any(now > check.behind.get(name, now) for name, now in behind.items()):
+        if any(position > check.behind.get(name, position) for name, position in behind.items()):
             change.check = self._start_check(leader_state, check.index)
             return
-        voters = self._wanted(change.event).voter_addresses.keys()
+        voters = self._requested_configuration(change.event).voter_addresses.keys()
         missing = sorted(voters - self._live(leader_state, check))
         self._reject(leader_state, change, NOT_RESPONDING, ", ".join(missing))
 
@@ -180,23 +183,23 @@ class Membership:
         if change is not None and change.entered:
             leader_state.change = None
             self._state.outbox.reply(RequestDone(change.event.request))
-        elif change is not None and all(each.ready for each in change.waiting.values()):
+        elif change is not None and all(catch_up.ready for catch_up in change.waiting.values()):
             self._enter(leader_state, change)
         if self._state.node not in configuration.voters:
             self._retire(leader_state)
 
     def on_tick(self, leader_state: LeaderState, change: PendingChange) -> None:
         """Check whether the new voters have caught up, and whether a live quorum is overdue."""
-        self._watch(leader_state, change)
+        self._check_catch_ups(leader_state, change)
         if change.check is not None and self._state.ticks >= change.check.ends_at:
             self._end_check(leader_state, change, change.check)
 
     def on_progress(self, leader_state: LeaderState, change: PendingChange, member: str) -> None:
         """Check whether the change can go on, as a member has replied."""
         if member in change.waiting or change.check is not None:
-            self._watch(leader_state, change)
+            self._check_catch_ups(leader_state, change)
 
-    def _watch(self, leader_state: LeaderState, change: PendingChange) -> None:
+    def _check_catch_ups(self, leader_state: LeaderState, change: PendingChange) -> None:
         for name, catch_up in change.waiting.items():
             if not catch_up.ready and self._is_hopeless(catch_up, leader_state.progress[name]):
                 self._reject(leader_state, change, NOT_CAUGHT_UP, name)
@@ -205,16 +208,19 @@ class Membership:
 
     def _is_hopeless(self, catch_up: CatchUp, progress: Progress) -> bool:
         """Update a new voter's rounds. Returns True after too many rounds or without progress."""
-        ticks, settings = self._state.ticks, self._state.settings
-        seen = (progress.match, progress.offset)
-        if catch_up.seen != seen:
-            catch_up.seen, catch_up.moved_at = seen, ticks
+        ticks = self._state.ticks
+        settings = self._state.settings
+        position = (progress.match, progress.offset)
+        if catch_up.position != position:
+            catch_up.position = position
+            catch_up.moved_at = ticks
         if progress.match >= catch_up.target:
             self._end_round(catch_up, progress.match)
         timeout = settings.election_ticks * settings.catch_up_rounds_max
-        return not catch_up.ready and (
-            catch_up.rounds > settings.catch_up_rounds_max or ticks - catch_up.moved_at >= timeout
-        )
+        if catch_up.ready:
+            return False
+        is_stalled = ticks - catch_up.moved_at >= timeout
+        return is_stalled or catch_up.rounds > settings.catch_up_rounds_max
 
     def _end_round(self, catch_up: CatchUp, match: int) -> None:
         """A round shorter than an election timeout shows that the new voter will not hold up
@@ -226,10 +232,16 @@ class Membership:
             catch_up.ready = True
         else:
             catch_up.rounds += 1
-            catch_up.target, catch_up.started_at = state.log.last_index, state.ticks
+            catch_up.target = state.log.last_index
+            catch_up.started_at = state.ticks
             catch_up.ready = match >= catch_up.target
 
 
 def _behind(leader_state: LeaderState, index: int) -> dict[str, tuple[int, int]]:
+    """Return the match index and snapshot offset of each member that lacks the entry `index`."""
     members = leader_state.progress.items()
-    return {name: (each.match, each.offset) for name, each in members if each.match < index}
+    return {
+        name: (progress.match, progress.offset)
+        for name, progress in members
+        if progress.match < index
+    }

@@ -56,7 +56,8 @@ class MessageCheck:
         """Return the reason to reject a message, or None to accept it. The fields of a message from
         an earlier term are not checked, as they have no effect.
         """
-        state, term = self._state, message.term
+        state = self._state
+        term = message.term
         if message.to != state.node:
             return MISADDRESSED
         if message.sender == state.node:
@@ -87,12 +88,14 @@ class MessageCheck:
 
     def _shape(self, message: AppendRequest) -> str | None:
         """Only the first and last entry are checked, as a leader sends a slice of its log."""
-        entries, previous = message.entries, message.previous_index
+        entries = message.entries
+        previous = message.previous_index
         if previous < 0 or message.commit < 0 or message.previous_term > message.term:
             return MALFORMED
         if not entries:
             return None
-        first, last = entries[0], entries[-1]
+        first = entries[0]
+        last = entries[-1]
         if first.index != previous + 1 or last.index != previous + len(entries):
             return MALFORMED
         if not message.previous_term <= first.term <= last.term <= message.term:
@@ -101,7 +104,8 @@ class MessageCheck:
 
     def _against_committed(self, message: AppendRequest) -> str | None:
         """A leader has all committed entries (paper, 5.4), so a conflict with one is impossible."""
-        log, previous = self._state.log, message.previous_index
+        log = self._state.log
+        previous = message.previous_index
         if previous > log.commit:
             return None
         if self._conflicts(previous, message.previous_term):
@@ -122,10 +126,12 @@ class MessageCheck:
         return self._from_leader(message)
 
     def _snapshot_chunk(self, message: SnapshotChunk) -> str | None:
-        meta, end = message.meta, message.offset + len(message.data)
+        meta = message.meta
+        end = message.offset + len(message.data)
         if meta.index < 1 or not 0 < meta.term <= message.term or message.offset < 0:
             return MALFORMED
-        if end > meta.size or (end == message.offset and end < meta.size):
+        is_empty_before_end = end == message.offset and end < meta.size
+        if end > meta.size or is_empty_before_end:
             return MALFORMED
         return self._from_leader(message)
 

@@ -1,4 +1,9 @@
-"""Collects the effects of a step, and holds back messages until the disk has what they promise."""
+"""Collects the effects of a step, and holds back messages until the disk has what they promise.
+
+A *promise* is a message that others rely on, such as a vote or an acknowledgement of entries. It
+may be sent only when the record with that vote or those entries is durable. Otherwise this member
+could crash, forget what it has said, and contradict itself.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +30,7 @@ class Outbox:
     """The effects of the current step. `used` is True if there are any."""
 
     used: bool = False
-    _rare: bool = False  # there are other effects than messages and replies
+    _has_rare_effects: bool = False  # True if there are effects besides messages and replies.
     _messages: list[Message] = field(default_factory=list)
     # This step's messages that wait for the disk.
     promises: list[Message] = field(default_factory=list)
@@ -59,29 +64,30 @@ class Outbox:
 
     def send_chunk(self, chunk: ChunkToSend) -> None:
         """Have the shell send a chunk of a snapshot."""
-        self.used = self._rare = True
+        self.used = self._has_rare_effects = True
         self._chunks.append(chunk)
 
     def store_chunk(self, chunk: ChunkToStore) -> None:
         """Have the shell store a chunk of a snapshot."""
-        self.used = self._rare = True
+        self.used = self._has_rare_effects = True
         self._to_store = chunk
 
     def restore(self, meta: SnapshotMeta) -> None:
         """Have the shell restore the state machine from a snapshot."""
-        self.used = self._rare = True
+        self.used = self._has_rare_effects = True
         self._restore = meta
 
     def reject(self, message: Message, reason: str) -> None:
         """Report a message that no correct member would have sent."""
-        self.used = self._rare = True
+        self.used = self._has_rare_effects = True
         self._rejected.append(RejectedMessage(message, reason))
 
     def release(self, stored: int) -> None:
         """Send the messages that waited for the records up to number `stored`."""
         while self._held and self._held[0][0] <= stored:
             self.used = True
-            self._messages.append(self._held.popleft()[1])
+            _, message = self._held.popleft()
+            self._messages.append(message)
 
     def forget(self) -> None:
         """Drop the held messages: their term is over."""
@@ -120,7 +126,7 @@ class Outbox:
             replies = tuple(self._replies)
             self._replies.clear()
         self.used = False
-        if not self._rare:
+        if not self._has_rare_effects:
             return Effects(
                 record, messages, (), committed, replies, None, None, leadership, configuration
             )
@@ -139,5 +145,5 @@ class Outbox:
         self._chunks.clear()
         self._rejected.clear()
         self._to_store = self._restore = None
-        self._rare = False
+        self._has_rare_effects = False
         return effects

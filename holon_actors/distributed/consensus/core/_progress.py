@@ -1,12 +1,13 @@
 """A leader's view of one other member: how far its log matches, and how entries are sent to it.
 
 A member may be removed, and return under the same name with an empty log, all in one term. Late
-acknowledgements of its first life must not count in its second. They cannot reach `proof_index`,
-the entry that removed the member, and later the entry that added it again. Until that entry is
-acknowledged, `match` is only assumed: a rejection takes it back, and no heartbeat refers to it.
+acknowledgements from this earlier *life* must not count for the new member. They cannot reach
+`proof_index`, which is first the entry that removed the member, and later the entry that added it
+again. Until that entry is acknowledged, `match` is only assumed: a rejection resets it, and no
+heartbeat refers to it.
 
-Invariants: match < next; the indexes in flight rise; a snapshot is being sent only in SNAPSHOT, and
-offset <= offered.
+Invariants: match < next; the indexes in flight rise; a snapshot is being sent only in the state
+SNAPSHOT, and offset <= offered.
 """
 
 from __future__ import annotations
@@ -47,13 +48,15 @@ class Progress:
     state: Sending = PROBE
     paused: bool = False  # a probe has no reply yet
     probed_at: int = -1  # the tick of the last probe that a heartbeat reply has caused
-    active: bool = True  # it has replied since the last check of the quorum
-    round: int = 0  # the last heartbeat round that it has replied to
-    known_commit: int = 0  # the highest commit index sent to it
+    active: bool = True  # the member has replied since the last check of the quorum
+    round: int = 0  # the last heartbeat round that the member has replied to
+    known_commit: int = 0  # the highest commit index sent to the member
     inflight_bytes: int = 0
     # The last index and the bytes of each request.
     _inflight: deque[tuple[int, int]] = field(default_factory=deque)
-    window: int = _WINDOW_MAX  # the most requests in flight: 1 after a rejection, then more
+    # The most requests in flight. It drops to 1 after a rejection, and doubles with each new
+    # acknowledgement.
+    window: int = _WINDOW_MAX
     meta: SnapshotMeta | None = None  # the snapshot that is being sent
     offset: int = 0  # the member has the snapshot up to this byte
     offered: int = 0  # the snapshot was sent up to this byte
@@ -114,7 +117,8 @@ class Progress:
         self.offered += size
         self.chunk_sent_at = tick
         if not self.timed_end:
-            self.timed_end, self.timed_at = self.offered, tick
+            self.timed_end = self.offered
+            self.timed_at = tick
 
     def adapt_chunk_bytes(self, tick: int, timeout: int, chunk_bytes_max: int) -> None:
         """Adapt the size of chunks to the time until a reply: double it after at most one tick,
@@ -122,10 +126,11 @@ class Progress:
         """
         if not 0 < self.timed_end <= self.offset:
             return
-        took, self.timed_end = tick - self.timed_at, 0
-        if took > timeout:
+        reply_ticks = tick - self.timed_at
+        self.timed_end = 0
+        if reply_ticks > timeout:
             self.shrink_chunks()
-        elif took <= 1:
+        elif reply_ticks <= 1:
             self.chunk_bytes = min(2 * self.chunk_bytes, chunk_bytes_max)
 
     def count_idle_reply(self, last_index: int) -> None:
@@ -164,7 +169,8 @@ class Progress:
         Replies come in any order and more than once, so `match` only grows.
         """
         while self._inflight and self._inflight[0][0] <= index:
-            self.inflight_bytes -= self._inflight.popleft()[1]
+            _, size = self._inflight.popleft()
+            self.inflight_bytes -= size
         if index <= self.match:
             return False
         self.match = index
@@ -182,7 +188,7 @@ class Progress:
         if index <= self.match:
             if self.match >= self.proof_index or self.state is SNAPSHOT:
                 return False
-            self.match = 0  # it was acknowledged in an earlier life of the member
+            self.match = 0  # The acknowledgement came from an earlier member of this name.
             self.become_probe()
         elif self.state is REPLICATE:
             # On a link that reorders messages, most requests of a full window are rejected. If each

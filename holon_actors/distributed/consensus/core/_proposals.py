@@ -44,7 +44,7 @@ class Proposals:
         state = self._state
         if state.leader_state is not None:
             placed, rejected = self._place(state.leader_state, event.proposals)
-            state.outbox.reply_all([Placed(*each) for each in placed])
+            state.outbox.reply_all([Placed(*placement) for placement in placed])
         elif state.leader is not None:
             rejected = self._forward(state.leader, event.proposals)
         else:
@@ -56,11 +56,12 @@ class Proposals:
 
     def on_request(self, message: ProposalRequest) -> None:
         """Take proposals that a follower has forwarded."""
-        state, leader_state = self._state, self._state.leader_state
+        state = self._state
+        leader_state = state.leader_state
         if leader_state is None or message.term < state.term:
             self._reject_all(message, NOT_LEADER)
         elif not self._is_new(leader_state, message):
-            pass
+            pass  # The first copy of the message has been answered.
         elif message.sender not in leader_state.progress:
             self._reject_all(message, NOT_A_MEMBER)
         else:
@@ -71,7 +72,8 @@ class Proposals:
 
     def on_reply(self, message: ProposalReply) -> None:
         """Take the leader's reply to forwarded proposals, even if the leader has changed since."""
-        outbox, forwarded = self._state.outbox, self._state.forwarded
+        outbox = self._state.outbox
+        forwarded = self._state.forwarded
         for request, index, term in message.placed:
             if forwarded.end_proposal(request):
                 outbox.reply(Placed(request, index, term))
@@ -88,14 +90,15 @@ class Proposals:
         """Append proposals. Returns the appended ones as (request, index, term), and the rejected
         ones with the reason.
         """
-        first, term = self._state.log.last_index + 1, self._state.term
-        taken, rejected = self._sort_out(leader_state, proposals)
-        if taken:
-            self._replication.append(leader_state, _COMMAND, [data for _, data in taken])
-        placed = tuple([(taken[i][0], first + i, term) for i in range(len(taken))])
-        return placed, rejected
+        first = self._state.log.last_index + 1
+        term = self._state.term
+        accepted, rejected = self._admit(leader_state, proposals)
+        if accepted:
+            self._replication.append(leader_state, _COMMAND, [data for _, data in accepted])
+        placed = [(request, index, term) for index, (request, _) in enumerate(accepted, first)]
+        return tuple(placed), rejected
 
-    def _sort_out(
+    def _admit(
         self, leader_state: LeaderState, proposals: tuple[tuple[int, bytes], ...]
     ) -> tuple[Sequence[tuple[int, bytes]], list[tuple[int, str]]]:
         """Return the accepted proposals, most often all, and the rejected ones with the reason."""
@@ -103,16 +106,16 @@ class Proposals:
         if self._all_within_limits(leader_state, sizes):
             leader_state.uncommitted_bytes += sum(sizes)
             return proposals, []
-        taken: list[tuple[int, bytes]] = []
+        accepted: list[tuple[int, bytes]] = []
         rejected: list[tuple[int, str]] = []
         for request, data in proposals:
             reason = self._rejection(leader_state, len(data))
             if reason is None:
                 leader_state.uncommitted_bytes += len(data)
-                taken.append((request, data))
+                accepted.append((request, data))
             else:
                 rejected.append((request, reason))
-        return taken, rejected
+        return accepted, rejected
 
     def _all_within_limits(self, leader_state: LeaderState, sizes: list[int]) -> bool:
         settings = self._state.settings
@@ -128,20 +131,21 @@ class Proposals:
             return TOO_LARGE
         if leader_state.transfer is not None:
             return TRANSFERRING
-        waiting = leader_state.uncommitted_bytes
-        if waiting and waiting + size > settings.uncommitted_bytes_max:
+        uncommitted_bytes = leader_state.uncommitted_bytes
+        if uncommitted_bytes and uncommitted_bytes + size > settings.uncommitted_bytes_max:
             return BUSY
         return None
 
     def _is_new(self, leader_state: LeaderState, message: ProposalRequest) -> bool:
         if not message.proposals:
             return False
-        key = (message.sender, message.proposals[0][0])
-        if key in leader_state.seen:
+        first_request, _ = message.proposals[0]
+        key = (message.sender, first_request)
+        if key in leader_state.recent_forwards:
             return False
-        leader_state.seen[key] = None
-        if len(leader_state.seen) > _SEEN_MAX:
-            del leader_state.seen[next(iter(leader_state.seen))]
+        leader_state.recent_forwards[key] = None
+        if len(leader_state.recent_forwards) > _SEEN_MAX:
+            del leader_state.recent_forwards[next(iter(leader_state.recent_forwards))]
         return True
 
     def _reject_all(self, message: ProposalRequest, reason: str) -> None:
@@ -156,7 +160,7 @@ class Proposals:
     ) -> list[tuple[int, str]]:
         """Forward proposals to the leader. Returns the rejected ones with the reason."""
         state = self._state
-        taken: list[tuple[int, bytes]] = []
+        accepted: list[tuple[int, bytes]] = []
         rejected: list[tuple[int, str]] = []
         for request, data in proposals:
             reason = self._forward_rejection(len(data))
@@ -164,15 +168,16 @@ class Proposals:
                 rejected.append((request, reason))
                 continue
             state.forwarded.add_proposal(request, len(data), state.ticks)
-            taken.append((request, data))
-        if taken:
-            state.outbox.send(ProposalRequest(state.node, leader, state.term, tuple(taken)))
+            accepted.append((request, data))
+        if accepted:
+            state.outbox.send(ProposalRequest(state.node, leader, state.term, tuple(accepted)))
         return rejected
 
     def _forward_rejection(self, size: int) -> str | None:
-        settings, waiting = self._state.settings, self._state.forwarded.size
+        settings = self._state.settings
+        forwarded_bytes = self._state.forwarded.size
         if size > settings.proposal_bytes_max:
             return TOO_LARGE
-        if waiting and waiting + size > settings.uncommitted_bytes_max:
+        if forwarded_bytes and forwarded_bytes + size > settings.uncommitted_bytes_max:
             return BUSY
         return None

@@ -83,9 +83,16 @@ class ReadIndexes:
             state.outbox.reply(ReadAt(message.request, message.index))
 
     def _add(self, leader_state: LeaderState, read: PendingRead, lease: bool) -> None:
-        if self.is_ready(leader_state) and (
-            self._is_alone() or (lease and self._holds_lease(leader_state))
-        ):
+        """Reply to a read at once if the leadership needs no confirmation, or else queue the
+        read.
+        """
+        if not self.is_ready(leader_state):
+            is_confirmed = False
+        elif self._is_alone():
+            is_confirmed = True
+        else:
+            is_confirmed = lease and self._holds_lease(leader_state)
+        if is_confirmed:
             self._reply(read, self._state.log.commit)
         elif leader_state.reads >= self._state.settings.reads_max:
             self._reject(read, BUSY)
@@ -112,7 +119,8 @@ class ReadIndexes:
             and not leader_state.rounds[-1].reads
             and not state.settings.lease_reads
         ):
-            leader_state.rounds.pop()  # it has no reads; this bounds the number of rounds
+            # No read waits for that round. Dropping it bounds the number of rounds.
+            leader_state.rounds.pop()
         leader_state.rounds.append(Round(leader_state.round, state.ticks, state.log.commit, reads))
         for name, progress in leader_state.progress.items():
             self._replication.heartbeat(name, progress, leader_state.round)
@@ -125,7 +133,8 @@ class ReadIndexes:
         """
         if not self.is_ready(leader_state):
             return []
-        reads, leader_state.waiting = leader_state.waiting, []
+        reads = leader_state.waiting
+        leader_state.waiting = []
         return reads
 
     def on_commit(self, leader_state: LeaderState) -> None:
@@ -136,11 +145,11 @@ class ReadIndexes:
         """Reply to the reads of all rounds that have replies from a quorum."""
         leader_state.confirmed = self._confirmed(leader_state)
         while leader_state.rounds and leader_state.rounds[0].number <= leader_state.confirmed:
-            done = leader_state.rounds.popleft()
-            leader_state.lease_from = done.tick
-            leader_state.reads -= len(done.reads)
-            for read in done.reads:
-                self._reply(read, done.index)
+            round_ = leader_state.rounds.popleft()
+            leader_state.lease_from = round_.tick
+            leader_state.reads -= len(round_.reads)
+            for read in round_.reads:
+                self._reply(read, round_.index)
         self._start_waiting(leader_state)
 
     def _confirmed(self, leader_state: LeaderState) -> int:
@@ -165,8 +174,8 @@ class ReadIndexes:
             return False
         if leader_state.lease_void or leader_state.transfer is not None:
             return False
-        passed = self._state.ticks - leader_state.lease_from + 1
-        return passed < (settings.election_ticks - 2) * (1 - settings.lease_drift)
+        ticks_passed = self._state.ticks - leader_state.lease_from + 1
+        return ticks_passed < (settings.election_ticks - 2) * (1 - settings.lease_drift)
 
     # --- replying ---
 

@@ -1,8 +1,9 @@
-"""A leader's replication of its log: sending entries, counting replies, committing.
+"""Replicates the log: `Replication` is the leader's side, and `Follower` that of the others.
 
-Entries are sent without waiting for replies, up to the limits in the settings, and before they are
-durable at the leader, which counts itself only once they are (thesis 10.2.1). Only an entry of the
-leader's own term is committed by counting; earlier entries are committed with it (paper 5.4.2).
+The leader sends entries without waiting for replies, up to the limits in the settings. It even
+sends them before they are durable on its own disk, but counts itself only once they are (thesis
+10.2.1). Only an entry of the leader's own term is committed by counting; earlier entries are
+committed with it (paper 5.4.2).
 """
 
 from __future__ import annotations
@@ -38,7 +39,8 @@ class Follower:
         """Append entries from the leader of this term. A request without entries only checks
         whether the logs match.
         """
-        state, log = self._state, self._state.log
+        state = self._state
+        log = state.log
         state.follow_leader(message.sender)
         if message.commit > state.group_commit:
             state.group_commit = message.commit
@@ -54,7 +56,7 @@ class Follower:
         else:
             self._reject(message)
             return
-        # Only up to the last entry known to match: later ones may be from another leader.
+        # Commit only up to the last entry known to match. Later ones may be from another leader.
         log.commit_to(min(message.commit, end))
         state.outbox.promise(AppendReply(state.node, message.sender, state.term, end))
 
@@ -63,7 +65,8 @@ class Follower:
         removed only on a conflict: the request may be an old one, and later entries may have been
         acknowledged since.
         """
-        log, entries = self._state.log, message.entries[skipped:]
+        log = self._state.log
+        entries = message.entries[skipped:]
         if not entries:
             return
         first = log.conflict(entries)
@@ -76,7 +79,8 @@ class Follower:
         self._state.journal.truncated(index)
 
     def _reject(self, message: AppendRequest) -> None:
-        state, log = self._state, self._state.log
+        state = self._state
+        log = state.log
         hint = log.last_not_above(message.previous_index, message.previous_term)
         state.outbox.send(
             AppendReply(
@@ -126,12 +130,13 @@ class Replication:
         self.reconfigure(leader_state)
         self.append(leader_state, EntryKind.NOOP, (data,))
 
-    def append(self, leader_state: LeaderState, kind: EntryKind, items: Sequence[bytes]) -> None:
+    def append(self, leader_state: LeaderState, kind: EntryKind, datas: Sequence[bytes]) -> None:
         """Append entries with this data to the leader's log and send them."""
-        log, term = self._state.log, self._state.term
+        log = self._state.log
+        term = self._state.term
         first = log.last_index + 1
         configuration = log.configuration
-        log.append([Entry(index, term, kind, data) for index, data in enumerate(items, first)])
+        log.append([Entry(index, term, kind, data) for index, data in enumerate(datas, first)])
         if log.configuration is not configuration:
             self.reconfigure(leader_state)
         for name, progress in leader_state.progress.items():
@@ -142,7 +147,8 @@ class Replication:
         they have learned of the removal, as they would otherwise go on asking for votes.
         """
         state = self._state
-        members, index = state.log.configuration.members, state.log.configuration_index
+        members = state.log.configuration.members
+        index = state.log.configuration_index
         for name, progress in leader_state.progress.items():
             if name not in members and name not in leader_state.departing:
                 progress.proof_index = index
@@ -151,7 +157,8 @@ class Replication:
                 )
         for name in members:
             came_back = leader_state.departing.pop(name, None) is not None
-            if name != state.node and (came_back or name not in leader_state.progress):
+            is_new = came_back or name not in leader_state.progress
+            if is_new and name != state.node:
                 leader_state.progress[name] = self._progress(leader_state)
 
     def dismiss(self, leader_state: LeaderState) -> None:
@@ -159,8 +166,8 @@ class Replication:
         for name, departing in list(leader_state.departing.items()):
             progress = leader_state.progress[name]
             # A commit index that was sent before the member had the entry may be lost.
-            known = min(progress.match, progress.known_commit) >= departing.index
-            if known or self._state.ticks >= departing.ends_at:
+            knows_of_removal = min(progress.match, progress.known_commit) >= departing.index
+            if knows_of_removal or self._state.ticks >= departing.ends_at:
                 del leader_state.departing[name], leader_state.progress[name]
 
     def _progress(self, leader_state: LeaderState) -> Progress:
@@ -169,10 +176,9 @@ class Replication:
         """
         log = self._state.log
         added_at = log.configuration_index
-        return Progress(
-            max(leader_state.first_index, log.compacted_index + 1),
-            added_at if added_at >= leader_state.first_index else 0,
-        )
+        next_index = max(leader_state.first_index, log.compacted_index + 1)
+        proof_index = added_at if added_at >= leader_state.first_index else 0
+        return Progress(next_index, proof_index)
 
     # --- sending ---
 
@@ -180,7 +186,8 @@ class Replication:
         """Send the next entries, as far as the limits allow. With `probe`, send at least an empty
         append request.
         """
-        log, settings = self._state.log, self._state.settings
+        log = self._state.log
+        settings = self._state.settings
         if progress.state is SNAPSHOT:
             return
         if progress.next <= log.compacted_index:
@@ -207,14 +214,16 @@ class Replication:
             progress.paused = True
 
     def _send_entries(self, name: str, progress: Progress) -> None:
-        log, settings = self._state.log, self._state.settings
+        log = self._state.log
+        settings = self._state.settings
         first = progress.next
         last, size = log.fit(first, settings.append_entries_max, settings.append_bytes_max)
         self._send_request(name, progress, log.between(first, last))
         progress.sent(last, size)
 
     def _send_request(self, name: str, progress: Progress, entries: tuple[Entry, ...]) -> None:
-        state, log = self._state, self._state.log
+        state = self._state
+        log = state.log
         previous = progress.next - 1
         progress.sent_commit(min(log.commit, previous + len(entries)))
         state.outbox.send(
@@ -259,10 +268,10 @@ class Replication:
             self.send(message.sender, progress)
 
     def _on_match(self, leader_state: LeaderState, progress: Progress, index: int) -> None:
-        news = progress.acknowledge(index)
+        has_advanced = progress.acknowledge(index)
         if self._may_replicate(progress, index):
             progress.become_replicate()
-        if news and index > self._state.log.commit:
+        if has_advanced and index > self._state.log.commit:
             self.advance(leader_state)
 
     def _may_replicate(self, progress: Progress, index: int) -> bool:
@@ -306,7 +315,8 @@ class Replication:
         active members still need are kept for a few snapshots longer. Otherwise a busy group could
         send a member one snapshot after the other, each outdated on arrival.
         """
-        log, settings = self._state.log, self._state.settings
+        log = self._state.log
+        settings = self._state.settings
         least = log.count_back(index, settings.trailing_entries, settings.trailing_bytes_max)
         if self._state.leader_state is None or not log.earlier:
             return least
@@ -316,14 +326,15 @@ class Replication:
         """Return the index up to which all active members have the entries, or are getting a
         snapshot.
         """
-        return min(
-            (
-                progress.match if progress.meta is None else progress.meta.index
-                for progress in leader_state.progress.values()
-                if progress.active
-            ),
-            default=self._state.log.last_index,
-        )
+        indexes = []
+        for progress in leader_state.progress.values():
+            if not progress.active:
+                continue
+            if progress.meta is None:
+                indexes.append(progress.match)
+            else:
+                indexes.append(progress.meta.index)
+        return min(indexes, default=self._state.log.last_index)
 
     # --- committing ---
 
@@ -349,9 +360,12 @@ class Replication:
         return index > log.commit and log.term_at(index) == self._state.term
 
     def _settle(self, leader_state: LeaderState, before: int) -> None:
+        """Subtract the commands that were committed after the index `before` from
+        `uncommitted_bytes`.
+        """
         if leader_state.uncommitted_bytes:
             log = self._state.log
-            done = log.between(max(before + 1, leader_state.first_index), log.commit)
+            committed = log.between(max(before + 1, leader_state.first_index), log.commit)
             leader_state.uncommitted_bytes -= sum(
-                len(entry.data) for entry in done if entry.kind == _COMMAND
+                len(entry.data) for entry in committed if entry.kind == _COMMAND
             )

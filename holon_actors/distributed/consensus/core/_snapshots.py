@@ -36,17 +36,6 @@ from holon_actors.distributed.consensus.core.inputs import (
 )
 from holon_actors.distributed.consensus.core.messages import SnapshotChunk, SnapshotReply
 
-# Receives a snapshot in chunks. Only the next expected chunk is stored. To any other chunk the
-# follower replies with its position:
-#
-# - a chunk that is stored or being stored: the offset up to which the snapshot is stored. The reply
-#   also shows the leader that a slow write is still in progress;
-# - a chunk beyond the expected one: the expected offset and `gap=True`, and the leader sends again
-#   from there.
-#
-# If the log already has the snapshot's last entry, the snapshot only shows that the entries up to
-# there are committed, and later entries stay (paper, section 7).
-
 
 @dataclass(slots=True)
 class _Receiving:
@@ -57,11 +46,21 @@ class _Receiving:
     sender: str
     offset: int = 0  # all bytes before this one are stored
     taken: int = 0  # all bytes before this one are stored or being stored
-    whole: bool = False  # the last chunk is stored or being stored
+    has_last_chunk: bool = False  # the last chunk is stored or being stored
 
 
 class SnapshotReceiver:
-    """Puts the chunks of a snapshot together."""
+    """Receives a snapshot in chunks. Only the next expected chunk is stored. To any other chunk the
+    follower replies with its position:
+
+    - a chunk that is stored or being stored: the offset up to which the snapshot is stored. The
+      reply also shows the leader that a slow write is still in progress;
+    - a chunk beyond the expected one: the expected offset and `gap=True`, and the leader sends
+      again from there.
+
+    If the log already has the snapshot's last entry, the snapshot only shows that the entries up to
+    there are committed, and later entries stay (paper, section 7).
+    """
 
     __slots__ = ("_receiving", "_state")
 
@@ -78,7 +77,7 @@ class SnapshotReceiver:
         receiving = self._receive(message)
         if receiving is None:
             return
-        if receiving.whole or message.offset < receiving.taken:
+        if receiving.has_last_chunk or message.offset < receiving.taken:
             self._reply(receiving.meta, receiving.sender, receiving.offset)
         elif message.offset > receiving.taken:
             self._reply(receiving.meta, receiving.sender, receiving.taken, gap=True)
@@ -87,10 +86,13 @@ class SnapshotReceiver:
 
     def _store(self, receiving: _Receiving, message: SnapshotChunk) -> None:
         receiving.taken += len(message.data)
-        receiving.whole = receiving.taken == receiving.meta.size
+        receiving.has_last_chunk = receiving.taken == receiving.meta.size
         self._state.outbox.store_chunk(ChunkToStore(message.meta, message.offset, message.data))
 
     def _is_known(self, meta: SnapshotMeta) -> bool:
+        """Return True if the log has all that the snapshot covers. Those entries then become
+        committed.
+        """
         log = self._state.log
         if log.matches(meta.index, meta.term):
             log.commit_to(meta.index)
@@ -104,7 +106,8 @@ class SnapshotReceiver:
                 return None
             receiving = _Receiving(message.meta, message.term, message.sender)
             self._receiving = receiving
-        receiving.term, receiving.sender = message.term, message.sender
+        receiving.term = message.term
+        receiving.sender = message.sender
         return receiving
 
     def _is_older(self, message: SnapshotChunk, receiving: _Receiving) -> bool:
@@ -177,7 +180,8 @@ class SnapshotSender:
         """Send the snapshot again from the last confirmed offset if chunks must be lost: the member
         is alive, and no chunk was sent for an election timeout.
         """
-        ticks, timeout = self._state.ticks, self._state.settings.election_ticks
+        ticks = self._state.ticks
+        timeout = self._state.settings.election_ticks
         if ticks - progress.chunk_sent_at < timeout:
             return
         given_up = ticks - progress.snapshot_reply_at >= 2 * timeout
@@ -210,23 +214,24 @@ class SnapshotSender:
 
     def _on_offset(self, progress: Progress, message: SnapshotReply) -> None:
         settings = self._state.settings
-        news = progress.acknowledge_snapshot(message.offset)
+        has_advanced = progress.acknowledge_snapshot(message.offset)
         progress.adapt_chunk_bytes(
             self._state.ticks, settings.election_ticks // 4, settings.chunk_bytes
         )
-        if message.gap and (progress.pipelining or message.offset < progress.offset):
-            # Only for the first of the chunks behind the gap: the next chunk is sent alone.
+        # Each chunk behind a gap reports it, but only the first report rewinds: it ends pipelining.
+        is_first_report = progress.pipelining or message.offset < progress.offset
+        if message.gap and is_first_report:
             progress.rewind_snapshot(message.offset)
             self._send_chunk(message.sender, progress)
-        elif news:
-            self._fill(message.sender, progress)
+        elif has_advanced:
+            self._fill_window(message.sender, progress)
 
-    def _fill(self, name: str, progress: Progress) -> None:
+    def _fill_window(self, name: str, progress: Progress) -> None:
         """Send as many chunks as may be in flight."""
         meta = progress.meta
         assert meta is not None
-        most = self._chunks_max(progress)
-        end = min(meta.size, progress.offset + most * self._chunk_bytes(progress))
+        chunks_max = self._chunks_max(progress)
+        end = min(meta.size, progress.offset + chunks_max * self._chunk_bytes(progress))
         while progress.offered < end:
             self._send_chunk(name, progress)
 
@@ -242,7 +247,8 @@ class SnapshotSender:
         return min(1 + progress.idle_replies, settings.chunks_inflight_max)
 
     def _send_chunk(self, name: str, progress: Progress) -> None:
-        state, meta = self._state, progress.meta
+        state = self._state
+        meta = progress.meta
         assert meta is not None
         offset = progress.offered
         size = min(self._chunk_bytes(progress), meta.size - offset)

@@ -6,17 +6,14 @@ for one term. `leader_state` is None unless the member is the leader.
 
 from __future__ import annotations
 
-from collections import deque
+from itertools import chain
 
+from holon_actors.distributed.consensus.core._forwarded import Forwarded
+from holon_actors.distributed.consensus.core._journal import RecordBuilder
 from holon_actors.distributed.consensus.core._leader_state import LeadershipTransfer, LeaderState
 from holon_actors.distributed.consensus.core._log import Log
 from holon_actors.distributed.consensus.core._outbox import Outbox
-from holon_actors.distributed.consensus.core.effects import (
-    Record,
-    Recovered,
-    RequestDone,
-    RequestRejected,
-)
+from holon_actors.distributed.consensus.core.effects import Recovered, RequestDone, RequestRejected
 from holon_actors.distributed.consensus.core.messages import ReadReply
 from holon_actors.distributed.consensus.core.reasons import LOST_LEADERSHIP, NOT_HANDED_OVER
 from holon_actors.distributed.consensus.core.roles import (
@@ -29,179 +26,6 @@ from holon_actors.distributed.consensus.core.roles import (
 )
 from holon_actors.distributed.consensus.core.settings import CoreSettings
 from holon_actors.util.random_source import RandomSource
-
-# Turns changes of a member's state into records, and tracks which records are durable.
-#
-# Records are numbered and become durable in order. A truncation also lowers the index up to which
-# earlier records make the log durable, as the entries after that index are replaced.
-#
-# Invariant: durable <= written.
-
-
-class RecordBuilder:
-    """Builds records from changes and tracks them.
-
-    Entries up to `written` are in records, entries up to `durable` are on the disk. `changed` is
-    True if there is more to record than new entries; code that changes the term or the vote sets
-    it.
-    """
-
-    __slots__ = (
-        "_compacted",
-        "_pending",
-        "_reset",
-        "_truncate_from",
-        "changed",
-        "durable",
-        "number",
-        "stored",
-        "waited",
-        "written",
-    )
-
-    def __init__(self, last_index: int) -> None:
-        self.number = 0  # the last record's
-        self.stored = 0  # the number of the last durable record
-        self.waited = 0  # ticks in which records waited for the disk and none became durable
-        self.written = last_index
-        self.durable = last_index
-        self.changed = False
-        self._truncate_from: int | None = None
-        self._reset = False
-        self._compacted = False
-        # For each record that is not durable: its number, and the log's durable index after it.
-        self._pending: deque[tuple[int, int]] = deque()
-
-    def truncated(self, index: int) -> None:
-        """Note that the log has lost its entries from `index` on."""
-        if index <= self.written:
-            self.changed = True
-            self._truncate_from = index
-            self.written = index - 1
-            self._cap(index - 1)
-
-    def reset(self, index: int) -> None:
-        """Note that the log restarts after a snapshot at `index`."""
-        self.changed = self._reset = True
-        self.written = index
-        self._cap(index)
-
-    def compacted(self) -> None:
-        """Note that the first entries of the log are no longer needed."""
-        self.changed = self._compacted = True
-
-    def cut(self, term: int, vote: str | None, log: Log) -> Record | None:
-        """Return a record of the changes since the last record, or None without changes."""
-        if not self.changed and self.written == log.last_index:
-            return None
-        entries = log.between(self.written + 1, log.last_index)
-        self.number += 1
-        taken = self._reset or self._compacted
-        record = Record(
-            self.number,
-            term,
-            vote,
-            log.commit,
-            entries,
-            self._truncate_from,
-            log.snapshot if taken else None,
-            log.compacted_index if taken else 0,
-            log.compacted_term if taken else 0,
-            self._reset,
-        )
-        self.written = log.last_index
-        self._pending.append((self.number, self.written))
-        self._truncate_from, self._reset = None, False
-        self.changed = self._compacted = False
-        return record
-
-    def on_stored(self, number: int) -> None:
-        """Note that the records up to `number` are durable."""
-        assert number <= self.number, f"stored {number} of {self.number} records"
-        while self._pending and self._pending[0][0] <= number:
-            self.durable = self._pending.popleft()[1]
-        if number > self.stored:
-            self.stored = number
-            self.waited = 0
-
-    def count_tick(self) -> None:
-        """Count a tick if records wait for the disk."""
-        if self.stored != self.number:
-            self.waited += 1
-
-    def _cap(self, last: int) -> None:
-        self.durable = min(self.durable, last)
-        self._pending = deque((number, min(end, last)) for number, end in self._pending)
-
-
-class Forwarded:
-    """Forwarded requests in order, each with the tick of forwarding.
-
-    Invariants: `size` is the sum of the proposals' bytes, `count` the number of proposals and
-    reads.
-    """
-
-    __slots__ = ("_proposals", "_reads", "count", "size")
-
-    def __init__(self) -> None:
-        self._proposals: dict[int, tuple[int, int]] = {}  # request: tick, bytes
-        self._reads: dict[int, int] = {}  # request: tick
-        self.size = 0
-        self.count = 0
-
-    @property
-    def reads(self) -> int:
-        """The number of reads without a reply."""
-        return len(self._reads)
-
-    def add_proposal(self, request: int, size: int, tick: int) -> None:
-        """Note that a proposal was forwarded."""
-        self._proposals[request] = (tick, size)
-        self.size += size
-        self.count += 1
-
-    def add_read(self, request: int, tick: int) -> None:
-        """Note that a read was forwarded."""
-        self._reads[request] = tick
-        self.count += 1
-
-    def end_proposal(self, request: int) -> bool:
-        """Remove a proposal after a reply. Returns False if no such proposal was pending."""
-        found = self._proposals.pop(request, None)
-        if found is None:
-            return False
-        self.size -= found[1]
-        self.count -= 1
-        return True
-
-    def end_read(self, request: int) -> bool:
-        """Remove a read after a reply. Returns False if no such read was pending."""
-        if self._reads.pop(request, None) is None:
-            return False
-        self.count -= 1
-        return True
-
-    def expire(self, before: int, outbox: Outbox) -> None:
-        """Reject requests forwarded before the tick `before`, as the replies must be lost."""
-        for request in [r for r, (tick, _) in self._proposals.items() if tick < before]:
-            self._lose_proposal(request, outbox)
-        for request in [r for r, tick in self._reads.items() if tick < before]:
-            self._lose_read(request, outbox)
-
-    def lose(self, outbox: Outbox) -> None:
-        """Reject all requests, as the leader has changed or is not known any more."""
-        for request in list(self._proposals):
-            self._lose_proposal(request, outbox)
-        for request in list(self._reads):
-            self._lose_read(request, outbox)
-
-    def _lose_proposal(self, request: int, outbox: Outbox) -> None:
-        self.end_proposal(request)
-        outbox.reply(RequestRejected(request, LOST_LEADERSHIP, unknown=True))
-
-    def _lose_read(self, request: int, outbox: Outbox) -> None:
-        self.end_read(request)
-        outbox.reply(RequestRejected(request, LOST_LEADERSHIP))
 
 
 class CoreState:
@@ -254,8 +78,10 @@ class CoreState:
         self.transfer: LeadershipTransfer | None = None
         self.leadership_changed = False  # role, term or leader has changed since the last report
         self.group_commit = 0  # the highest commit index that a leader has sent
-        self.ticks = 0  # since the start
-        self.leader_heard_at = 0  # tick; at the start, assume that a leader was just heard
+        self.ticks = 0  # the ticks since the start
+        # The tick of the leader's last message. A member that starts assumes that one has just
+        # come.
+        self.leader_heard_at = 0
         self.elapsed = 0  # ticks since the leader's last message, or the last quorum check
         self.restart_timer()
 
@@ -265,10 +91,12 @@ class CoreState:
         configuration is committed. In the second case, perhaps no other member can commit the
         configuration (thesis 4.2.2).
         """
-        return self._could_lead and (
-            self.log.configuration.votes(self.node)
-            or any(each.votes(self.node) for each in self.log.possible_configurations())
-        )
+        if not self._could_lead:
+            return False
+        if self.log.configuration.votes(self.node):
+            return True
+        possible = self.log.possible_configurations()
+        return any(configuration.votes(self.node) for configuration in possible)
 
     @property
     def _could_lead(self) -> bool:
@@ -276,8 +104,8 @@ class CoreState:
         records wait for an election timeout: as a leader, this member could serve no request.
 
         False also while the log is known to lack committed entries. A member that was removed and
-        added again with an empty log reads of its first life there: perhaps that it is the only
-        voter, and could elect itself.
+        added again with an empty log replays old configurations. One of them may list it as the
+        only voter, and it could then elect itself.
         """
         log = self.log
         return (
@@ -357,7 +185,8 @@ class CoreState:
 
     def _start_term(self, term: int) -> None:
         assert term > self.term
-        self.term, self.vote = term, None
+        self.term = term
+        self.vote = None
         self.journal.changed = self.leadership_changed = True
         self.outbox.forget()
         self._follow(None)
@@ -383,10 +212,8 @@ class CoreState:
 
     def _end_leadership(self, leader_state: LeaderState) -> None:
         self.leader_state = None
-        reads = [
-            read for round_ in leader_state.rounds for read in round_.reads
-        ] + leader_state.waiting
-        for read in reads:
+        reads_in_rounds = chain.from_iterable(round_.reads for round_ in leader_state.rounds)
+        for read in (*reads_in_rounds, *leader_state.waiting):
             self._lose_read(read.request, read.origin)
         if leader_state.change is not None:
             self.outbox.reply(

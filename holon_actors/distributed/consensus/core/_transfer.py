@@ -32,7 +32,8 @@ class Transfers:
 
     def on_transfer(self, event: Transfer) -> None:
         """Start a transfer, or reject it."""
-        state, leader_state = self._state, self._state.leader_state
+        state = self._state
+        leader_state = state.leader_state
         if leader_state is None:
             reason = NO_LEADER if state.leader is None else NOT_LEADER
             state.outbox.reply(RequestRejected(event.request, reason, state.leader or ""))

@@ -21,12 +21,14 @@ from holon_actors.distributed.consensus.core.reasons import (
 
 def check(configuration: Configuration) -> Configuration:
     """Return the configuration if it is valid. Raises `AssertionError`: an invalid one is a bug."""
-    voters, outgoing = set(configuration.voters), set(configuration.outgoing)
-    learners, later = set(configuration.learners), set(configuration.learners_next)
+    voters = set(configuration.voters)
+    outgoing = set(configuration.outgoing)
+    learners = set(configuration.learners)
+    learners_next = set(configuration.learners_next)
     names = [name for name, _ in configuration.addresses]
     assert names == list(configuration.members), configuration
     assert not learners & (voters | outgoing), configuration
-    assert later <= outgoing - voters, configuration
+    assert learners_next <= outgoing - voters, configuration
     for group in (
         configuration.voters,
         configuration.outgoing,
@@ -98,29 +100,21 @@ def _configuration(
     learners_next: Collection[str] = (),
 ) -> Configuration:
     members = {*voters, *learners, *outgoing}
-    return check(
-        replace(
-            check(old),
-            voters=tuple(sorted(voters)),
-            outgoing=tuple(sorted(outgoing)),
-            learners=tuple(sorted(learners)),
-            learners_next=tuple(sorted(learners_next)),
-            addresses=tuple(
-                sorted((name, addresses[name]) for name in addresses if name in members)
-            ),
-        )
+    member_addresses = [(name, address) for name, address in addresses.items() if name in members]
+    configuration = replace(
+        check(old),
+        voters=tuple(sorted(voters)),
+        outgoing=tuple(sorted(outgoing)),
+        learners=tuple(sorted(learners)),
+        learners_next=tuple(sorted(learners_next)),
+        addresses=tuple(sorted(member_addresses)),
     )
+    return check(configuration)
 
 
 def _named_twice(change: ConfigurationChange) -> tuple[str, str] | None:
-    names = Counter(
-        [
-            *(name for name, _ in (*change.add, *change.learn)),
-            *change.promote,
-            *change.demote,
-            *change.remove,
-        ]
-    )
+    new_names = [name for name, _ in (*change.add, *change.learn)]
+    names = Counter([*new_names, *change.promote, *change.demote, *change.remove])
     twice = [name for name, times in names.items() if times > 1]
     return (DUPLICATE_MEMBER, twice[0]) if twice else None
 
@@ -143,13 +137,13 @@ def _already_there(
 
 
 def _not_there(configuration: Configuration, change: ConfigurationChange) -> tuple[str, str] | None:
-    for names, known in (
+    for names, eligible in (
         (change.promote, configuration.learners),
         (change.demote, configuration.voters),
         (change.remove, configuration.members),
     ):
         for name in names:
-            if name not in known:
+            if name not in eligible:
                 return NOT_A_MEMBER, name
     return None
 
@@ -168,7 +162,7 @@ def _address_taken(
 def _no_voter_left(
     configuration: Configuration, change: ConfigurationChange
 ) -> tuple[str, str] | None:
-    left = {*configuration.voters} - {*change.demote, *change.remove}
-    if left or newcomers(change):
+    remaining = {*configuration.voters} - {*change.demote, *change.remove}
+    if remaining or newcomers(change):
         return None
     return LAST_VOTER, ", ".join(configuration.voters)

@@ -12,7 +12,7 @@ from functools import lru_cache
 
 from holon_transports.codec import dumps, loads
 
-_KEPT_BYTES = 4_096
+_CACHED_BYTES_MAX = 4_096
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,7 +27,7 @@ class Configuration:
     outgoing: tuple[str, ...] = ()
     learners: tuple[str, ...] = ()
     learners_next: tuple[str, ...] = ()
-    addresses: tuple[tuple[str, str], ...] = ()  # name, endpoint; sorted
+    addresses: tuple[tuple[str, str], ...] = ()  # sorted pairs of name and endpoint
     members: tuple[str, ...] = field(init=False, repr=False, compare=False)  # all names, sorted
 
     def __post_init__(self) -> None:
@@ -63,7 +63,7 @@ class Configuration:
     @staticmethod
     def decode(data: bytes) -> Configuration:
         """Read the data of an entry. Raises `CodecError`, or ValueError for another shape."""
-        return _decoded(data) if len(data) <= _KEPT_BYTES else _decode(data)
+        return _decode_cached(data) if len(data) <= _CACHED_BYTES_MAX else _decode(data)
 
 
 def _decode(data: bytes) -> Configuration:
@@ -79,4 +79,4 @@ def _decode(data: bytes) -> Configuration:
 
 # All members in this process decode the same few configurations. Only small ones are cached, as
 # other nodes can send any number of different ones.
-_decoded = lru_cache(maxsize=1_024)(_decode)
+_decode_cached = lru_cache(maxsize=1_024)(_decode)

@@ -153,9 +153,9 @@ class Effects:
     to_store: ChunkToStore | None = None
     restore: SnapshotMeta | None = None  # restore the state machine from this snapshot
     leadership: Leadership | None = None
-    # The one now in force, after one was added or removed. It may equal the one before.
+    # The configuration now in force, if this step has added or removed one. It may equal the last.
     configuration: Configuration | None = None
     rejected: tuple[RejectedMessage, ...] = ()
 
 
-NOTHING: Final = Effects()  # the result of most steps; always this object
+NOTHING: Final = Effects()  # Most steps have no effects, and return this very object.

@@ -1,4 +1,9 @@
-"""The entries of a log, and the description of a snapshot."""
+"""The entries of a log, and the description of a snapshot.
+
+The log is the sequence of entries that all members agree on. An entry has its position (`index`)
+and the `term` of the leader that appended it. A snapshot replaces the entries up to an index by the
+state that results from them.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Majorities: pure functions of a configuration.
+"""Decides whether enough voters agree, in an election or on an index. Pure functions.
 
-In a joint configuration a quorum is a majority of the old voters and a majority of the new ones
-(Ongaro's thesis, section 4.3).
+A *quorum* is a majority of the voters. In a joint configuration it is a majority of the old voters
+and a majority of the new ones (Ongaro's thesis, section 4.3).
 """
 
 from __future__ import annotations
@@ -37,9 +37,9 @@ def reached_value(configuration: Configuration, values: Callable[[str], int]) ->
 
 def reached(configuration: Configuration, names: Collection[str]) -> bool:
     """Return True if the names contain a quorum of the voters."""
-    return _is_majority(names, configuration.voters) and (
-        not configuration.outgoing or _is_majority(names, configuration.outgoing)
-    )
+    if not _is_majority(names, configuration.voters):
+        return False
+    return not configuration.outgoing or _is_majority(names, configuration.outgoing)
 
 
 def count(configuration: Configuration, votes: Mapping[str, bool]) -> Tally:
@@ -47,8 +47,8 @@ def count(configuration: Configuration, votes: Mapping[str, bool]) -> Tally:
     tally = _count(configuration.voters, votes)
     if not configuration.outgoing or tally is LOST:
         return tally
-    other = _count(configuration.outgoing, votes)
-    return other if tally is WON or other is LOST else tally
+    outgoing_tally = _count(configuration.outgoing, votes)
+    return outgoing_tally if tally is WON or outgoing_tally is LOST else tally
 
 
 def _count(voters: tuple[str, ...], votes: Mapping[str, bool]) -> Tally:

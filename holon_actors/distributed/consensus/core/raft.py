@@ -79,18 +79,15 @@ _FROM_LEADER: Final = (AppendRequest, Heartbeat, SnapshotChunk)
 _REPLIES: Final = (ProposalReply, ReadReply)
 
 
-# Replies to messages of an earlier term.
-#
-# The sender gets this member's term, whether or not it is in the configuration: it may be a former
-# leader, or a candidate that would otherwise ask forever (etcd issues 8243 and 8501). This reply
-# also lets a member with a later term, in which no leader was elected, come back into the group.
-# The reply contains only the term: the sender may have reached that term by itself, and must not
-# take the reply for an acknowledgement of a message of that term.
-
-
 def reply_to_stale(state: CoreState, message: Message) -> bool:
-    """Reply with this member's term if the sender needs to know it. Returns False if the message is
-    to be handled in spite of its term.
+    """Reply to a message of an earlier term. Returns False if the message is to be handled in spite
+    of its term.
+
+    The sender gets this member's term, whether or not it is in the configuration: it may be a
+    former leader, or a candidate that would otherwise ask forever (etcd issues 8243 and 8501). This
+    reply also lets a member with a later term, in which no leader was elected, come back into the
+    group. The reply contains only the term: the sender may have reached that term by itself, and
+    must not take the reply for an acknowledgement of a message of that term.
     """
     if isinstance(message, _HANDLED_IN_ANY_TERM):
         return False
@@ -112,7 +109,9 @@ class Ticking:
     _transfers: Transfers
 
     def passes(self) -> bool:
-        """Count a tick and return True if nothing is due. Returns False otherwise, uncounted."""
+        """Count a tick at which nothing is due, and return True. If something may be due, return
+        False and leave the tick to `on_tick`.
+        """
         state = self._state
         if (
             state.leader_state is not None
@@ -167,7 +166,7 @@ class Ticking:
         state.elapsed = 0
         active = [
             state.node,
-            *(name for name, each in leader_state.progress.items() if each.active),
+            *(name for name, peer in leader_state.progress.items() if peer.active),
         ]
         for progress in leader_state.progress.values():
             progress.active = False
@@ -282,7 +281,8 @@ class Raft:
     # --- messages ---
 
     def _on_message(self, message: Any, handler: Callable[[Any], None]) -> None:
-        state, term = self._state, message.term
+        state = self._state
+        term = message.term
         rejection = self._message_check.rejection(message)
         if rejection is not None:
             state.outbox.reject(message, rejection)
@@ -366,7 +366,8 @@ class Raft:
             self._replication.on_lull(self._state.leader_state)
 
     def _on_snapshot_taken(self, event: SnapshotTaken) -> None:
-        log, meta = self._state.log, event.meta
+        log = self._state.log
+        meta = event.meta
         if meta.index <= log.snapshot.index:
             return  # a newer one was received from the leader meanwhile
         assert meta.configuration == log.configuration_at(meta.index)
@@ -385,7 +386,7 @@ class Raft:
         assert leader_state is not None
         self._replication.start(leader_state)
 
-    def _on_commit(self, leader_state: LeaderState, before: int) -> None:
+    def _on_commit(self, leader_state: LeaderState, previous_commit: int) -> None:
         self._reads.on_commit(leader_state)
         self._membership.advance(leader_state)
 
@@ -394,7 +395,9 @@ class Raft:
     def _effects(self) -> Effects:
         """Collect the effects of a step. Most steps have few, so flags are checked first."""
         state = self._state
-        journal, log, outbox = state.journal, state.log, state.outbox
+        journal = state.journal
+        log = state.log
+        outbox = state.outbox
         record = None
         if journal.changed or journal.written != log.last_index:
             record = journal.cut(state.term, state.vote, log)
@@ -410,11 +413,11 @@ class Raft:
     def _leadership(self) -> Leadership | None:
         state = self._state
         state.leadership_changed = False
-        now = (state.role, state.term, state.leader)
-        if now == self._reported_leadership:
+        current = (state.role, state.term, state.leader)
+        if current == self._reported_leadership:
             return None
-        self._reported_leadership = now
-        return Leadership(*now)
+        self._reported_leadership = current
+        return Leadership(*current)
 
     def _configuration(self) -> Configuration | None:
         log = self._state.log

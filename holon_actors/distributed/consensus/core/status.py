@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import Any
 
 from holon_actors.distributed.consensus.core._leader_state import LeaderState
 from holon_actors.distributed.consensus.core._state import CoreState
@@ -21,8 +22,8 @@ class PeerStatus:
     next: int
     inflight: int  # requests without a reply
     inflight_bytes: int
-    active: bool  # it has replied since the last check of the quorum
-    snapshot: SnapshotMeta | None = None  # being sent, so its file is still needed
+    active: bool  # the member has replied since the last check of the quorum
+    snapshot: SnapshotMeta | None = None  # the snapshot being sent; its file is still needed
     snapshot_offset: int = 0  # bytes that the member has
 
 
@@ -45,7 +46,7 @@ class CoreStatus:
     configuration: Configuration
     configuration_index: int
     members: tuple[PeerStatus, ...] = ()
-    ready: bool = False  # an entry of its own term is committed
+    ready: bool = False  # an entry of the leader's own term is committed
     transferring_to: str | None = None
     changing: bool = False  # a change of members that was requested here is in progress
     uncommitted_bytes: int = 0
@@ -54,7 +55,10 @@ class CoreStatus:
 
 def status_of(state: CoreState) -> CoreStatus:
     """Return the current status of a member."""
-    log, leader_state = state.log, state.leader_state
+    log = state.log
+    leader_fields: dict[str, Any] = {}
+    if state.leader_state is not None:
+        leader_fields = _leader_fields(state.leader_state, log.commit)
     return CoreStatus(
         node=state.node,
         role=state.role,
@@ -70,15 +74,21 @@ def status_of(state: CoreState) -> CoreStatus:
         snapshot=log.snapshot,
         configuration=log.configuration,
         configuration_index=log.configuration_index,
-        members=() if leader_state is None else _members(leader_state),
-        ready=leader_state is not None and log.commit >= leader_state.first_index,
-        transferring_to=leader_state.transfer.target
-        if leader_state and leader_state.transfer
-        else None,
-        changing=leader_state is not None and leader_state.change is not None,
-        uncommitted_bytes=0 if leader_state is None else leader_state.uncommitted_bytes,
-        reads=0 if leader_state is None else leader_state.reads,
+        **leader_fields,
     )
+
+
+def _leader_fields(leader_state: LeaderState, commit: int) -> dict[str, Any]:
+    """Return the fields of `CoreStatus` that only a leader has."""
+    transfer = leader_state.transfer
+    return {
+        "members": _members(leader_state),
+        "ready": commit >= leader_state.first_index,
+        "transferring_to": None if transfer is None else transfer.target,
+        "changing": leader_state.change is not None,
+        "uncommitted_bytes": leader_state.uncommitted_bytes,
+        "reads": leader_state.reads,
+    }
 
 
 def _members(leader_state: LeaderState) -> tuple[PeerStatus, ...]:

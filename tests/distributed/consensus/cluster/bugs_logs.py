@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import Any
 from unittest import mock
 
+from holon_actors.distributed.consensus.core._journal import RecordBuilder
 from holon_actors.distributed.consensus.core._outbox import Outbox
 from holon_actors.distributed.consensus.core._progress import Progress
 from holon_actors.distributed.consensus.core._replication import Follower, Replication
-from holon_actors.distributed.consensus.core._state import RecordBuilder
 from holon_actors.distributed.consensus.core.messages import AppendReply
 from tests.distributed.consensus.cluster.planting import Replace, mutant, send_at_once, take_old
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from holon_actors.distributed.consensus.core._journal import RecordBuilder
 from holon_actors.distributed.consensus.core._log import Log
-from holon_actors.distributed.consensus.core._state import RecordBuilder
 from holon_actors.distributed.consensus.core.entries import SnapshotMeta
 from tests.distributed.consensus.core.kit import entries, genesis, voters
 

@@ -144,11 +144,11 @@ def test_what_has_been_seen_is_not_remembered_for_ever() -> None:
     leader_state = cluster["a"].core._state.leader_state
     assert leader_state is not None
     for number in range(_SEEN_MAX):
-        leader_state.seen[("b", -number)] = None
+        leader_state.recent_forwards[("b", -number)] = None
     cluster.do("a", ProposalRequest("b", "a", 1, ((7, b"x"),)))
-    assert len(leader_state.seen) == _SEEN_MAX
-    assert ("b", 0) not in leader_state.seen
-    assert ("b", 7) in leader_state.seen
+    assert len(leader_state.recent_forwards) == _SEEN_MAX
+    assert ("b", 0) not in leader_state.recent_forwards
+    assert ("b", 7) in leader_state.recent_forwards
 
 
 def test_an_empty_request_is_nothing() -> None:

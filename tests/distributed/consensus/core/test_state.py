@@ -6,8 +6,9 @@ import random
 
 import pytest
 
+from holon_actors.distributed.consensus.core._forwarded import Forwarded
 from holon_actors.distributed.consensus.core._outbox import Outbox
-from holon_actors.distributed.consensus.core._state import CoreState, Forwarded
+from holon_actors.distributed.consensus.core._state import CoreState
 from holon_actors.distributed.consensus.core.effects import Recovered, RequestRejected, ShellReply
 from holon_actors.distributed.consensus.core.entries import SnapshotMeta
 from holon_actors.distributed.consensus.core.reasons import LOST_LEADERSHIP

@@ -1,0 +1,84 @@
+"""Tracks the proposals and reads that a follower has forwarded to its leader.
+
+The shell expects exactly one reply to each request, but the leader's reply may never come. So a
+forwarded request is rejected here when the leader changes, or after a timeout. The leader may have
+appended a proposal all the same, so its rejection says that the outcome is unknown.
+"""
+
+from __future__ import annotations
+
+from holon_actors.distributed.consensus.core._outbox import Outbox
+from holon_actors.distributed.consensus.core.effects import RequestRejected
+from holon_actors.distributed.consensus.core.reasons import LOST_LEADERSHIP
+
+
+class Forwarded:
+    """Forwarded requests in order, each with the tick of forwarding.
+
+    Invariants: `size` is the sum of the proposals' bytes, `count` the number of proposals and
+    reads.
+    """
+
+    __slots__ = ("_proposals", "_reads", "count", "size")
+
+    def __init__(self) -> None:
+        # The tick and the size in bytes of each proposal, by request number.
+        self._proposals: dict[int, tuple[int, int]] = {}
+        self._reads: dict[int, int] = {}  # the tick of each read, by request number
+        self.size = 0
+        self.count = 0
+
+    @property
+    def reads(self) -> int:
+        """The number of reads without a reply."""
+        return len(self._reads)
+
+    def add_proposal(self, request: int, size: int, tick: int) -> None:
+        """Note that a proposal was forwarded."""
+        self._proposals[request] = (tick, size)
+        self.size += size
+        self.count += 1
+
+    def add_read(self, request: int, tick: int) -> None:
+        """Note that a read was forwarded."""
+        self._reads[request] = tick
+        self.count += 1
+
+    def end_proposal(self, request: int) -> bool:
+        """Remove a proposal after a reply. Returns False if no such proposal was pending."""
+        proposal = self._proposals.pop(request, None)
+        if proposal is None:
+            return False
+        _, size = proposal
+        self.size -= size
+        self.count -= 1
+        return True
+
+    def end_read(self, request: int) -> bool:
+        """Remove a read after a reply. Returns False if no such read was pending."""
+        if self._reads.pop(request, None) is None:
+            return False
+        self.count -= 1
+        return True
+
+    def expire(self, before: int, outbox: Outbox) -> None:
+        """Reject requests forwarded before the tick `before`, as the replies must be lost."""
+        for request in [number for number, (tick, _) in self._proposals.items() if tick < before]:
+            self._lose_proposal(request, outbox)
+        for request in [number for number, tick in self._reads.items() if tick < before]:
+            self._lose_read(request, outbox)
+
+    def lose(self, outbox: Outbox) -> None:
+        """Reject all requests, as the leader has changed or is not known any more."""
+        for request in list(self._proposals):
+            self._lose_proposal(request, outbox)
+        for request in list(self._reads):
+            self._lose_read(request, outbox)
+
+    def _lose_proposal(self, request: int, outbox: Outbox) -> None:
+        self.end_proposal(request)
+        outbox.reply(RequestRejected(request, LOST_LEADERSHIP, unknown=True))
+
+    def _lose_read(self, request: int, outbox: Outbox) -> None:
+        self.end_read(request)
+        outbox.reply(RequestRejected(request, LOST_LEADERSHIP))
