@@ -12,6 +12,15 @@
     await store.close()
 
 After a failed write or sync the store stays broken: it acknowledges nothing more.
+
+Terms of this package:
+
+- A *segment* is one file of the log. All groups of a host write to the same segments.
+- A *record* is one write to a segment. The first record of a segment is its *opening*.
+- A *blob* is a run of entries, packed as bytes (`wire/packing.py`).
+- An entry is *live* until it is truncated or compacted. The *head* is the first segment with live
+  entries, and segments before it are deleted.
+- A write is *torn* if a crash has let only a part of it reach the disk.
 """
 
 from holon_actors.distributed.consensus.storage.errors import (

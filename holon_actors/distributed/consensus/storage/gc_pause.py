@@ -6,7 +6,7 @@ import gc
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-_MANY = 20_000  # new objects; fewer are not worth it
+_MANY = 20_000  # Moving new objects to the oldest generation pays only if there are more than this.
 
 
 @contextmanager
@@ -22,10 +22,11 @@ def collector_paused(*, staying: bool = False) -> Iterator[None]:
     try:
         yield
     finally:
-        # To count frozen objects takes time for each. If there are any, they stay frozen.
+        # Counting frozen objects is slow, so that test comes last. If the program has frozen any,
+        # they must stay frozen, and nothing is moved.
         many = staying and gc.get_count()[0] > _MANY
         if many and not gc.get_freeze_count():
             gc.freeze()
-            gc.unfreeze()  # into the oldest generation
+            gc.unfreeze()  # Unfreezing puts the objects into the oldest generation.
         if collecting:
             gc.enable()

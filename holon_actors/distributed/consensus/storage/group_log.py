@@ -1,4 +1,9 @@
-"""The log of one group."""
+"""One group's view of the log that all groups of a host share.
+
+`GroupLog` writes the records of the group's core to the shared `Journal`, and keeps the group's
+`GroupState` up to date. It also stores the ids that `member/handshake.py` checks: that of the
+group, that of this directory, and those of the other members' directories.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +37,7 @@ class GroupLog:
     state: GroupState
     recovered: Recovered | None
     _appended: Callable[[bool], None]  # called with True if a snapshot has replaced entries
-    named: bool
+    named: bool  # True once the log has a record with the group's name
 
     @property
     def name(self) -> str:
@@ -68,7 +73,7 @@ class GroupLog:
         """Set the group id. Durable with the next appended record. Raises `StoreBroken`."""
         self._journal.check()
         self.state.group_id = group_id
-        self._name()
+        self._write_identity()
 
     def establish(self, member: str, folder_id: int) -> None:
         """Record that a member has a log in the directory `folder_id`. Durable with the next
@@ -76,7 +81,7 @@ class GroupLog:
         """
         self._journal.check()
         self.state.established[member] = folder_id
-        self._name()
+        self._write_identity()
 
     def forget(self, members: Iterable[str]) -> None:
         """Delete the directory ids of some members. Durable with the next appended record. Raises
@@ -85,7 +90,7 @@ class GroupLog:
         self._journal.check()
         for member in members:
             self.state.established.pop(member, None)
-        self._name()
+        self._write_identity()
 
     def doubt(self) -> None:
         """Mark all directory ids as doubtful, as members may have been replaced. Durable with the
@@ -95,7 +100,7 @@ class GroupLog:
         established = self.state.established
         for member, folder_id in established.items():
             established[member] = -abs(folder_id)
-        self._name()
+        self._write_identity()
 
     def append(self, record: Record, packed: bytes | None = None) -> None:
         """Write a record after those before it. `sync` makes it durable.
@@ -109,7 +114,7 @@ class GroupLog:
             assert self.snapshots.holds(record.snapshot), f"{record.snapshot} is not durable"
         self.recovered = None
         if not self.named:
-            self._name()
+            self._write_identity()
         if packed is None:
             packed = pack_entries(record.entries) if record.entries else b""
         body = body_of(self.state.number, record)
@@ -132,11 +137,11 @@ class GroupLog:
         self._journal.sync_then(callback)
 
     def _remove_before(self, snapshot: SnapshotMeta) -> None:
-        # A later record may have replaced it by another of the same index.
+        # A later record may have replaced the snapshot by another of the same index.
         if self.state.snapshot == snapshot:
             self.snapshots.remove_before(snapshot)
 
-    def _name(self) -> None:
+    def _write_identity(self) -> None:
         state = self.state
         identity = [state.group_id, state.folder_id, state.established]
         self._journal.write(
@@ -145,6 +150,7 @@ class GroupLog:
         self.named = True
 
     def _fits(self, record: Record) -> bool:
+        """Return True if the record's entries follow on the log without a gap."""
         if not record.entries:
             return True
         last = self.state.last_index

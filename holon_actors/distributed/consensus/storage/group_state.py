@@ -1,6 +1,8 @@
-"""The state of one group in the log, and the segments of its live entries.
+"""The state of one group in the log, and which segments hold its live entries. Pure.
 
-Plain code, used both for writing records and for recovering them.
+The state is updated in the same way when a record is written and when it is recovered. A *span* is
+a range of consecutive entries in one segment. The spans tell the store which segments it still
+needs.
 """
 
 from __future__ import annotations
@@ -131,18 +133,20 @@ class GroupState:
         self.snapshot = snapshot
         if body.reset:
             self.spans.clear()
-            self.compacted_index, self.compacted_term = snapshot.index, snapshot.term
+            self.compacted_index = snapshot.index
+            self.compacted_term = snapshot.term
         elif body.compacted_index > self.compacted_index:
-            self.compacted_index, self.compacted_term = body.compacted_index, body.compacted_term
+            self.compacted_index = body.compacted_index
+            self.compacted_term = body.compacted_term
             self._compact(body.compacted_index)
 
     def _compact(self, index: int) -> None:
-        gone = 0
+        dead_spans = 0
         for span in self.spans:
             if span.last > index:
                 break
-            gone += 1
-        del self.spans[:gone]
+            dead_spans += 1
+        del self.spans[:dead_spans]
         if self.spans:
             self.spans[0] = self.spans[0].part(index + 1, self.spans[0].last)
 

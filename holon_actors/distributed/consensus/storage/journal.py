@@ -55,13 +55,15 @@ class Journal:
         self.synced = 0  # number of the last durable record
         self.bytes_written = 0  # since the journal was opened
         self.segments: deque[Segment] = deque()
-        self.broken: str | None = None  # the reason
+        self.broken: str | None = None  # why the journal can no longer be written
         self._broken_errno = errno.EIO
         self._disk = disk
         self._settings = settings
         self._opening = opening
         self._unsynced: list[Segment] = []  # segments with records that may not be durable
-        self._names = self._names_synced = 0  # segments created, and those whose names are durable
+        # The number of segments created, and the number of those whose names are durable.
+        self._names = self._names_synced = 0
+        # The actions of `when_synced`, each with the number of the record that it waits for.
         self._later: deque[tuple[int, Callable[[], None]]] = deque()
         self._syncs = SharedSync(self._start_sync, lambda _: None)
 
@@ -171,20 +173,23 @@ class Journal:
 
     def _start_sync(self, ended: Told) -> None:
         """Sync the unsynced files in order, then the names of the files."""
-        steps: list[Callable[[Told], None]] = [each.file.sync_then for each in self._unsynced]
+        steps: list[Callable[[Told], None]] = [segment.file.sync_then for segment in self._unsynced]
         if self._names > self._names_synced:
             steps.append(self._sync_names)
-        self._go_on(iter(steps), partial(self._all_synced, self.written, self._names, ended), None)
+        self._run_next_step(
+            iter(steps), partial(self._all_synced, self.written, self._names, ended), None
+        )
 
-    def _go_on(
+    def _run_next_step(
         self, steps: Iterator[Callable[[Told], None]], ended: Told, error: BaseException | None
     ) -> None:
+        """Start the next step of a sync. After an error or the last step, call `ended` instead."""
         step = None if error is not None else next(steps, None)
         if step is None:
             ended(error)
             return
         try:
-            step(partial(self._go_on, steps, ended))
+            step(partial(self._run_next_step, steps, ended))
         except (StorageError, StorageClosed) as rejection:
             ended(rejection)
 
@@ -230,16 +235,22 @@ class Journal:
     def _now_synced(self, number: int) -> None:
         self.synced = number
         current = self.segments[-1]
-        self._unsynced = [s for s in self._unsynced if s is current or self._last_of(s) > number]
+        self._unsynced = [
+            segment
+            for segment in self._unsynced
+            if segment is current or self._last_of(segment) > number
+        ]
         try:
             while self._later and self._later[0][0] <= number:
-                self._later.popleft()[1]()
+                _, action = self._later.popleft()
+                action()
         except (StorageError, StorageClosed) as error:
             raise self.fail(error) from error
 
     def _last_of(self, segment: Segment) -> int:
-        behind = [s.first for s in self.segments if s.first > segment.first]
-        return min(behind, default=self.written + 1) - 1
+        """Return the number of the last record in a segment."""
+        later_starts = [other.first for other in self.segments if other.first > segment.first]
+        return min(later_starts, default=self.written + 1) - 1
 
     def fail(self, error: BaseException) -> StoreBroken:
         """Mark the journal as broken, and return the error for the caller."""

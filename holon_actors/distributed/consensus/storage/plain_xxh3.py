@@ -3,6 +3,9 @@
 Snapshots are stored with this checksum, so no other can take its place. This version needs about a
 tenth of a second for a megabyte, a thousand times as long as `xxhash`. It follows the reference
 implementation (https://github.com/Cyan4973/xxHash), with its default secret and no seed.
+
+XXH3 mixes long data into eight 64-bit accumulators, the *lanes*. It reads the data in *stripes* of
+64 bytes, and scrambles the lanes after each *block* of 16 stripes.
 """
 
 from __future__ import annotations
@@ -12,10 +15,16 @@ from itertools import starmap
 from operator import mul
 
 _MASK = (1 << 64) - 1
-_PRIME32_1, _PRIME32_2, _PRIME32_3 = 0x9E3779B1, 0x85EBCA77, 0xC2B2AE3D
-_PRIME64_1, _PRIME64_2, _PRIME64_3 = 0x9E3779B185EBCA87, 0xC2B2AE3D27D4EB4F, 0x165667B19E3779F9
-_PRIME64_4, _PRIME64_5 = 0x85EBCA77C2B2AE63, 0x27D4EB2F165667C5
-_PRIME_MX1, _PRIME_MX2 = 0x165667919E3779F9, 0x9FB21C651E98DF25
+_PRIME32_1 = 0x9E3779B1
+_PRIME32_2 = 0x85EBCA77
+_PRIME32_3 = 0xC2B2AE3D
+_PRIME64_1 = 0x9E3779B185EBCA87
+_PRIME64_2 = 0xC2B2AE3D27D4EB4F
+_PRIME64_3 = 0x165667B19E3779F9
+_PRIME64_4 = 0x85EBCA77C2B2AE63
+_PRIME64_5 = 0x27D4EB2F165667C5
+_PRIME_MX1 = 0x165667919E3779F9
+_PRIME_MX2 = 0x9FB21C651E98DF25
 _SECRET = bytes.fromhex(
     "b8fe6c3923a44bbe7c01812cf721ad1cded46de9839097db7240a4a4b7b3671f"
     "cb79e64eccc0e578825ad07dccff7221b8084674f743248ee03590e6813a264c"
@@ -44,7 +53,7 @@ def _secret(offset: int) -> int:
 
 
 # The secret for a whole block: each stripe is mixed with 64 bytes that start 8 bytes further on.
-_BLOCK_SECRET = b"".join(_SECRET[at : at + _STRIPE] for at in range(0, _BLOCK // 8, 8))
+_BLOCK_SECRET = b"".join(_SECRET[start : start + _STRIPE] for start in range(0, _BLOCK // 8, 8))
 _SCRAMBLING = tuple(_secret(128 + 8 * lane) for lane in range(8))
 
 
@@ -56,40 +65,42 @@ class PlainXxh3:
     def __init__(self) -> None:
         self._lanes = _INITIAL
         self._size = 0
-        # What is not in `_lanes` yet, at least one byte of it. After the first block the 64 bytes
-        # before are kept in front, as the last stripe ends with the data.
+        # The bytes that are not in `_lanes` yet; never empty once there is data. After the first
+        # block, the 64 bytes before them are kept in front, because the last stripe may overlap
+        # those.
         self._rest = b""
 
     def update(self, data: bytes | bytearray | memoryview) -> None:
         """Add bytes."""
         self._size += len(data)
         rest = b"".join((self._rest, data))
-        at = self._kept
-        while len(rest) - at > _BLOCK:
-            lanes = _accumulated(self._lanes, rest[at : at + _BLOCK], _BLOCK_SECRET)
+        start = self._hashed_prefix
+        while len(rest) - start > _BLOCK:
+            lanes = _accumulated(self._lanes, rest[start : start + _BLOCK], _BLOCK_SECRET)
             self._lanes = tuple(
                 ((lane ^ lane >> 47 ^ key) * _PRIME32_1) & _MASK
                 for lane, key in zip(lanes, _SCRAMBLING, strict=True)
             )
-            at += _BLOCK
-        self._rest = rest[at - _STRIPE :] if at >= _BLOCK else rest
+            start += _BLOCK
+        self._rest = rest[start - _STRIPE :] if start >= _BLOCK else rest
 
     def intdigest(self) -> int:
         """Return the checksum of all bytes added."""
         if self._size <= _SHORT_MAX:
             return _short(self._rest)
-        at = self._kept
-        stripes = self._rest[at : at + (len(self._rest) - at - 1) // _STRIPE * _STRIPE]
+        start = self._hashed_prefix
+        stripes = self._rest[start : start + (len(self._rest) - start - 1) // _STRIPE * _STRIPE]
         lanes = _accumulated(self._lanes, stripes, _BLOCK_SECRET)
         lanes = _accumulated(lanes, self._rest[-_STRIPE:], _SECRET[121:])
         total = self._size * _PRIME64_1
         for lane in range(0, 8, 2):
-            first, second = _secret(11 + 8 * lane), _secret(19 + 8 * lane)
+            first = _secret(11 + 8 * lane)
+            second = _secret(19 + 8 * lane)
             total += _folded(lanes[lane] ^ first, lanes[lane + 1] ^ second)
         return _avalanche(total & _MASK)
 
     @property
-    def _kept(self) -> int:
+    def _hashed_prefix(self) -> int:
         """The number of bytes in front of `_rest` that are in `_lanes` already."""
         return 0 if self._lanes is _INITIAL else _STRIPE
 
@@ -117,7 +128,8 @@ def _short(data: bytes) -> int:
         swapped = int.from_bytes(low.to_bytes(8, "little"), "big")
         return _avalanche((size + swapped + high + _folded(low, high)) & _MASK)
     if size > 3:
-        first, last = int.from_bytes(data[:4], "little"), int.from_bytes(data[-4:], "little")
+        first = int.from_bytes(data[:4], "little")
+        last = int.from_bytes(data[-4:], "little")
         value = (last + (first << 32)) ^ _secret(8) ^ _secret(16)
         value ^= _rotated(value, 49) ^ _rotated(value, 24)
         value = value * _PRIME_MX2 & _MASK
@@ -137,9 +149,9 @@ def _medium(data: bytes, size: int) -> int:
             total += _mixed(data, 16 * pair, 32 * pair)
             total += _mixed(data, size - 16 * (pair + 1), 32 * pair + 16)
         return _avalanche(total & _MASK)
-    total += sum(_mixed(data, at, at) for at in range(0, 128, 16))
+    total += sum(_mixed(data, start, start) for start in range(0, 128, 16))
     total = _avalanche(total & _MASK)
-    total += sum(_mixed(data, at, at - 125) for at in range(128, size - 15, 16))
+    total += sum(_mixed(data, start, start - 125) for start in range(128, size - 15, 16))
     return _avalanche((total + _mixed(data, size - 16, 119)) & _MASK)
 
 
@@ -148,7 +160,8 @@ def _word(data: bytes, offset: int) -> int:
 
 
 def _mixed(data: bytes, offset: int, key: int) -> int:
-    first, second = _word(data, offset), _word(data, offset + 8)
+    first = _word(data, offset)
+    second = _word(data, offset + 8)
     return _folded(first ^ _secret(key), second ^ _secret(key + 8))
 
 

@@ -1,4 +1,4 @@
-"""The format of records in a segment. Plain code.
+"""The format of records in a segment. Pure.
 
 A segment starts with a preamble of 32 bytes: a magic word, the version of the format, the segment's
 number and a checksum. It must stay as it is in later formats, so that this version can detect that
@@ -29,9 +29,9 @@ from enum import IntEnum
 from typing import NamedTuple
 from zlib import crc32
 
-VERSION = 5  # see `format_numbers.py` for the next one
-GRAIN = 32
-HEADER = 32
+VERSION = 5  # `format_numbers.py` says how to number the next format.
+GRAIN = 32  # The size of every record is a multiple of this.
+HEADER = 32  # the size of a record's header, and of a segment's preamble
 
 _WORD = b"HOLON RAFT LOG\n"
 _PREAMBLE = struct.Struct("<15sIQ")
@@ -42,7 +42,7 @@ MARK = 0xA7
 _END = b"\xa5\x5a\xa5\x5a"
 _SECTOR = 512
 _BLANK = bytes(_SECTOR)
-_BLANKS_MAX = 0xFFFF  # this many or more
+_BLANKS_MAX = 0xFFFF  # The field has 16 bits, so this value stands for any larger count too.
 
 
 class RecordKind(IntEnum):
@@ -59,7 +59,7 @@ class RecordHeader(NamedTuple):
     """The header of a record."""
 
     checksum: int  # of the rest of the record
-    own: int  # checksum of the rest of the header
+    header_checksum: int  # of the rest of the header
     size: int  # of the whole record, in bytes
     number: int
     synced: int
@@ -108,11 +108,10 @@ def read_fields(data: bytes, offset: int, segment: int) -> tuple[int, ...] | Non
     if offset + HEADER > len(data):
         return None
     fields = _HEADER.unpack_from(data, offset)
-    if (
-        fields[7] != MARK
-        or fields[2] % GRAIN
-        or fields[1] != crc32(data[offset + 8 : offset + HEADER], segment)
-    ):
+    _, header_checksum, size, _, _, _, _, mark = fields
+    if mark != MARK or size % GRAIN:
+        return None
+    if header_checksum != crc32(data[offset + 8 : offset + HEADER], segment):
         return None
     return fields
 
@@ -132,15 +131,19 @@ def read_payload(data: bytes, offset: int, header: Sequence[int], segment: int) 
     """Return the payload of a record with the zeros after it, or None if it is damaged
     or cut off.
     """
-    end = offset + header[2]
-    if len(data) < end or crc32(data[offset + 4 : end], segment) != header[0]:
+    checksum, _, size = header[:3]
+    end = offset + size
+    if len(data) < end:
+        return None
+    if crc32(data[offset + 4 : end], segment) != checksum:
         return None
     return data[offset + HEADER : end]
 
 
 def torn(data: bytes, offset: int, header: RecordHeader | None) -> bool:
     """True if a bad record may be the rest of a write that was interrupted by a crash."""
-    end = offset + (HEADER if header is None else header.size)
+    size = HEADER if header is None else header.size
+    end = offset + size
     if len(data) < end or data[end - 1] == 0:
         return True
     if header is None:
@@ -155,6 +158,5 @@ def _blank_sectors(data: bytes, offset: int) -> int:
     if _BLANK not in data:
         return 0
     first = -offset % _SECTOR
-    return sum(
-        data[at : at + _SECTOR] == _BLANK for at in range(first, len(data) - _SECTOR + 1, _SECTOR)
-    )
+    starts = range(first, len(data) - _SECTOR + 1, _SECTOR)
+    return sum(data[start : start + _SECTOR] == _BLANK for start in starts)

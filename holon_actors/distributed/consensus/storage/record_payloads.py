@@ -1,6 +1,8 @@
-"""The payload of each kind of record. Plain code.
+"""Encodes and decodes the payloads of records; `record_format.py` frames them. Pure.
 
-A payload with a correct checksum and an invalid content raises one of the errors in `NONSENSE`.
+A record of a group's core has a `RecordPayload` followed by its packed entries. The first record of
+a segment has an `Opening`. Decoding a payload with a correct checksum but an invalid content raises
+one of the errors in `NONSENSE`.
 """
 
 from __future__ import annotations
@@ -72,13 +74,16 @@ class Opening(NamedTuple):
     groups: tuple[Standing, ...]
 
 
-# Takes half the time of calling the class.
+# `_body` builds a `RecordPayload` in half the time that calling the class takes.
 _body = cast("Callable[[Iterable[object]], RecordPayload]", partial(tuple.__new__, RecordPayload))
 
 
 def body_of(group: int, record: Record) -> RecordPayload:
     """Return the payload of a group's record."""
-    entries = record.entries
+    first = last = 0
+    if record.entries:
+        first = record.entries[0].index
+        last = record.entries[-1].index
     return RecordPayload(
         group,
         record.term,
@@ -89,8 +94,8 @@ def body_of(group: int, record: Record) -> RecordPayload:
         record.reset,
         record.compacted_index,
         record.compacted_term,
-        entries[0][0] if entries else 0,
-        entries[-1][0] if entries else 0,
+        first,
+        last,
     )
 
 
@@ -98,6 +103,11 @@ def encode_body(body: RecordPayload, entries: bytes) -> tuple[bytes, ...]:
     """Return the encoded parts of a payload."""
     vote = b"" if body.vote is None else body.vote.encode()
     snapshot = b"" if body.snapshot is None else msgpack.packb(_meta_values(body.snapshot))
+    flags = 0
+    if body.vote is not None:
+        flags |= _VOTED
+    if body.reset:
+        flags |= _RESET
     fixed = _FIXED.pack(
         body.group,
         body.term,
@@ -110,7 +120,7 @@ def encode_body(body: RecordPayload, entries: bytes) -> tuple[bytes, ...]:
         len(entries),
         len(snapshot),
         len(vote),
-        (body.vote is not None and _VOTED) | (body.reset and _RESET),
+        flags,
     )
     return (fixed, vote, snapshot, entries)
 
@@ -119,26 +129,26 @@ def decode_body(payload: bytes) -> tuple[RecordPayload, bytes]:
     """Return the payload and the packed entries. `payload` may be longer than the encoded data."""
     (group, term, commit, truncate_from, compacted_index, compacted_term, first, last,
      entries_size, snapshot_size, vote_size, flags) = _FIXED.unpack_from(payload)  # fmt: skip
-    at = _FIXED.size
+    offset = _FIXED.size
     vote = snapshot = None
     if flags & _VOTED:
-        vote = payload[at : at + vote_size].decode()
-        at += vote_size
+        vote = payload[offset : offset + vote_size].decode()
+        offset += vote_size
     if snapshot_size:
-        snapshot = _meta(msgpack.unpackb(payload[at : at + snapshot_size]))
-        at += snapshot_size
+        snapshot = _meta(msgpack.unpackb(payload[offset : offset + snapshot_size]))
+        offset += snapshot_size
     reset = flags & _RESET != 0
     body = _body((group, term, vote, commit, truncate_from, snapshot, reset,
                   compacted_index, compacted_term, first, last))  # fmt: skip
-    return body, payload[at : at + entries_size]
+    return body, payload[offset : offset + entries_size]
 
 
 def encode_opening(opening: Opening) -> bytes:
     """Return the payload of a segment's first record."""
-    groups = [
-        [*group[:-1], None if group.snapshot is None else _meta_values(group.snapshot)]
-        for group in opening.groups
-    ]
+    groups = []
+    for group in opening.groups:
+        meta = None if group.snapshot is None else _meta_values(group.snapshot)
+        groups.append([*group[:-1], meta])
     return msgpack.packb([*opening[:-1], groups])  # type: ignore[no-any-return]
 
 
@@ -152,7 +162,8 @@ def decode_opening(payload: bytes) -> Opening:
 
 def _standing(values: Any) -> Standing:
     *state, meta = values
-    return Standing._make((*state, None if meta is None else _meta(meta)))
+    snapshot = None if meta is None else _meta(meta)
+    return Standing._make((*state, snapshot))
 
 
 def _meta_values(meta: SnapshotMeta) -> list[Any]:

@@ -1,4 +1,8 @@
-"""Reads the records of a segment in order. Plain code."""
+"""Reads the records of a segment in order, and describes any damage after the last good one. Pure.
+
+`RecordReader` yields one record at a time. `read_run` is a fast path for a *run*: consecutive
+records of one group that only add entries.
+"""
 
 from __future__ import annotations
 
@@ -26,19 +30,8 @@ from holon_actors.distributed.consensus.wire.packing import join_blobs
 _RECORD = struct.Struct("<I4xIQ10xBx I16xQ16xQQIIHx")
 _KIND = int(RecordKind.RECORD)
 _ENTRIES = _RECORD.size - 4  # offset of the vote, counted from the end of the checksum
-_BYTES_MAX = 1 << 20  # larger: more memory until the entries are unpacked
-
-
-# Reads many records at a time, as long as the records follow on each other, belong to one group and
-# only add entries. Plain code.
-#
-# Most of a log consists of such records, and a start may read a million. So one loop here does the
-# work of `RecordReader`, `decode_body` and `GroupState` without calling them. The loop reports no
-# errors: at any other record it ends, and those classes continue.
-#
-# Together with `Applier.apply_ahead` this saves more than half of the CPU time of a start
-# with 1,000,000 entries: 10 s instead of 24 s with 100 entries per record, and 14 s instead of 39 s
-# with one (two cores, busy with other work, CPython 3.11).
+# A run ends after this many bytes, which bounds the memory for entries that are still packed.
+_BYTES_MAX = 1 << 20
 
 
 class RecordSequence(NamedTuple):
@@ -48,8 +41,8 @@ class RecordSequence(NamedTuple):
     first: int  # index of the first entry
     last: int
     payload: bytes  # of the last record
-    offset: int  # its end
-    number: int  # its number
+    offset: int  # the end of the last record
+    number: int  # the number of the last record
     synced: int
 
 
@@ -58,35 +51,42 @@ def read_run(
 ) -> RecordSequence | None:
     """Return the undamaged records from `offset` on, starting with `number`, that add entries to
     the group from index `first` on. Returns None if the first record is not of this kind.
+
+    Most of a log consists of such records, and a start may read a million. So this one loop does
+    the work of `RecordReader`, `decode_body` and `GroupState` without calling them. It reports no
+    errors: at any other record it ends, and those classes continue.
+
+    Together with `Applier.apply_ahead` this saves more than half of the CPU time of a start with
+    1,000,000 entries: 10 s instead of 24 s with 100 entries per record, and 14 s instead of 39 s
+    with one (two cores, busy with other work, CPython 3.11).
     """
     blobs: list[bytes] = []
-    unpack, add, due = _RECORD.unpack_from, blobs.append, first
+    unpack = _RECORD.unpack_from
+    add_blob = blobs.append
+    next_index = first
     end = min(len(data) - _RECORD.size, offset + _BYTES_MAX)
     record = b""
     while offset <= end:
         (checksum, size, record_number, kind, record_group, truncate_from, record_first, last,
          entries_size, snapshot_size, vote_size) = unpack(data, offset)  # fmt: skip
-        if (
-            kind != _KIND
-            or record_number != number
-            or record_group != group
-            or record_first != due
-            or last < due
-            or truncate_from
-            or snapshot_size
-            or crc32(rest := data[offset + 4 : offset + size], segment) != checksum
-        ):
+        if kind != _KIND or record_number != number or record_group != group:
             break
-        at = _ENTRIES + vote_size
-        add(rest[at : at + entries_size])
-        record, due = rest, last + 1
+        if record_first != next_index or last < next_index or truncate_from or snapshot_size:
+            break
+        after_checksum = data[offset + 4 : offset + size]
+        if crc32(after_checksum, segment) != checksum:
+            break
+        blob_start = _ENTRIES + vote_size
+        add_blob(after_checksum[blob_start : blob_start + entries_size])
+        record = after_checksum
+        next_index = last + 1
         number += 1
         offset += size
     if not record:
         return None
     _, _, synced = read_position(data, offset - len(record) - 4)
     return RecordSequence(
-        join_blobs(blobs), first, due - 1, record[HEADER - 4 :], offset, number - 1, synced
+        join_blobs(blobs), first, next_index - 1, record[HEADER - 4 :], offset, number - 1, synced
     )
 
 
@@ -119,8 +119,12 @@ class RecordReader:
     def __iter__(self) -> Iterator[tuple[int, bytes]]:
         if not self._has_valid_start():
             return
-        data, segment = self._data, self._segment
-        while (fields := read_fields(data, self.offset, segment)) is not None:
+        data = self._data
+        segment = self._segment
+        while True:
+            fields = read_fields(data, self.offset, segment)
+            if fields is None:
+                break
             payload = read_payload(data, self.offset, fields, segment)
             if payload is None:
                 break
@@ -140,29 +144,34 @@ class RecordReader:
         """
         run = read_run(self._data, self.offset, self._segment, self.number, group, first)
         if run is not None:
-            self.offset, self.number, self.synced = run.offset, run.number + 1, run.synced
+            self.offset = run.offset
+            self.number = run.number + 1
+            self.synced = run.synced
         return run
 
     def _has_valid_start(self) -> bool:
         preamble = read_preamble(self._data)
-        if preamble is not None and preamble[1] == self._segment:
-            return True
-        cut = len(self._data) < HEADER or self._data[HEADER - 1] == 0
-        self.damage = Damage(0, cut, "the file has no valid segment header")
+        if preamble is not None:
+            _, segment = preamble
+            if segment == self._segment:
+                return True
+        is_torn = len(self._data) < HEADER or self._data[HEADER - 1] == 0
+        self.damage = Damage(0, is_torn, "the file has no valid segment header")
         return False
 
     def _misplaced(self, number: int) -> None:
         # The segment before may have lost its end in a crash that left this one whole.
-        lost = self.offset == HEADER and number > self.number
+        is_torn = self.offset == HEADER and number > self.number
         reason = f"found record {number}, expected {self.number}"
-        self.damage = Damage(self.offset, lost, reason)
+        self.damage = Damage(self.offset, is_torn, reason)
 
     def _end(self) -> None:
-        data, offset = self._data, self.offset
+        data = self._data
+        offset = self.offset
         if data.count(0, offset) < len(data) - offset:
-            part = torn(data, offset, read_header(data, offset, self._segment))
-            reason = "a record is torn" if part else "a record does not match its checksum"
-            self.damage = Damage(offset, part, reason)
+            is_torn = torn(data, offset, read_header(data, offset, self._segment))
+            reason = "a record is torn" if is_torn else "a record does not match its checksum"
+            self.damage = Damage(offset, is_torn, reason)
         elif offset == HEADER:
             self.damage = Damage(HEADER, True, "there is no record")
 
@@ -184,10 +193,10 @@ def synced_behind(data: bytes, offset: int, segment: int) -> int:
     """Return the highest `synced` in any header from the offset on, or 0."""
     synced = 0
     marks = data[HEADER - 1 :: HEADER]  # the last byte of every possible header
-    at = marks.find(MARK, offset // HEADER)
-    while at >= 0:
-        header = read_header(data, at * HEADER, segment)
+    position = marks.find(MARK, offset // HEADER)
+    while position >= 0:
+        header = read_header(data, position * HEADER, segment)
         if header is not None:
             synced = max(synced, header.synced)
-        at = marks.find(MARK, at + 1)
+        position = marks.find(MARK, position + 1)
     return synced

@@ -66,11 +66,11 @@ async def recover(disk: Disk, owner: str) -> Found:
     last = segments[-1] if segments else 0
     while True:
         reading = Reading(disk, segments, peeks, last)
-        found = await reading.run()
+        log = await reading.run()
         if reading.last == last:
-            kept = {extent.segment for extent in found.segments}
-            found.useless = [segment for segment in segments if segment not in kept]
-            return found
+            needed = {extent.segment for extent in log.segments}
+            log.useless = [segment for segment in segments if segment not in needed]
+            return log
         last = reading.last
 
 
@@ -96,15 +96,19 @@ class Reading:
         self._disk = disk
         self._segments = segments
         self._found = Found()
-        newest = max((s for s in segments if s <= last and peeks[s] is not None), default=None)
+        readable = [number for number in segments if number <= last and peeks[number] is not None]
+        newest = max(readable, default=None)
         peeked = None if newest is None else peeks[newest]
         self._head = segments[0] if segments else 0
         if peeked is not None:
-            self._head, self._found.number = peeked.opening.head, peeked.opening.head_number
+            self._head = peeked.opening.head
+            self._found.number = peeked.opening.head_number
 
     async def run(self) -> Found:
         """Return the log. Raises the errors of `recover`."""
-        for segment in range(self._head, self.last + 1 if self.last else 0):
+        if not self.last:
+            return self._found
+        for segment in range(self._head, self.last + 1):
             if not self._take(segment):
                 self.last = self._last_before(segment)
                 break
@@ -114,12 +118,12 @@ class Reading:
     def _last_before(self, broken: int) -> int:
         if self._found.segments:
             return self._found.segments[-1].segment
-        return max((s for s in self._segments if s < broken), default=0)
+        return max((segment for segment in self._segments if segment < broken), default=0)
 
     def _take(self, segment: int) -> bool:
-        """Read a segment. Returns False if it does not count up to its end."""
+        """Read a segment. Returns False if the log ends within it, or before it."""
         if segment not in self._segments:
-            self._judge(segment, b"", Damage(0, True, "the file is missing"))
+            self._check_damage(segment, b"", Damage(0, True, "the file is missing"))
             return False
         data = read_segment(self._disk, segment)
         first = self._found.number
@@ -128,27 +132,30 @@ class Reading:
             self._replay(records, segment)
         if records.offset > HEADER:
             self._found.segments.append(Extent(segment, first, records.number - 1, records.offset))
-            self._found.number, self._found.synced = records.number, records.synced
+            self._found.number = records.number
+            self._found.synced = records.synced
         if records.damage is not None:
-            self._judge(segment, data, records.damage)
+            self._check_damage(segment, data, records.damage)
             return False
         return True
 
     def _replay(self, records: RecordReader, segment: int) -> None:
-        before = None
+        previous_group = None
         try:
             for kind, payload in records:
                 group = self._found.replay.take(kind, payload, segment)
-                if group is not None and group is before:  # more records of this group may follow
+                if group is not None and group is previous_group:
+                    # After two records of one group, more are likely: try the fast path.
                     group.take_runs(records, segment)
-                before = group
+                previous_group = group
         except NONSENSE as error:
             reason = f"record {records.number - 1}, which ends there, is invalid: {error}"
             raise LogCorrupted(segment_name(segment), records.offset, reason) from error
 
-    def _judge(self, segment: int, data: bytes, damage: Damage) -> None:
+    def _check_damage(self, segment: int, data: bytes, damage: Damage) -> None:
         """Raise `LogCorrupted` if durable data is damaged."""
-        name, number = segment_name(segment), self._found.number
+        name = segment_name(segment)
+        number = self._found.number
         synced = synced_behind(data, damage.offset, segment)
         for later in self._segments:
             if later > segment:

@@ -1,11 +1,16 @@
-"""Rebuilds the state of all groups from the records of a log. Plain code."""
+"""Rebuilds the state of all groups from the records of a log. Pure.
+
+`Replay` takes the records in order and passes each to its `FoundGroup`. A later record may truncate
+or compact earlier entries, so entries stay packed, as *pieces*, until the whole log has been read.
+Only those that are still live then are unpacked.
+"""
 
 from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Iterator
 from operator import itemgetter
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 import msgpack
 
@@ -23,17 +28,17 @@ from holon_actors.distributed.consensus.storage.record_payloads import (
 from holon_actors.distributed.consensus.storage.record_reader import RecordReader
 from holon_actors.distributed.consensus.wire.packing import unpack_joined
 
-_first = itemgetter(0)
+# The positions of the indexes in a `Piece`.
+_FIRST: Final = 0
+_LAST: Final = 1
+_first = itemgetter(_FIRST)
 
 
-# The first and the last valid index, and the packed entries, which may have more: one blob or
-# several, as `join_blobs` returns them.
+# A piece is the first and the last valid index, and the packed entries: one blob, or several as
+# `join_blobs` returns them. The blobs may go on beyond the last valid index.
 Piece: TypeAlias = tuple[int, int, bytes]
 
 _RECORD = int(RecordKind.RECORD)  # faster to look up and compare than the member of an enum
-
-
-# Packed entries of one group in order, collected while a log is read. Plain code.
 
 
 def entries_of(piece: Piece, due: int = 0) -> list[Entry]:
@@ -74,26 +79,27 @@ class PackedEntries:
         """Insert entries, unless they are copies of present ones."""
         pieces = self._pieces
         first, last, _ = piece
-        if not pieces or pieces[-1][1] < first:
+        if not pieces or pieces[-1][_LAST] < first:
             pieces.append(piece)
             return
-        at = bisect_left(pieces, first, key=_first)
-        before = pieces[at - 1][1] if at else 0
-        behind = pieces[at][0] if at < len(pieces) else last + 1
-        if before < first and last < behind:
-            pieces.insert(at, piece)
+        position = bisect_left(pieces, first, key=_first)
+        if position > 0 and pieces[position - 1][_LAST] >= first:
+            return
+        if position < len(pieces) and pieces[position][_FIRST] <= last:
+            return
+        pieces.insert(position, piece)
 
     def _compact(self, index: int) -> None:
-        gone = 0
-        while gone < len(self._pieces) and self._pieces[gone][1] <= index:
-            gone += 1
-        del self._pieces[:gone]
+        dead = 0
+        while dead < len(self._pieces) and self._pieces[dead][_LAST] <= index:
+            dead += 1
+        del self._pieces[:dead]
 
     def _truncate(self, index: int) -> None:
         pieces = self._pieces
-        while pieces and pieces[-1][0] >= index:
+        while pieces and pieces[-1][_FIRST] >= index:
             pieces.pop()
-        if pieces and pieces[-1][1] >= index:
+        if pieces and pieces[-1][_LAST] >= index:
             first, _, blob = pieces[-1]
             pieces[-1] = (first, index - 1, blob)
 
@@ -116,7 +122,10 @@ class FoundGroup:
 
     def take_runs(self, records: RecordReader, segment: int) -> None:
         """Apply the next records, as far as they only add entries to this group."""
-        while (run := records.run(self.state.number, self.state.last_index + 1)) is not None:
+        while True:
+            run = records.run(self.state.number, self.state.last_index + 1)
+            if run is None:
+                return
             body, _ = decode_body(run.payload)
             self.state.take(body._replace(first=run.first), segment, len(run.blobs))
             self._pieces.insert((run.first, run.last, run.blobs))
@@ -130,18 +139,18 @@ class FoundGroup:
         """Unpack the entries step by step, and release their packed form. Raises ValueError if an
         entry is missing.
         """
-        due = self.state.compacted_index + len(self._entries) + 1
+        next_index = self.state.compacted_index + len(self._entries) + 1
         for piece in self._pieces.drain():
             first, last, _ = piece
-            if first > due:
+            if first > next_index:
                 break
-            if last >= due:
+            if last >= next_index:
                 with collector_paused(staying=True):
-                    self._entries += entries_of(piece, due)
-                due = last + 1
+                    self._entries += entries_of(piece, next_index)
+                next_index = last + 1
                 yield
-        if due <= self.state.last_index:
-            raise ValueError(f"entry {due} of group {self.state.name!r} is missing")
+        if next_index <= self.state.last_index:
+            raise ValueError(f"entry {next_index} of group {self.state.name!r} is missing")
 
     def recovered(self) -> Recovered | None:
         """Return the state for the core, or None if the group has never stored a record. Raises
@@ -176,7 +185,7 @@ class Replay:
         """
         if kind == _RECORD:
             body, blob = decode_body(payload)
-            group = self.groups.get(body[0]) or self._group(body)
+            group = self.groups.get(body.group) or self._group(body)
             group.take(body, blob, segment, len(payload))
             return group
         if kind == RecordKind.COPY:

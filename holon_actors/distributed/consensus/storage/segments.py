@@ -1,6 +1,7 @@
-"""The files of the log: their names, and the first record of each.
+"""Names, lists and reads the *segments*, which are the files of the log.
 
-Plain code over a `Disk`.
+`peek` reads only the first record of a segment. Recovery uses it to check the owner and the format,
+and to find where the log starts.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ from holon_actors.distributed.consensus.storage.record_reader import RecordReade
 from holon_actors.storage import Disk, File
 
 _BLOCK = 256 << 10
-_NAME = re.compile(r"log-(\d{10})")
+_NAME = re.compile(r"log-(?P<number>\d{10})")
 
 
 class Peek(NamedTuple):
@@ -44,7 +45,8 @@ def segment_name(segment: int) -> str:
 
 def segment_numbers(disk: Disk) -> list[int]:
     """Return the numbers of all segments in a directory, sorted."""
-    return sorted(int(match[1]) for match in map(_NAME.fullmatch, disk.names()) if match)
+    matches = map(_NAME.fullmatch, disk.names())
+    return sorted(int(match["number"]) for match in matches if match)
 
 
 def read_segment(disk: Disk, segment: int) -> bytes:
@@ -61,14 +63,20 @@ def read_records(file: File, segment: int) -> Iterator[tuple[RecordHeader, bytes
 
     Raises `LogCorrupted` if it has been damaged since.
     """
-    offset, base, block = HEADER, 0, file.read(0, _BLOCK)
+    offset = HEADER
+    block_start = 0
+    block = file.read(0, _BLOCK)
     while offset < file.size:
-        if offset + HEADER > base + len(block):
-            base, block = offset, file.read(offset, _BLOCK)
-        header = read_header(block, offset - base, segment)
-        if header is not None and offset + header.size > base + len(block):
-            base, block = offset, file.read(offset, max(_BLOCK, header.size))
-        payload = None if header is None else read_payload(block, offset - base, header, segment)
+        if offset + HEADER > block_start + len(block):
+            block_start = offset
+            block = file.read(offset, _BLOCK)
+        header = read_header(block, offset - block_start, segment)
+        if header is not None and offset + header.size > block_start + len(block):
+            block_start = offset
+            block = file.read(offset, max(_BLOCK, header.size))
+        payload = (
+            None if header is None else read_payload(block, offset - block_start, header, segment)
+        )
         if header is None or payload is None:
             raise LogCorrupted(file.name, offset, "a record has changed since it was written")
         yield header, payload
@@ -99,8 +107,10 @@ def peek(disk: Disk, segment: int, owner: str) -> Peek | None:
 
 def _check_version(name: str, head: bytes) -> None:
     preamble = read_preamble(head)
-    if preamble is None or preamble[0] == VERSION:
+    if preamble is None:
         return
-    if preamble[0] > VERSION:
-        raise NewerFormat(preamble[0], VERSION, name)
-    raise FolderMismatch(name, "version", preamble[0], VERSION)
+    version, _ = preamble
+    if version > VERSION:
+        raise NewerFormat(version, VERSION, name)
+    if version != VERSION:
+        raise FolderMismatch(name, "version", version, VERSION)

@@ -11,8 +11,11 @@ from holon_actors.errors import ConfigError
 class StoreSettings:
     """Sizes in bytes. An invalid value raises `ConfigError`."""
 
-    segment_bytes: int = 64 << 20  # size of a log file; larger: more dead data stays on the disk
-    fill_bytes: int = 1 << 20  # zeros written ahead; larger: fewer but longer pauses; 0: none
+    # The size of a log file. With larger files, more dead data stays on the disk.
+    segment_bytes: int = 64 << 20
+    # How many zeros are written ahead of the records; 0 for none. More means fewer but longer
+    # pauses.
+    fill_bytes: int = 1 << 20
 
     def __post_init__(self) -> None:
         if self.segment_bytes < 1:

@@ -1,4 +1,9 @@
-"""Snapshot files: writing an incomplete one, and reading a complete one."""
+"""Snapshot files: writing an incomplete one, and reading a complete one.
+
+Snapshots can be large, so both happen in *pieces* of a megabyte, outside of the event loop.
+`PartialFile` writes, `SnapshotReader` reads, and `ReadAhead` prefetches for a reader that goes
+through the file in order.
+"""
 
 from __future__ import annotations
 
@@ -64,7 +69,8 @@ class PartialFile:
         self.checksum = Checksum()
         self._disk = disk
         self._keep = keep
-        self._gathered = bytearray()  # less than a piece, as each write takes a flush
+        # Small writes are gathered until they fill a piece, as each write costs a flush.
+        self._gathered = bytearray()
         self._stores: list[asyncio.Future[None]] = []  # writes in flight or failed
         self._file = disk.open(name, create=True)
         self._file.truncate(0)  # a file may remain from before a crash
@@ -81,7 +87,8 @@ class PartialFile:
             self._store_gathered()
 
     def _store_gathered(self) -> None:
-        gathered, self._gathered = self._gathered, bytearray()
+        gathered = self._gathered
+        self._gathered = bytearray()
         self._store(gathered)
 
     def _store(self, data: Buffer) -> None:
@@ -91,7 +98,7 @@ class PartialFile:
         """Return the write to wait for if more than `most` writes are in flight, else None. A write
         that has failed is returned first; its `result()` raises `StorageError`.
         """
-        self._stores = [each for each in self._stores if not each.done() or each.exception()]
+        self._stores = [write for write in self._stores if not write.done() or write.exception()]
         for store in self._stores:
             if store.done():
                 return store
@@ -99,7 +106,10 @@ class PartialFile:
 
     async def settle(self, most: int = _AHEAD) -> None:
         """Wait until at most `most` writes are in flight. Raises `StorageError`."""
-        while (piece := self.pending(most)) is not None:
+        while True:
+            piece = self.pending(most)
+            if piece is None:
+                return
             await asyncio.wait([piece])
             piece.result()
 
@@ -132,12 +142,13 @@ class SnapshotReader:
 
     def __init__(self, file: File, meta: SnapshotMeta) -> None:
         self.meta = meta
-        self.wanted = True  # it was opened since the last `remove_before`
+        # True if the snapshot was opened since the last call of `Snapshots.remove_before`.
+        self.wanted = True
         self._file = file
         if file.size != meta.size:
-            found = file.size
+            size = file.size
             file.close()
-            raise SnapshotCorrupted(file.name, f"{found} bytes instead of {meta.size}")
+            raise SnapshotCorrupted(file.name, f"{size} bytes instead of {meta.size}")
 
     def read(self, offset: int, size: int) -> bytes:
         """Return `size` bytes, or fewer at the end of the file. Raises `StorageError`."""
@@ -152,16 +163,16 @@ class SnapshotReader:
         `StorageError`.
         """
         pieces: list[bytes] = []
-        await self._pass(pieces.append)
+        await self._read_checked(pieces.append)
         return b"".join(pieces)
 
     async def check(self) -> None:
         """Check the snapshot. Raises `SnapshotCorrupted` if it does not match its metadata, and
         `StorageError`.
         """
-        await self._pass(lambda _: None)
+        await self._read_checked(lambda _: None)
 
-    async def _pass(self, take: Callable[[bytes], None]) -> None:
+    async def _read_checked(self, take: Callable[[bytes], None]) -> None:
         checksum = Checksum()
         for offset in range(0, self.meta.size, PIECE):
             piece = self._file.read(offset, PIECE)
@@ -186,7 +197,7 @@ class ReadAhead:
         self._reader = reader
         self._size = reader.meta.size
         self._ahead = self._size if at_once else _AHEAD_BYTES
-        self._at = 0  # end of the last read
+        self._read_to = 0  # end of the last read
         self._fetched = 0
         self._started = 0
         self._pieces: deque[asyncio.Future[bytes]] = deque()  # from `_fetched` to `_started`
@@ -195,7 +206,7 @@ class ReadAhead:
         """Return `size` bytes, even if they have not been fetched yet. See
         `SnapshotReader.read`.
         """
-        self._at = offset + size
+        self._read_to = offset + size
         return self._reader.read(offset, size)
 
     def missing(self) -> asyncio.Future[bytes] | None:
@@ -205,7 +216,7 @@ class ReadAhead:
         while self._pieces and self._pieces[0].done():
             self._pieces.popleft().result()
             self._fetched += PIECE
-        due = min(self._at + self._ahead, self._size)
+        due = min(self._read_to + self._ahead, self._size)
         while len(self._pieces) < _FETCHES and self._started < min(due + _AHEAD_BYTES, self._size):
             self._pieces.append(self._reader.fetch(self._started, PIECE))
             self._started += PIECE

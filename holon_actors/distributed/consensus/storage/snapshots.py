@@ -11,7 +11,7 @@ import asyncio
 import re
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
-from typing import TypeAlias
+from typing import NamedTuple, TypeAlias
 
 from holon_actors.distributed.consensus.core.configuration import Configuration
 from holon_actors.distributed.consensus.core.entries import SnapshotMeta
@@ -31,6 +31,13 @@ ContentCheck: TypeAlias = Callable[[Callable[[int, int], bytes], int], Iterator[
 _NAME = re.compile(r"snapshot(-\d+){4}-[0-9a-f]{16}|partial-\d+-\d+")
 
 
+class _Incoming(NamedTuple):
+    """A snapshot that is being received, and the file that it is written to."""
+
+    meta: SnapshotMeta
+    file: PartialFile
+
+
 class Snapshots:
     """Creates, receives, reads and deletes snapshots.
 
@@ -41,9 +48,9 @@ class Snapshots:
     def __init__(self, disk: Disk, group: int) -> None:
         self._disk = disk
         self._group = group
-        self._started = 0
-        self._receiving: tuple[SnapshotMeta, PartialFile] | None = None
-        self._whole: dict[str, SnapshotMeta] = {}  # the durable snapshots by name
+        self._partial_count = 0
+        self._receiving: _Incoming | None = None
+        self._durable: dict[str, SnapshotMeta] = {}  # the durable snapshots by name
         self._readers: dict[str, SnapshotReader] = {}
 
     def create(self, index: int, term: int) -> SnapshotWriter:
@@ -98,11 +105,12 @@ class Snapshots:
         try:
             await reader.check()
             with naming(self.name(meta)):
-                for _ in check_content(reader.read, meta.size) if check_content else ():
-                    await asyncio.sleep(0)
+                if check_content is not None:
+                    for _ in check_content(reader.read, meta.size):
+                        await asyncio.sleep(0)
         finally:
             reader.close()
-        self._whole[self.name(meta)] = meta
+        self._durable[self.name(meta)] = meta
 
     def receive(self, meta: SnapshotMeta, offset: int, data: bytes | memoryview) -> int:
         """Append bytes to the snapshot being received. Returns its size so far.
@@ -130,7 +138,7 @@ class Snapshots:
         """Return the write to wait for before adding more bytes to the snapshot being received, or
         None. See `PartialFile.pending`.
         """
-        return None if self._receiving is None else self._receiving[1].pending()
+        return None if self._receiving is None else self._receiving.file.pending()
 
     async def accept(self, meta: SnapshotMeta) -> None:
         """Check and keep the received snapshot.
@@ -156,7 +164,7 @@ class Snapshots:
     def discard(self) -> None:
         """Delete the snapshot being received."""
         if self._receiving is not None:
-            self._receiving[1].discard()
+            self._receiving.file.discard()
             self._receiving = None
 
     def remove_before(self, meta: SnapshotMeta) -> None:
@@ -166,14 +174,14 @@ class Snapshots:
         member, and deleting it would force the member to start again.
         """
         current = self.name(meta)
-        for name, other in list(self._whole.items()):
-            if name != current and other.index <= meta.index and not self._wanted(name):
-                del self._whole[name]
+        for name, other in list(self._durable.items()):
+            if name != current and other.index <= meta.index and not self._spare_once(name):
+                del self._durable[name]
                 self._disk.remove(name)
 
     def holds(self, meta: SnapshotMeta) -> bool:
         """True if a record may refer to a snapshot, because the file is durable or not needed."""
-        return not meta.size or self.name(meta) in self._whole
+        return not meta.size or self.name(meta) in self._durable
 
     def name(self, meta: SnapshotMeta) -> str:
         """Return the name of a snapshot's file."""
@@ -182,13 +190,16 @@ class Snapshots:
     def close(self) -> None:
         """Close all files."""
         if self._receiving is not None:
-            self._receiving[1].close()
+            self._receiving.file.close()
             self._receiving = None
         for reader in self._readers.values():
             reader.close()
         self._readers.clear()
 
-    def _wanted(self, name: str) -> bool:
+    def _spare_once(self, name: str) -> bool:
+        """Return True if the snapshot was opened since the last call. Otherwise close its
+        reader.
+        """
         reader = self._readers.get(name)
         if reader is None:
             return False
@@ -200,21 +211,21 @@ class Snapshots:
         return False
 
     def _partial_of(self, meta: SnapshotMeta) -> PartialFile | None:
-        if self._receiving is None or self._receiving[0] != meta:
+        if self._receiving is None or self._receiving.meta != meta:
             return None
-        return self._receiving[1]
+        return self._receiving.file
 
     def _start(self, meta: SnapshotMeta) -> None:
         self.discard()
-        self._receiving = (meta, self._partial(keep=False))
+        self._receiving = _Incoming(meta, self._partial(keep=False))
 
     def _partial(self, *, keep: bool) -> PartialFile:
-        self._started += 1
-        return PartialFile(self._disk, f"partial-{self._group}-{self._started}", keep=keep)
+        self._partial_count += 1
+        return PartialFile(self._disk, f"partial-{self._group}-{self._partial_count}", keep=keep)
 
     async def _keep(self, file: PartialFile, meta: SnapshotMeta) -> None:
         await file.finish(self.name(meta))
-        self._whole[self.name(meta)] = meta
+        self._durable[self.name(meta)] = meta
 
 
 class SnapshotWriter:
@@ -229,10 +240,10 @@ class SnapshotWriter:
     async def write(self, data: bytes) -> None:
         """Append bytes. Raises `StorageError`."""
         view = memoryview(data)
-        for at in range(0, len(view), PIECE):
-            if at:
+        for start in range(0, len(view), PIECE):
+            if start:
                 await asyncio.sleep(0)
-            self._file.put(view[at : at + PIECE])
+            self._file.put(view[start : start + PIECE])
             await self._file.settle()
 
     async def finish(self, configuration: Configuration) -> SnapshotMeta:

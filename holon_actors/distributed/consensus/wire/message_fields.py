@@ -1,11 +1,15 @@
 """The fields of the messages between members: how a value is packed, and how it is checked when it
 arrives. Readers raise ValueError or TypeError for anything that no member would send.
+
+A field's reader and writer are chosen by the text of its type annotation in `core/messages.py`. All
+of them take `blobs`, the cache of packed entries, so that they have one signature.
 """
 
 from __future__ import annotations
 
 import dataclasses
 from collections.abc import Callable
+from itertools import chain
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from holon_actors.distributed.consensus.core.configuration import Configuration
@@ -88,7 +92,7 @@ def _chunk(value: Any, blobs: Blobs) -> memoryview:
     return value
 
 
-def _entries_out(entries: tuple[Entry, ...], blobs: Blobs) -> bytes:
+def _write_entries(entries: tuple[Entry, ...], blobs: Blobs) -> bytes:
     return blobs.of(entries)
 
 
@@ -104,16 +108,21 @@ def _entries(value: Any, blobs: Blobs) -> tuple[Entry, ...]:
     return entries
 
 
-def _meta_out(meta: SnapshotMeta, blobs: Blobs) -> list[Any]:
-    if blobs.meta is None or blobs.meta[0] is not meta:
-        configuration = meta.configuration.encode()
-        blobs.meta = meta, [meta.index, meta.term, configuration, meta.size, meta.checksum]
-    return blobs.meta[1]
+def _write_meta(meta: SnapshotMeta, blobs: Blobs) -> list[Any]:
+    if blobs.meta is not None:
+        cached_meta, cached_values = blobs.meta
+        if cached_meta is meta:
+            return cached_values
+    values = [meta.index, meta.term, meta.configuration.encode(), meta.size, meta.checksum]
+    blobs.meta = meta, values
+    return values
 
 
 def _meta(value: Any, blobs: Blobs) -> SnapshotMeta:
-    if blobs.meta is not None and blobs.meta[1] == value:
-        return blobs.meta[0]
+    if blobs.meta is not None:
+        cached_meta, cached_values = blobs.meta
+        if cached_values == value:
+            return cached_meta
     index, term, configuration, size, checksum = value
     meta = SnapshotMeta(
         _int(index, blobs),
@@ -126,11 +135,12 @@ def _meta(value: Any, blobs: Blobs) -> SnapshotMeta:
     return meta
 
 
-def _tuples_out(value: tuple[tuple[Any, ...], ...], blobs: Blobs) -> list[Any]:
-    return [part for item in value for part in item]
+def _write_tuples(value: tuple[tuple[Any, ...], ...], blobs: Blobs) -> list[Any]:
+    return list(chain.from_iterable(value))
 
 
 def _tuples(*kinds: FieldCodec) -> Callable[[Any, Blobs], tuple[Any, ...]]:
+    """Return the reader of tuples that were sent as one flat list. `kinds` read their columns."""
     width = len(kinds)
 
     def read(value: Any, blobs: Blobs) -> tuple[Any, ...]:
@@ -156,9 +166,9 @@ _READERS: dict[str, FieldCodec] = {
     "tuple[tuple[int, str], ...]": _tuples(_int, _text),
 }
 _WRITERS: dict[str, FieldCodec] = {
-    "SnapshotMeta": _meta_out,
-    "tuple[Entry, ...]": _entries_out,
-    "tuple[tuple[int, bytes], ...]": _tuples_out,
-    "tuple[tuple[int, int, int], ...]": _tuples_out,
-    "tuple[tuple[int, str], ...]": _tuples_out,
+    "SnapshotMeta": _write_meta,
+    "tuple[Entry, ...]": _write_entries,
+    "tuple[tuple[int, bytes], ...]": _write_tuples,
+    "tuple[tuple[int, int, int], ...]": _write_tuples,
+    "tuple[tuple[int, str], ...]": _write_tuples,
 }

@@ -21,13 +21,13 @@ from holon_actors.distributed.consensus.errors import RaftError
 from holon_actors.util.wire_names import wire_named
 
 _ARRAY = struct.Struct(">BI")  # the head of a msgpack array: its type and length
-_RUN = 3  # term, kind, data
+_RUN = 3  # the values for each run: term, kind and data
 _LARGEST = 2**63 - 1
 _KINDS = frozenset(map(int, EntryKind))
 _kind = itemgetter(2)
 _data = itemgetter(3)
 _run = itemgetter(1, 2)
-# Half the time that calling the class takes.
+# `_entry` builds an `Entry` in half the time that calling the class takes.
 _entry = partial(tuple.__new__, Entry)
 
 
@@ -44,11 +44,13 @@ def pack_entries(entries: Sequence[Entry]) -> bytes:
     """Pack entries with consecutive indexes as one blob."""
     if not entries:
         return msgpack.packb([])  # type: ignore[no-any-return]
-    first, last = entries[0], entries[-1]
-    assert last[0] - first[0] == len(entries) - 1, f"a gap in {first[0]}..{last[0]}"
-    blob: list[Any] = [first[0]]
-    if first[1] == last[1] and not any(map(_kind, entries)):
-        blob += (first[1], 0, list(map(_data, entries)))
+    first = entries[0]
+    last = entries[-1]
+    assert last.index - first.index == len(entries) - 1, f"a gap in {first.index}..{last.index}"
+    blob: list[Any] = [first.index]
+    if first.term == last.term and not any(map(_kind, entries)):
+        # Most blobs are one run of commands, whose kind is 0.
+        blob += (first.term, 0, list(map(_data, entries)))
     else:
         for (term, kind), run in groupby(entries, _run):
             blob += (term, int(kind), list(map(_data, run)))
@@ -72,8 +74,8 @@ def unpack_joined(blobs: bytes) -> list[Entry]:
         return _unpacked(values)
     entries: list[Entry] = []
     for blob in _merged(values):
-        if entries and blob[:1] != [entries[-1][0] + 1]:
-            raise MalformedEntries(f"index {blob[:1]} does not follow {entries[-1][0]}")
+        if entries and blob[:1] != [entries[-1].index + 1]:
+            raise MalformedEntries(f"index {blob[:1]} does not follow {entries[-1].index}")
         entries += _unpacked(blob)
     return entries
 
@@ -89,7 +91,11 @@ def _values(blob: bytes | memoryview) -> list[Any]:
 
 
 def _merged(blobs: list[Any]) -> list[Any]:
-    """Merge the blobs into one if each is a single run of the same term and kind, as most are."""
+    """Merge the blobs into one if each is a single run of the same term and kind, as most are.
+
+    Otherwise return them as they are. The tests use `map` and sets instead of loops, because the
+    start of a member passes up to a million blobs through them.
+    """
     if {*map(type, blobs)} != {list} or {*map(len, blobs)} != {1 + _RUN}:
         return blobs
     firsts, terms, kinds, datas = zip(*blobs, strict=True)
@@ -97,7 +103,8 @@ def _merged(blobs: list[Any]) -> list[Any]:
         return blobs
     if {*map(type, datas)} != {list} or type(firsts[0]) is not int:
         return blobs
-    if firsts != (*accumulate(map(len, datas[:-1]), initial=firsts[0]),):
+    firsts_without_gaps = tuple(accumulate(map(len, datas[:-1]), initial=firsts[0]))
+    if firsts != firsts_without_gaps:
         return blobs
     return [[firsts[0], terms[0], kinds[0], [*chain.from_iterable(datas)]]]
 
@@ -108,10 +115,11 @@ def _unpacked(values: list[Any]) -> list[Entry]:
         return entries
     if type(values) is not list or len(values) == 1 or len(values) % _RUN != 1:
         raise MalformedEntries("expected an index followed by runs of entries")
-    index, term_before = values[0], 0
+    index = values[0]
+    term_before = 0
     _check_number(index, "index", 1)
-    for at in range(1, len(values), _RUN):
-        term, kind, data = values[at : at + _RUN]
+    for start in range(1, len(values), _RUN):
+        term, kind, data = values[start : start + _RUN]
         _check_number(term, "term", term_before)
         _check_run(kind, data)
         if len(data) == 1:  # common: from clients that send one command at a time
@@ -119,7 +127,8 @@ def _unpacked(values: list[Any]) -> list[Entry]:
         else:
             run = zip(range(index, index + len(data)), repeat(term), repeat(kind), data)
             entries += map(_entry, run)
-        index, term_before = index + len(data), term
+        index = index + len(data)
+        term_before = term
     return entries
 
 

@@ -40,12 +40,13 @@ from holon_actors.util.wire_names import wire_named
 
 PROTOCOL: Final = 2  # the newest that this version speaks
 
-OTHER_LOG = "other-log"  # objections to a handshake
+# The objections to a handshake.
+OTHER_LOG = "other-log"
 LOST_LOG = "lost-log"
 
 _GROUP_IDS = range(1, 2**63)
 _HEAD: Final = 2  # the group's id and the kind come before the fields
-_DATA_AT: Final = _HEAD + 5  # the data of a `SnapshotChunk`
+_DATA_AT: Final = _HEAD + 5  # the position of the data in a `SnapshotChunk`
 
 
 @wire_named("holon_actors.distributed.consensus.wire.peer_messages.MalformedMessage")
@@ -116,7 +117,7 @@ class Greeted:
     origin: int
     objection: str
     leads: int
-    protocol: int = 1  # as above
+    protocol: int = 1  # release 0.1.0 does not send it
 
 
 class Blobs:
@@ -133,16 +134,20 @@ class Blobs:
 
     def __init__(self) -> None:
         self._blobs: dict[tuple[int, int], tuple[Entry, Entry, bytes]] = {}
-        self.meta: tuple[SnapshotMeta, list[Any]] | None = None  # the last one, and its packed form
+        # The last snapshot description, and its packed form.
+        self.meta: tuple[SnapshotMeta, list[Any]] | None = None
 
     def of(self, entries: tuple[Entry, ...]) -> bytes:
         """Return the blob of entries with consecutive indexes."""
         if not entries:
             return b""
-        first, last = entries[0], entries[-1]
-        kept = self._blobs.get((first[0], last[0]))
-        if kept is not None and kept[0] is first and kept[1] is last:
-            return kept[2]
+        first = entries[0]
+        last = entries[-1]
+        cached = self._blobs.get((first.index, last.index))
+        if cached is not None:
+            cached_first, cached_last, blob = cached
+            if cached_first is first and cached_last is last:
+                return blob
         blob = pack_entries(entries)
         self.keep(entries, blob)
         return blob
@@ -150,8 +155,9 @@ class Blobs:
     def keep(self, entries: tuple[Entry, ...], blob: bytes) -> None:
         """Cache the blob in which entries have arrived."""
         if entries:
-            first, last = entries[0], entries[-1]
-            self._blobs[first[0], last[0]] = (first, last, blob)
+            first = entries[0]
+            last = entries[-1]
+            self._blobs[first.index, last.index] = (first, last, blob)
             if len(self._blobs) > self._KEPT:
                 del self._blobs[next(iter(self._blobs))]
 
@@ -191,18 +197,19 @@ class PeerCodec:
 
     def __init__(self, kinds: Sequence[PeerMessage], newest: int) -> None:
         fields = {kind.cls: dataclasses.fields(kind.cls) for kind in kinds}
-        self._decoders = [
-            (cls, [*map(reader_of, fields[cls])], sum(map(is_required, fields[cls])))
-            for cls, _, _ in kinds
-        ]
-        self._encoders = {
-            protocol: {
-                cls: _Encoder.of(number, fields[cls][: first if protocol == 1 else None])
-                for number, (cls, first, since) in enumerate(kinds)
-                if since <= protocol
-            }
-            for protocol in range(1, newest + 1)
-        }
+        # By kind number: the class, the readers of its fields, and how many fields are required.
+        self._decoders: list[tuple[type[Any], list[FieldCodec], int]] = []
+        for cls, _, _ in kinds:
+            readers = [reader_of(field) for field in fields[cls]]
+            required = sum(map(is_required, fields[cls]))
+            self._decoders.append((cls, readers, required))
+        self._encoders: dict[int, dict[type[Any], _Encoder]] = {}
+        for protocol in range(1, newest + 1):
+            encoders = self._encoders[protocol] = {}
+            for number, (cls, first_fields, since) in enumerate(kinds):
+                if since <= protocol:
+                    sent_fields = fields[cls][:first_fields] if protocol == 1 else fields[cls]
+                    encoders[cls] = _Encoder.of(number, sent_fields)
 
     def encode(
         self, group_id: int, sent: Message, blobs: Blobs, protocol: int = PROTOCOL
@@ -224,7 +231,8 @@ class PeerCodec:
 
     def decode(self, fields: list[Any], blobs: Blobs) -> Message:
         """Return the message of the core in unpacked fields. Raises `MalformedMessage`."""
-        group_id, kind = fields[0], fields[1]
+        group_id = fields[0]
+        kind = fields[1]
         if type(group_id) is not int or group_id not in _GROUP_IDS:
             raise MalformedMessage(f"invalid group ID {group_id!r:.40}")
         if type(kind) is not int or not 0 <= kind < len(self._decoders):
@@ -237,8 +245,8 @@ class PeerCodec:
             values = [read(field, blobs) for read, field in zip(readers, fields[_HEAD:])]  # noqa: B905
         except (ValueError, TypeError) as error:
             raise MalformedMessage(f"{cls.__name__}: {error}") from error
-        made: Message = cls(*values)
-        return made
+        decoded: Message = cls(*values)
+        return decoded
 
 
 def unpack(received: Packed) -> list[Any]:

@@ -171,30 +171,32 @@ def objection_to(request: Any) -> str | None:
     """Return what is wrong with the fields of a request, or None if they are valid. A request whose
     class is not listed here is rejected. Members check incoming requests, clients their own.
     """
-    match request:  # the declared types of fields are not checked before
+    match request:  # Nothing has checked yet that the fields have their declared types.
         case Submit(session, below, left_out, body, group_id):
-            if not (all(map(_number, (session, below, group_id))) and _bytes(body)):
+            if not (all(map(_is_number, (session, below, group_id))) and _is_bytes(body)):
                 return "numbers and bytes expected"
-            return None if _all(_number, left_out) else "numbers expected in left_out"
+            return None if _is_list_of(_is_number, left_out) else "numbers expected in left_out"
         case Reads(lease, body):
-            return None if _flag(lease) and _bytes(body) else "bytes expected"
+            return None if _is_flag(lease) and _is_bytes(body) else "bytes expected"
         case WaitingRead(wait_s, body, number):
-            if not _number(number):
+            if not _is_number(number):
                 return "a number expected"
-            return None if _seconds(wait_s) and _bytes(body) else "seconds and bytes expected"
+            return None if _is_seconds(wait_s) and _is_bytes(body) else "seconds and bytes expected"
         case CloseSession(number) | Withdraw(number):
-            return None if _number(number) else "a number expected"
+            return None if _is_number(number) else "a number expected"
         case ReadLog(last):
-            return None if _number(last) else "a number expected"
+            return None if _is_number(last) else "a number expected"
         case ChangeMembers(add, learn, promote, demote, remove, force):
-            return (
+            objection = (
                 _objection_to_members(add)
                 or _objection_to_members(learn)
                 or _objection_to_names(promote)
                 or _objection_to_names(demote)
                 or _objection_to_names(remove)
-                or (None if _flag(force) else f"force={force!r:.40}: expected True or False")
             )
+            if objection is None and not _is_flag(force):
+                return f"force={force!r:.40}: expected True or False"
+            return objection
         case HandOver(target):
             return None if target == "" else _objection_to_names([target])
         case OpenSession() | Describe() | TakeSnapshot():
@@ -202,23 +204,23 @@ def objection_to(request: Any) -> str | None:
     return UNKNOWN_REQUEST
 
 
-def _number(value: Any) -> bool:
+def _is_number(value: Any) -> bool:
     return type(value) is int and value in _NUMBERS
 
 
-def _seconds(value: Any) -> bool:
+def _is_seconds(value: Any) -> bool:
     return type(value) is float and 0 <= value <= _WAIT_MAX_S
 
 
-def _flag(value: Any) -> bool:
+def _is_flag(value: Any) -> bool:
     return type(value) is bool
 
 
-def _bytes(value: Any) -> bool:
+def _is_bytes(value: Any) -> bool:
     return type(value) is bytes
 
 
-def _all(check: Any, values: Any) -> bool:
+def _is_list_of(check: Any, values: Any) -> bool:
     return type(values) is list and all(check(value) for value in values)
 
 
