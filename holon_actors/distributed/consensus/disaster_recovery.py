@@ -71,7 +71,8 @@ async def force_new_group(
 def _disk_in(data_dir: str | Path | None) -> OsDisk:
     if data_dir is None:
         raise ConfigError("data_dir= is missing: pass the directory that holds the member's log")
-    if not any(Path(data_dir).glob("log-*")):  # otherwise a lock and a log would be created there
+    # Opening the directory would create a lock and a log there, so look first.
+    if not any(Path(data_dir).glob("log-*")):
         raise ConfigError(f"there is no Raft log in {str(data_dir)!r}")
     return OsDisk(data_dir, lock=True)
 
@@ -82,19 +83,19 @@ async def _force(
     store = await LogStore.open(disk, node, check_content=check_readable)
     try:
         survivors = [_Survivor.of(log, node, address) for log in _logs(store, node, group)]
-        return tuple([await each.start(rng) for each in survivors])
+        return tuple([await survivor.start(rng) for survivor in survivors])
     finally:
         await store.close()
 
 
 def _logs(store: LogStore, node: str, group: str | None) -> list[GroupLog]:
-    chosen = store.groups if group is None else (group,)
-    logs = [store.log(name) for name in chosen if name in store.groups]
-    full = [log for log in logs if log.state.last_index]
-    if not full:
-        what = "any group" if group is None else f"the group {group}"
-        raise ConfigError(f"{node} has no log entries of {what}")
-    return full
+    names = store.groups if group is None else (group,)
+    logs = [store.log(name) for name in names if name in store.groups]
+    logs_with_entries = [log for log in logs if log.state.last_index]
+    if not logs_with_entries:
+        description = "any group" if group is None else f"the group {group}"
+        raise ConfigError(f"{node} has no log entries of {description}")
+    return logs_with_entries
 
 
 @dataclass(frozen=True)
@@ -124,7 +125,8 @@ class _Survivor:
 
     async def start(self, rng: random.Random) -> ForcedGroup:
         """Make the member the only one of a new group. Raises `StoreBroken`."""
-        log, last_index = self.log, self.log.state.last_index
+        log = self.log
+        last_index = self.log.state.last_index
         group_id = founding_id(log.name, {self.node: self.address}, rng)
         log.found(group_id, rng.getrandbits(62) + 1)
         await make_alone(log, self.recovered, self.node, self.address, forced=True)

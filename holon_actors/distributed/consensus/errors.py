@@ -147,9 +147,13 @@ class ChangeRefused(RaftError, ValueError):
     """
 
     def __init__(self, group: str, reason: str, detail: str = "") -> None:
-        text = f"the Raft group {group} rejected the change: {reason}{detail and f' ({detail})'}"
+        text = f"the Raft group {group} rejected the change: {reason}"
+        if detail:
+            text += f" ({detail})"
         advice = ADVICE.get(reason)
-        super().__init__(f"{text}: {advice}" if advice else text)
+        if advice:
+            text += f": {advice}"
+        super().__init__(text)
         self.group = group
         self.reason = reason
         self.detail = detail
@@ -243,8 +247,9 @@ class NewerFormat(FolderMismatch):
 
 @contextmanager
 def naming(file: str) -> Iterator[None]:
-    """Add the name of a file to a `NewerFormat` about its contents. It is raised itself if it is
-    the cause of another error.
+    """Add the name of a file to a `NewerFormat` error that the block raises about the file's
+    contents. If the `NewerFormat` is the cause of another error, it is raised in place of that
+    error.
     """
     try:
         yield

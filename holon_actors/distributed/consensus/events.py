@@ -1,4 +1,8 @@
-"""The events of a member that `RaftGroup.watch` yields."""
+"""The events of a member that `RaftGroup.watch` yields.
+
+Each member has one `Feed`, which passes every event to all open `Watch` objects. A watch buffers a
+limited number of events, so a slow reader never holds up the member.
+"""
 
 from __future__ import annotations
 
@@ -128,7 +132,8 @@ class Watch:
             self._waiter = asyncio.get_running_loop().create_future()
             await self._waiter
         if self._lost:
-            lost, self._lost = self._lost, 0
+            lost = self._lost
+            self._lost = 0
             return EventsLost(lost)
         return self._unread.popleft()
 

@@ -18,7 +18,10 @@ def number_of(version: int | str) -> int:
     """Return the number of a format, which may follow its name: 1 for "holon.kv/1". Raises
     ValueError if there is none.
     """
-    return version if isinstance(version, int) else int(version.rpartition("/")[2])
+    if isinstance(version, int):
+        return version
+    _, _, number = version.rpartition("/")
+    return int(number)
 
 
 def requirement_of(number: int) -> str:

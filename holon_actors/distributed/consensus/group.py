@@ -1,4 +1,9 @@
-"""`RaftGroup`: a member of a Raft group in this process."""
+"""`RaftGroup`: a member of a Raft group in this process.
+
+A `RaftGroup` ties two things together. It recovers the member from the log of its `RaftHost`, and
+runs it as an actor (`member/`). It also has a client (`client/`), which sends the calls of this
+process to whichever member is the leader.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +41,7 @@ if TYPE_CHECKING:
     from holon_transports.security import Curve
 
 
-_MOMENT_S = 0.001
+_TIMEOUT_MIN_S = 0.001
 _CHANGE_S = 30.0
 
 
@@ -206,8 +211,10 @@ class RaftGroup:
         A change that would leave no live quorum is rejected. With `force` it is accepted, and the
         group stops until enough members are back.
         """
-        one = {name: absolute_url(address)}
-        request = change_of(force, learn=one) if learner else change_of(force, add=one)
+        new_member = {name: absolute_url(address)}
+        request = (
+            change_of(force, learn=new_member) if learner else change_of(force, add=new_member)
+        )
         await self._calls.change(request, timeout)
 
     async def remove(self, name: str, *, force: bool = False, timeout: float = _CHANGE_S) -> None:
@@ -249,8 +256,11 @@ class RaftGroup:
         except ActorStopped:
             if not self._ref.is_alive:
                 raise self._stopped() from None
-            left_s = max(until - self.system.clock(), _MOMENT_S)  # its actor has restarted
-            return await self.snapshot(None if timeout is None else left_s)
+            # The member's actor has restarted, so ask again within the time that is left.
+            left_s = max(until - self.system.clock(), _TIMEOUT_MIN_S)
+            if timeout is None:
+                return await self.snapshot()
+            return await self.snapshot(left_s)
         outcome = reply.outcomes[0]
         if type(outcome) is Refusal:
             raise ChangeRefused(self.group, outcome.reason, outcome.detail)
@@ -270,7 +280,8 @@ class RaftGroup:
         """Start the member; `async with` does this. A `RaftGroup` can be started only once."""
         if self._member_state is not None:
             raise ConfigError("this member has been started before: create a new RaftGroup")
-        host, system = self._host, self._host.system
+        host = self._host
+        system = host.system
         if self._own_host is not None:
             await self._own_host.start()
         with host.telling_folder():
@@ -309,7 +320,8 @@ class RaftGroup:
         )
 
         def on_leader_changed(leader: str | None) -> None:
-            sender.group_id = member_state.log.group_id  # a joining member does not know it before
+            # A joining member does not know the group's id when it starts.
+            sender.group_id = member_state.log.group_id
             sender.moved(leader)
 
         member_state.feed.on_leader = on_leader_changed
@@ -327,7 +339,8 @@ class RaftGroup:
             await self._close()
 
     async def _close(self) -> None:
-        calls, self._open_calls = self._open_calls, None
+        calls = self._open_calls
+        self._open_calls = None
         self.system.remove_metrics(self._read_metrics)
         try:
             if calls is not None:
@@ -344,8 +357,10 @@ class RaftGroup:
     async def _transfer_leadership(self, calls: BaseClient) -> None:
         member_state = self._started_state
         voters = member_state.configuration.voters
-        others = any(m.active and m.name in voters for m in member_state.core.status().members)
-        if member_state.leads and others:
+        has_successor = any(
+            peer.active and peer.name in voters for peer in member_state.core.status().members
+        )
+        if member_state.leads and has_successor:
             try:
                 await calls.change(HandOver(""), self._settings.election_s)
             except RaftError:

@@ -1,4 +1,8 @@
-"""The actor system and the log directory that members in one process share."""
+"""The actor system and the log directory that members in one process share.
+
+`RaftHost` owns both. Each `RaftGroup` creates a host of its own, unless it is given one to share
+with the members of other groups.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""The settings of a member of a Raft group. Times are in seconds, sizes in bytes."""
+"""The settings of a member of a Raft group. Times are in seconds, sizes in bytes.
+
+`RaftSettings` has those of the member's actor and of clients. The settings of the algorithm itself
+are in `core/settings.py`.
+"""
 
 from __future__ import annotations
 

@@ -63,18 +63,22 @@ class Applier:
 
     def __init__(self, machine: StateMachine, configuration: Configuration) -> None:
         self._machine = machine
+        # True if the state machine uses the group's time.
         self.timed = type(machine).advance is not StateMachine.advance
         self.restores_in_steps = isgeneratorfunction(machine.restore_parts)
-        self.wait_topic, self.changed_topics = machine.wait_topic, machine.changed_topics
+        self.wait_topic = machine.wait_topic
+        self.changed_topics = machine.changed_topics
         self._sessions = Sessions()
         self._reader = EntryReader()
         self.index = 0
         self.term = 0
         self.configuration = configuration  # as of `index`
         self.now = 0.0  # the group's time, as of `index`
-        self.origin = 0  # the log id: the same members may start several logs; 0: not known yet
-        # The entry after `index` and its first outcomes, while it is applied in part. The state can
-        # be read then, as the entry is committed, but is not that of any snapshot.
+        # The log id, which tells apart logs that the same members have started. 0: not known yet.
+        self.origin = 0
+        # While the entry after `index` is applied in part, this holds the decoded entry and the
+        # outcomes so far. The state may then be read, as the entry is committed, but no snapshot
+        # may be taken.
         self.unfinished: tuple[Reading, list[CommandOutcome]] | None = None
 
     def apply(
@@ -94,18 +98,25 @@ class Applier:
         assert index == self.index + 1, f"entry {index} after {self.index}"
         outcomes: list[CommandOutcome] = []
         if kind == EntryKind.COMMAND:
-            read, outcomes = self.unfinished or (read or self._read(index, data), outcomes)
+            if self.unfinished is not None:
+                read, outcomes = self.unfinished
+            elif read is None:
+                read = self._read(index, data)
             self.unfinished = None
+            _, commands = read
             for count, outcome in enumerate(self._outcomes(index, read, len(outcomes)), 1):
                 outcomes.append(outcome)
-                if len(outcomes) < len(read[1]) and (count >= limit or late()):
+                if len(outcomes) >= len(commands):
+                    continue
+                if count >= limit or late():
                     self.unfinished = read, outcomes
                     return outcomes
         elif kind == EntryKind.CONFIGURATION:
             self.configuration = Configuration.decode(data)
         elif index == 1:
             self.origin = origin_of(entry)
-        self.index, self.term = index, term
+        self.index = index
+        self.term = term
         return outcomes
 
     def read_ahead(self, datas: Sequence[bytes]) -> list[Reading]:
@@ -113,10 +124,10 @@ class Applier:
         hold commands. Returns an empty list if the entries have to be decoded one by one.
         """
         try:
-            read = self._reader.read_all(datas)
+            readings = self._reader.read_all(datas)
         except CodecError:
             return []  # `apply` reports the error in its turn
-        return read if len(read) == len(datas) else []
+        return readings if len(readings) == len(datas) else []
 
     def apply_ahead(
         self,
@@ -129,25 +140,35 @@ class Applier:
         the number of their commands. Outcomes are kept in the client sessions and not returned, as
         no caller waits for them.
         """
-        # At a start this applies up to a million commands. Hence the local names, and the inlined
-        # code of `_once`. For consecutive entries of a client, results are dropped only once.
-        result_of, now, count = self._result, self.now, 0
-        expired = session = ClientSession(2**63)  # none of its commands is applied
-        last_number, below, results = -1, session.below, session.results
+        # When a member starts, this loop applies up to a million commands. So it uses local names,
+        # inlines `_once`, and drops old results only once for consecutive entries of a client.
+        result_of = self._result
+        now = self.now
+        count = 0
+        # This session stands in for an expired one: all sequence numbers are too low for it.
+        expired = session = ClientSession(2**63)
+        last_number = -1
+        below = session.below
+        results = session.results
         for entry, read in zip(entries, readings, strict=False):
             (kind, number, lowest, stamp, left_out), commands = read
             if kind or left_out or len(commands) != 1:
                 session.forget_below(below)
                 self.apply(entry, read, limit - count, late)
-                session, last_number, below, now = expired, -1, expired.below, self.now
+                session = expired
+                last_number = -1
+                below = expired.below
+                now = self.now
             else:
                 if stamp > now:
                     now = stamp
                     self._advance(stamp)
                 if number != last_number:
                     session.forget_below(below)
-                    session, last_number = self._sessions.touch(number) or expired, number
-                    results, below = session.results, session.below
+                    session = self._sessions.touch(number) or expired
+                    last_number = number
+                    results = session.results
+                    below = session.below
                 if lowest > below:
                     below = lowest
                 sequence, value = commands[0]
@@ -183,7 +204,9 @@ class Applier:
         return self._machine.deadline() if self.timed else None
 
     def _outcomes(self, index: int, read: Reading, done: int) -> Iterable[CommandOutcome]:
-        """Apply the commands after the first `done`, each when its outcome is fetched."""
+        """Apply the commands of an entry after the first `done`. Each is applied only when its
+        outcome is fetched from the result.
+        """
         (kind, number, below, stamp, left_out), commands = read
         self._advance(stamp)
         if kind == CommandKind.COMMANDS:
@@ -209,18 +232,20 @@ class Applier:
             self._machine.advance(stamp)
 
     def _commands(
-        self, number: int, below: int, left_out: list[int], commands: Sequence[Command]
+        self, session_number: int, below: int, left_out: list[int], commands: Sequence[Command]
     ) -> Iterable[CommandOutcome]:
-        session = self._sessions.touch(number)
+        session = self._sessions.touch(session_number)
         if session is None:
             return [Refusal(EXPIRED, "", unknown=False)] * len(commands)
         session.forget_below(below)
+        # The generator applies a command only when its outcome is fetched, so `apply` can pause.
         return (
             _GIVEN_UP if left_out and sequence in left_out else self._once(session, sequence, value)
             for sequence, value in commands
         )
 
     def _once(self, session: ClientSession, sequence: int, value: Any) -> CommandOutcome:
+        """Apply a command, unless the session already has its outcome."""
         results = session.results
         if sequence in results:
             return results[sequence]
@@ -235,7 +260,7 @@ class Applier:
         try:
             return outcome_of(self._machine.apply(value))
         except MemoryError:
-            raise  # the other members may have had the memory
+            raise  # Other members may have had enough memory, so this cannot be the outcome.
         except (Exception, CancelledError) as error:  # noqa: BLE001  # the same on every member
             return failure_of(error)
 
@@ -271,8 +296,12 @@ class Applier:
         for _ in self._machine.restore_parts(parts) or ():
             yield None
             yield from parts.unpacking()
-        self._sessions, self.unfinished = sessions, None
-        self.index, self.term, self.now, self.configuration = index, term, now, configuration
+        self._sessions = sessions
+        self.unfinished = None
+        self.index = index
+        self.term = term
+        self.now = now
+        self.configuration = configuration
 
 
 _GIVEN_UP = Refusal(STALE, "given up", unknown=False)

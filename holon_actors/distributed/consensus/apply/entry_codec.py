@@ -28,7 +28,7 @@ from holon_actors.distributed.consensus.errors import ProposalTooLarge
 # The size of a body is limited before it gets into the log, by the size of proposals.
 _LIMITS = Limits(frame_max=1 << 30, int_max=1 << 20)
 _LARGEST = 2**63 - 1
-_NEVER = math.inf
+_INFINITY = math.inf
 
 
 class CommandKind(IntEnum):
@@ -37,7 +37,7 @@ class CommandKind(IntEnum):
     COMMANDS = 0  # commands of the session `number`; the client has all results below `below`
     OPEN = 1  # opens a session, numbered by the entry's index; keeps at most `number` sessions
     CLOSE = 2  # closes the session `number`
-    CLOCK = 3  # only the stamp
+    CLOCK = 3  # carries only the group's time; `number` is unused
 
 
 _KIND_LAST = int(CommandKind.CLOCK)  # looking up and comparing members of an enum is slower
@@ -62,7 +62,7 @@ Command: TypeAlias = tuple[int, Any]
 # A decoded entry: the fields of its header, and its commands.
 Reading: TypeAlias = tuple[Sequence[Any], Sequence[Command]]
 
-_KEPT_BYTES = 1 << 16
+_ENCODER_REUSE_BYTES_MAX = 1 << 16
 _HEADER_FIELDS = len(EntryHeader._fields)
 _COMMAND_FIELDS = 3  # sequence number, class id, payload
 
@@ -89,7 +89,7 @@ class CommandPacker:
     @property
     def encoder(self) -> Encoder | None:
         """The encoder to use for the next body, or None if it has grown too large to keep."""
-        return self._encoder if self.size <= _KEPT_BYTES else None
+        return self._encoder if self.size <= _ENCODER_REUSE_BYTES_MAX else None
 
     def add(self, sequence: int, value: Any) -> bool:
         """Add a command. Returns False if there is no space beside the others. Raises `CodecError`
@@ -157,7 +157,7 @@ class EntryReader:
             if len(values) != _HEADER_FIELDS:
                 raise CodecError("the entry has no header")
             header = EntryHeader._make(values)
-            _check(header)
+            _check_header(header)
             return header, _commands(decoder, items)
         finally:
             if decoder.classes:  # class ids are valid in one entry only
@@ -186,49 +186,53 @@ def _header(*fields: Any) -> bytes:
 
 
 def _entries(decoder: Decoder, items: Iterable[list[Any]]) -> list[Reading]:
-    # At a start this decodes up to a million entries. Hence the inlined tests, which are those of
-    # `_check` for the most common headers.
+    # When a member starts, this loop decodes up to a million entries. So it inlines the tests of
+    # `_check_header` for the most common headers, and calls `_check_header` only for the others.
     if decoder.classes:
         raise CodecError("entries with classes must be decoded one at a time")
-    found: list[Reading] = []
+    readings: list[Reading] = []
     commands: list[Command] = []
-    for item in items:
-        if len(item) == _COMMAND_FIELDS and found:
-            sequence, class_id, value = item
+    for fields in items:
+        if len(fields) == _COMMAND_FIELDS and readings:
+            sequence, class_id, value = fields
             if type(sequence) is not int or not 0 < sequence <= _LARGEST:
                 raise CodecError("a command has no valid sequence number")
             if class_id != 0 or type(value) not in LEAVES:
                 value = decoder.value(class_id, value)
             commands.append((sequence, value))
-        elif len(item) == _HEADER_FIELDS:
-            kind, number, below, stamp, left_out = item
+        elif len(fields) == _HEADER_FIELDS:
+            kind, number, below, stamp, left_out = fields
             if (
                 kind != 0
                 or left_out != []
                 or not type(number) is type(below) is int
-                or not 0 <= number <= _LARGEST >= below >= 0
+                or not 0 <= number <= _LARGEST
+                or not 0 <= below <= _LARGEST
                 or type(stamp) is not float
-                or not 0 <= stamp < _NEVER
+                or not 0 <= stamp < _INFINITY
             ):
-                _check(item)
+                _check_header(fields)
             commands = []
-            found.append((item, commands))
+            readings.append((fields, commands))
         else:
             raise CodecError("an item is neither a header nor a command")
-    return found
+    return readings
 
 
 def _commands(decoder: Decoder, items: Iterable[list[Any]]) -> list[Command]:
-    value = decoder.value
+    decode_value = decoder.value
     commands = []
-    for item in items:
-        if len(item) != 3 or type(item[0]) is not int or not 0 < item[0] <= _LARGEST:
+    for fields in items:
+        if len(fields) != _COMMAND_FIELDS:
             raise CodecError("a command has no valid sequence number")
-        commands.append((item[0], value(item[1], item[2])))
+        sequence, class_id, payload = fields
+        if type(sequence) is not int or not 0 < sequence <= _LARGEST:
+            raise CodecError("a command has no valid sequence number")
+        commands.append((sequence, decode_value(class_id, payload)))
     return commands
 
 
-def _check(header: Sequence[Any]) -> None:
+def _check_header(header: Sequence[Any]) -> None:
     kind, number, below, stamp, left_out = header
     if (
         not type(kind) is type(number) is type(below) is int
@@ -237,7 +241,7 @@ def _check(header: Sequence[Any]) -> None:
         or not 0 <= below <= _LARGEST
     ):
         raise CodecError("the entry's header is invalid")
-    if type(stamp) is not float or not 0 <= stamp < _NEVER:
+    if type(stamp) is not float or not 0 <= stamp < _INFINITY:
         raise CodecError("the entry's timestamp is invalid")
-    if type(left_out) is not list or (left_out and {*map(type, left_out)} != {int}):
+    if type(left_out) is not list or not {*map(type, left_out)} <= {int}:
         raise CodecError("the entry's list of omitted sequence numbers is invalid")

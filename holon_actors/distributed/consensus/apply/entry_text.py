@@ -1,4 +1,4 @@
-"""Shows entries of the log as text."""
+"""Describes entries of the log as text, for the command line to show."""
 
 from __future__ import annotations
 
@@ -19,7 +19,8 @@ def log_line(entry: Entry) -> LogLine:
     try:
         name, text = _read(kind, data)
     except (CodecError, ValueError) as error:
-        name, text = "unreadable", str(error)
+        name = "unreadable"
+        text = str(error)
     return LogLine(index, term, name, len(data), text[:_TEXT_CHARS])
 
 
@@ -37,9 +38,9 @@ def _read(kind: int, data: bytes) -> tuple[str, str]:
         return "close", f"session {header.number}"
     if header.kind == CommandKind.CLOCK:
         return "clock", f"{header.stamp:.3f} s"
-    shown = ", ".join(repr(value) for _, value in commands[:3])
+    first_commands = ", ".join(repr(value) for _, value in commands[:3])
     more = f", and {len(commands) - 3} more" if len(commands) > 3 else ""
-    return "command", f"session {header.number}: {shown}{more}"
+    return "command", f"session {header.number}: {first_commands}{more}"
 
 
 def _members(configuration: Configuration) -> str:

@@ -13,19 +13,20 @@ from __future__ import annotations
 class GroupClock:
     """Seconds since the group was founded. `local` is always the time on this member's clock."""
 
-    __slots__ = ("_at", "_stamp")
+    __slots__ = ("_observed_at", "_stamp")
 
     def __init__(self, stamp: float, local: float) -> None:
         self._stamp = stamp
-        self._at = local
+        self._observed_at = local
 
     def now(self, local: float) -> float:
         """Return the group's time."""
-        return self._stamp + max(0.0, local - self._at)
+        return self._stamp + max(0.0, local - self._observed_at)
 
     def observe(self, stamp: float, local: float, leads: bool) -> None:
         """Take an applied stamp. `leads` is True if this member is the leader, which makes the
         stamps.
         """
         if not leads or stamp > self.now(local):
-            self._stamp, self._at = stamp, local
+            self._stamp = stamp
+            self._observed_at = local

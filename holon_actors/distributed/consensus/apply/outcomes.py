@@ -64,7 +64,10 @@ def outcome_of(result: Any) -> CommandOutcome:
     if kind is int:
         if -_INT64_END <= result < _INT64_END:
             return result  # type: ignore[no-any-return]
-    elif kind in _PLAIN or (kind is str and result.isascii()):
+    elif kind is str:
+        if result.isascii():
+            return result  # type: ignore[no-any-return]
+    elif kind in _PLAIN:
         return result  # type: ignore[no-any-return]
     try:
         return PackedResult(dumps(result))
@@ -78,7 +81,7 @@ def failure_of(error: BaseException) -> Failure:
     """
     try:
         text = str(error)
-    except Exception as broken:  # noqa: BLE001  # a `__str__` of the user's
+    except Exception as broken:  # noqa: BLE001  # the user's `__str__` may raise anything
         text = f"(its text cannot be had: {type(broken).__name__})"
     clean = text[:_TEXT_CHARS].encode("utf-8", "replace").decode()
     return Failure(type(error).__qualname__, clean)

@@ -36,7 +36,8 @@ class ClientSession:
         if below <= self.below:
             return
         results = self.results
-        if below == self.below + 1:  # as from a client with one command at a time
+        # This is the usual case for a client that sends one command at a time.
+        if below == self.below + 1:
             results.pop(self.below, None)
         elif below - self.below <= 2 * len(results):
             for sequence in range(self.below, below):

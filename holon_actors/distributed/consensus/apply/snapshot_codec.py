@@ -31,21 +31,26 @@ T = TypeVar("T")
 ReadAt: TypeAlias = Callable[[int, int], bytes]
 # A plain function on data that does not change. Most of it runs without the interpreter's lock.
 Work: TypeAlias = Callable[[], bytes]
-# Steps. If a step is work, the caller may send its result; otherwise the generator does the work.
+# A generator of steps. If a step yields `Work`, the caller may run it and send the result. If the
+# caller sends None, the generator does the work itself.
 Unpacking: TypeAlias = Generator[Work | None, bytes | None, T]
 _Compress: TypeAlias = Callable[[memoryview], bytes | memoryview]
 
-SNAPSHOT_FORMAT = 3  # of the head and the parts; see `format_numbers.py` for the next one
-BLOCK_BYTES = 1 << 20  # larger blocks: hardly smaller files, but longer steps
+# The format of the head and the parts. `format_numbers.py` says how to number the next one.
+SNAPSHOT_FORMAT = 3
+# Larger blocks would hardly shrink the files, and would make the steps longer.
+BLOCK_BYTES = 1 << 20
 PART_BYTES_MAX = 1 << 30  # the codec's limit
 _SIZE = struct.Struct(">Q")
 _LENGTH = struct.Struct(">I")
 # The fastest level of Zstandard. It leaves a third of the bytes of ordinary records, at several
 # times the speed of a disk.
 _LEVEL = 1
-_OFFLOADED = 1 << 18  # bytes; smaller blocks do not hold up the event loop for long
+# Blocks of this many bytes become `Work`. Smaller ones do not hold up the event loop for long.
+_OFFLOADED = 1 << 18
 _AHEAD = 1 << 13  # bytes read at once, as parts can be small and each read has a cost
-_WORTH_IT = 7 / 8  # of a block's size; above that, an uncompressed block is faster
+# A block is stored compressed only below this share of its size. Otherwise plain bytes are faster.
+_COMPRESSED_SHARE_MAX = 7 / 8
 
 
 def _zstandard() -> Any:
@@ -72,7 +77,7 @@ def packed(head: Any, first: Iterable[bytes], parts: Iterable[Any]) -> Iterator[
 
 def _packed(head: bytes, first: Iterable[bytes], parts: Iterable[Any]) -> Iterator[bytes | Work]:
     zstandard = _zstandard()
-    compress = zstandard.ZstdCompressor(level=_LEVEL).compress if zstandard else _as_it_is
+    compress = zstandard.ZstdCompressor(level=_LEVEL).compress if zstandard else _uncompressed
     yield head
     for part in first:
         yield from _blocks(part, compress)
@@ -80,22 +85,25 @@ def _packed(head: bytes, first: Iterable[bytes], parts: Iterable[Any]) -> Iterat
         yield from _blocks(dumps(value), compress)
 
 
-def _as_it_is(block: memoryview) -> memoryview:
+def _uncompressed(block: memoryview) -> memoryview:
     return block
 
 
 def _blocks(part: bytes, compress: _Compress) -> Iterator[bytes | Work]:
-    yield _SIZE.pack(len(part))  # a step of its own, after packing the part
-    whole = memoryview(part)
-    for at in range(0, len(part), BLOCK_BYTES):
-        block = whole[at : at + BLOCK_BYTES]
+    yield _SIZE.pack(len(part))  # Packing the part took time, so its size is a step of its own.
+    view = memoryview(part)
+    for start in range(0, len(part), BLOCK_BYTES):
+        block = view[start : start + BLOCK_BYTES]
         work = partial(_block, block, compress)
-        yield work if len(block) >= _OFFLOADED else work()
+        if len(block) >= _OFFLOADED:
+            yield work
+        else:
+            yield work()
 
 
 def _block(block: memoryview, compress: _Compress) -> bytes:
     smaller = compress(block)
-    stored = smaller if len(smaller) < len(block) * _WORTH_IT else block
+    stored = smaller if len(smaller) < len(block) * _COMPRESSED_SHARE_MAX else block
     return b"".join((_LENGTH.pack(len(stored)), stored))
 
 
@@ -139,7 +147,9 @@ class PartReader:
         self._ahead_at = 0
         self._next: bytes | None = None  # the next part, unpacked ahead
         self._zstandard = _zstandard()
-        self._unpacker = self._zstandard and self._zstandard.ZstdDecompressor()
+        self._unpacker: Any = None
+        if self._zstandard is not None:
+            self._unpacker = self._zstandard.ZstdDecompressor()
 
     def head(self) -> Any:
         """Return the head. Call this before reading parts."""
@@ -151,7 +161,8 @@ class PartReader:
     def __next__(self) -> Any:
         for _ in self.unpacking():
             pass
-        part, self._next = self._next, None
+        part = self._next
+        self._next = None
         if part is None:
             raise StopIteration
         return self._value(part)
@@ -174,8 +185,8 @@ class PartReader:
         if size > PART_BYTES_MAX:
             raise self._unreadable(f"{size} bytes exceed the limit of {PART_BYTES_MAX}")
         blocks = []
-        for at in range(0, size, BLOCK_BYTES):
-            block = yield from self._block(min(BLOCK_BYTES, size - at))
+        for start in range(0, size, BLOCK_BYTES):
+            block = yield from self._block(min(BLOCK_BYTES, size - start))
             blocks.append(block)
         self._next = b"".join(blocks)
 
@@ -209,8 +220,8 @@ class PartReader:
         return size
 
     def _take(self, size: int) -> bytes:
-        at = self._offset - self._ahead_at
-        data = self._ahead[at : at + size]
+        start = self._offset - self._ahead_at
+        data = self._ahead[start : start + size]
         if len(data) < size <= self._size - self._offset:
             self._ahead_at = self._offset
             self._ahead = self._read(self._offset, max(size, _AHEAD))

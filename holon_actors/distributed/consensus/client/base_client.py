@@ -57,12 +57,15 @@ if TYPE_CHECKING:
 
 
 # After these rejections another member may succeed, or the same member a little later.
-_AGAIN = frozenset({NOT_LEADER, NO_LEADER, NOT_READY, TRANSFERRING, LOST_LEADERSHIP, BUSY})
-_SPECIAL = frozenset({PackedResult, Failure, Refusal})
+_RETRIED_REASONS = frozenset(
+    {NOT_LEADER, NO_LEADER, NOT_READY, TRANSFERRING, LOST_LEADERSHIP, BUSY}
+)
+# An outcome of any other class is the result itself.
+_WRAPPED_OUTCOMES = frozenset({PackedResult, Failure, Refusal})
 
 
 def checked_timeout(timeout_s: float) -> float:
-    """A time limit that clocks can count with: what is over already is 0. Raises `ConfigError`."""
+    """Return the timeout, or 0 for a negative one. Raises `ConfigError` for NaN."""
     if math.isnan(timeout_s):
         raise ConfigError("timeout=nan: expected a number of seconds or None")
     return max(0.0, timeout_s)
@@ -96,7 +99,7 @@ class BaseClient:
         outcome = await self._outcome(
             self._commands.take(command), self._command_deadlines, timeout_s
         )
-        return outcome if type(outcome) not in _SPECIAL else self._special_result(outcome)
+        return outcome if type(outcome) not in _WRAPPED_OUTCOMES else self._unwrap(outcome)
 
     def start_proposal(self, command: Any, then: Callable[[Any, Exception | None], None]) -> None:
         """Like `propose`, but without a task. `then` gets the result or the error, unless the error
@@ -115,16 +118,16 @@ class BaseClient:
                 return
             try:
                 result = future.result()
-                if type(result) in _SPECIAL:
-                    result = self._special_result(result)
-            except Exception as error:  # noqa: BLE001  # it is passed on
+                if type(result) in _WRAPPED_OUTCOMES:
+                    result = self._unwrap(result)
+            except Exception as error:  # noqa: BLE001  # `then` gets the error
                 then(None, error)
             else:
                 then(result, None)
 
         call.future.add_done_callback(on_done)
 
-    def _special_result(self, outcome: CommandOutcome) -> Any:
+    def _unwrap(self, outcome: CommandOutcome) -> Any:
         if type(outcome) is Failure:
             raise CommandFailed(outcome.type_name, outcome.message)
         if type(outcome) is Refusal:
@@ -144,7 +147,7 @@ class BaseClient:
         outcome = await self._outcome(call, self._read_deadlines, timeout_s)
         if type(outcome) is Refusal and outcome.reason == NOT_YET:
             outcome = await self._waited_for(request, call.ends_at)
-        if type(outcome) not in _SPECIAL:
+        if type(outcome) not in _WRAPPED_OUTCOMES:
             return outcome
         if type(outcome) is Failure:
             raise QueryFailed(outcome.type_name, outcome.message)
@@ -164,9 +167,12 @@ class BaseClient:
         timeout_s = checked_timeout(timeout_s)
         ends_at = loop.time() + timeout_s
         reason = "the request has not been sent yet"
-        while (left := ends_at - loop.time()) > 0:
+        while True:
+            left_s = ends_at - loop.time()
+            if left_s <= 0:
+                break
             try:
-                reply, pause_due = await self._sender.ask(lambda: request, attempt_s=left)
+                reply, pause_due = await self._sender.ask(lambda: request, attempt_s=left_s)
             except MemberStopped as error:
                 raise OutcomeUnknown(self._group, timeout_s, str(error)) from error
             if isinstance(reply, NoReply):
@@ -179,9 +185,10 @@ class BaseClient:
                     return
                 if outcome.unknown:
                     raise OutcomeUnknown(self._group, timeout_s, outcome.reason)
-                if outcome.reason not in _AGAIN:
+                if outcome.reason not in _RETRIED_REASONS:
                     raise ChangeRefused(self._group, outcome.reason, outcome.detail)
-                reason, pause_due = outcome.reason, True
+                reason = outcome.reason
+                pause_due = True
             if pause_due:
                 await asyncio.sleep(self._pause_s)
         raise self._no_reply(NoLeader, timeout_s, reason)
@@ -218,11 +225,12 @@ class BaseClient:
                 call.batch.give_up(call)
 
     async def _waited_for(self, request: Any, ends_at: float) -> CommandOutcome:
+        """Repeat a read that had no result yet, and let it wait at a member until `ends_at`."""
         call = self._waits.take(request)
         call.batch.ends_at = ends_at
-        left = max(0.0, ends_at - self._system.loop.time())
+        left_s = max(0.0, ends_at - self._system.loop.time())
         try:
-            return await self._outcome(call, self._wait_deadlines, left)
+            return await self._outcome(call, self._wait_deadlines, left_s)
         finally:
             self._waits.release(call.batch)
 

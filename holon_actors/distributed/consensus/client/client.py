@@ -1,4 +1,8 @@
-"""`RaftClient`: calls to a group from a program that is not a member of it."""
+"""`RaftClient`: calls to a group from a program that is not a member of it.
+
+The class owns the actor system and the lifetime of the client. The calls themselves, with their
+retries, are in `base_client.py`, which members use too.
+"""
 
 from __future__ import annotations
 

@@ -43,8 +43,8 @@ if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
 
-# The most that the entry's header adds to a command of the largest size. The list of numbers left
-# out is short, or its numbers are small.
+# The bytes that are reserved for an entry's header, within `proposal_bytes_max`. They suffice
+# because the list `left_out` is short, or its numbers are small.
 HEADER_BYTES = 1_024
 
 # The time for which a member keeps a waiting read before the client sends it again, and the most
@@ -52,12 +52,8 @@ HEADER_BYTES = 1_024
 _WAIT_S = 60.0
 _WAITS_MAX = 10_000
 
-# The most calls in one batch. More would not make a call cheaper, only later.
+# The most calls in one batch. Larger batches would add latency without lowering the cost of a call.
 _CALLS_MAX = 4_096
-
-
-# Batches of client calls sent to the group together, and the state of a batch. Pure but for the
-# futures awaited by the callers.
 
 
 @dataclass(slots=True, eq=False, repr=False)
@@ -113,9 +109,9 @@ class Batch:
     @property
     def waited_for(self) -> bool:
         """True while at least one caller waits."""
-        return len(self.left_out) < len(self.calls) and any(
-            not call.future.done() for call in self.calls
-        )
+        if len(self.left_out) >= len(self.calls):
+            return False
+        return any(not call.future.done() for call in self.calls)
 
     def data(self) -> bytes:
         """Return the encoded body. From then on the batch accepts no more calls."""
@@ -167,7 +163,7 @@ class Pipeline:
         self._calls_max = max(1, min(_CALLS_MAX, RESULTS_MAX // settings.batches_max))
         self._body_max = settings.core.proposal_bytes_max - HEADER_BYTES
         self._waiting: deque[Batch] = deque()  # the last batch still accepts calls
-        self._encoder: Encoder | None = None  # from the last batch that was sent, to be used again
+        self._encoder: Encoder | None = None  # the encoder of the last batch sent, for reuse
         self._sequential = True  # the last batch had one call, and no other was in flight
         self._starting = False  # a task for the first waiting batch is about to start
         self._running: dict[Batch, None] = {}  # oldest first
@@ -175,12 +171,15 @@ class Pipeline:
     def take(self, value: Any) -> ClientCall:
         """Add a call. Raises `CodecError` and `ProposalTooLarge`."""
         future: asyncio.Future[CommandOutcome] = self._system.loop.create_future()
-        number, call = self._numbers(), None
+        number = self._numbers()
+        call = None
         batch = self._waiting[-1] if self._waiting else None
         if batch is not None and not self._full(batch):
             call = batch.add(number, value, future)
         if call is None:
-            encoder, self._encoder = self._encoder, None  # dropped after an error: it may be large
+            # The batch takes the encoder over, so that an error drops it: it may have grown large.
+            encoder = self._encoder
+            self._encoder = None
             batch = Batch(CommandPacker(self._body_max, encoder))
             call = batch.add(number, value, future)
             assert call is not None, "an empty batch has space"
@@ -196,8 +195,11 @@ class Pipeline:
     def _may_go_at_once(self) -> bool:
         # In a system that is shutting down a call fails at once. Its caller may retry in an endless
         # loop, and must leave the event loop its turns.
-        ends = self._system._shutdown is not None
-        return self._at_once and self._sequential and not (self._running or self._starting or ends)
+        if self._system._shutdown is not None:
+            return False
+        if self._running or self._starting:
+            return False
+        return self._at_once and self._sequential
 
     def _full(self, batch: Batch) -> bool:
         body = batch.body
@@ -230,7 +232,7 @@ class Pipeline:
                 if self._system._shutdown is not None:
                     raise NoLeader(self._sender.group, 0.0, "the local actor system is shut down")
                 await self._attempt(batch)
-        except Exception as error:  # noqa: BLE001  # it goes to the callers
+        except Exception as error:  # noqa: BLE001  # the callers get the error
             batch.fail(self._failure(batch, error))
         finally:
             del self._running[batch]
@@ -241,13 +243,13 @@ class Pipeline:
         if not await self._ready(batch):
             await self._pause()
             return
-        asked = None
+        sent_request = None
 
         def request() -> Any:
-            nonlocal asked
-            asked = self._request(batch) if batch.waited_for else None
-            batch.asking = asked is not None
-            return asked
+            nonlocal sent_request
+            sent_request = self._request(batch) if batch.waited_for else None
+            batch.asking = sent_request is not None
+            return sent_request
 
         reply, pause_due = await self._sender.ask(request, self._attempt_s(batch))
         batch.asking = False
@@ -255,7 +257,7 @@ class Pipeline:
             batch.missed(reply.reason, reply.maybe)
             if pause_due:
                 await self._pause()
-        elif not self._conclude(batch, asked, reply):
+        elif not self._conclude(batch, sent_request, reply):
             await self._pause()
 
     def _attempt_s(self, batch: Batch) -> float | None:
@@ -305,8 +307,8 @@ class Pipeline:
         return False
 
     async def _pause(self) -> None:
-        share = 0.5 + self._system.rng.random()
-        await asyncio.sleep(self._settings.pause_s * share)
+        jitter = 0.5 + self._system.rng.random()
+        await asyncio.sleep(self._settings.pause_s * jitter)
 
 
 @dataclass(eq=False, repr=False)
@@ -322,22 +324,24 @@ class CommandPipeline(Pipeline):
 
     async def _ready(self, batch: Batch) -> bool:
         if self.session == 0:
-            missed = await self._opened()
+            missed = await self._ensure_session()
             if missed is not None:
                 batch.missed(missed.reason, maybe=False)
         return self.session != 0
 
     def _request(self, batch: Batch) -> requests.Submit | None:
         if batch.maybe and batch.session != self.session:
-            # In another session the group would apply it again.
-            self._forgotten(batch)
+            # An earlier attempt may have been applied, and in a new session the group would apply
+            # it again.
+            self._fail_as_expired(batch)
             return None
         batch.session = self.session
         oldest = next(iter(self._running))
-        left_out, group_id = list(batch.left_out), self._sender.group_id
+        left_out = list(batch.left_out)
+        group_id = self._sender.group_id
         return requests.Submit(self.session, oldest.first, left_out, batch.data(), group_id)
 
-    async def _opened(self) -> NoReply | None:
+    async def _ensure_session(self) -> NoReply | None:
         """Open a session if necessary, or wait for the session that is being opened."""
         if self._opening is not None:
             await quiet_shield(self._opening)
@@ -359,7 +363,7 @@ class CommandPipeline(Pipeline):
         if self.session == request.session:  # otherwise another batch has reset it already
             self.session = 0
         if batch.maybe:
-            self._forgotten(batch)
+            self._fail_as_expired(batch)
         return True
 
     def _failure(self, batch: Batch, error: Exception) -> Exception:
@@ -371,7 +375,7 @@ class CommandPipeline(Pipeline):
         unknown.__cause__ = error
         return unknown
 
-    def _forgotten(self, batch: Batch) -> None:
+    def _fail_as_expired(self, batch: Batch) -> None:
         batch.fail(SessionExpired(self._group, "an earlier attempt may have been applied"))
 
 
@@ -425,6 +429,6 @@ class WaitPipeline(Pipeline):
         return _WAIT_S + self._settings.attempt_s
 
     def _request(self, batch: Batch) -> requests.WaitingRead:
-        left = batch.ends_at - self._system.loop.time()
+        left_s = batch.ends_at - self._system.loop.time()
         number = self._system.rng.getrandbits(62)
-        return requests.WaitingRead(min(_WAIT_S, max(0.0, left)), batch.data(), number)
+        return requests.WaitingRead(min(_WAIT_S, max(0.0, left_s)), batch.data(), number)

@@ -42,13 +42,12 @@ if TYPE_CHECKING:
 _SAME_EVERYWHERE = frozenset({NOT_YET, *ADVICE}) - {NO_LEADER}
 
 
-# Remembers why members are out of service. A client that reaches nobody can then name the cause,
-# instead of the last attempt, which has only found that no member is there.
-
-
 class StoppedMembers:
-    """The members that have reported to one client that they have stopped. `local` are the names of
-    members in this process. The client cannot reach another instance of those.
+    """Remembers which members have told one client that they have stopped, and why. A client that
+    reaches nobody can then name the real cause, and not only its last failed attempt.
+
+    `local` are the names of members in this process. The client cannot reach a restarted instance
+    of such a member.
     """
 
     __slots__ = ("_errors", "_local")
@@ -70,13 +69,16 @@ class StoppedMembers:
         self._errors.clear()
 
     def are_all(self, names: Collection[str]) -> bool:
-        """True if none of the members `names` will reply to a call that waits. A member that was
-        started again after another error may, but that does not help against a full disk.
+        """True if there is no point in waiting for any of the members `names`. A remote member that
+        has stopped may be restarted in time, but a restart does not help against a full disk.
         """
-        errors = self._errors
-        return all(
-            name in errors and (name in self._local or errors[name].errno in FULL) for name in names
-        )
+        for name in names:
+            error = self._errors.get(name)
+            if error is None:
+                return False
+            if name not in self._local and error.errno not in FULL:
+                return False
+        return True
 
     @property
     def cause(self) -> MemberStopped | None:
@@ -145,6 +147,7 @@ class RequestSender:
         self._local = dict(local or {})
         self.group_id = group_id
         self._up: set[str] = set()  # members whose node has replied since its link was last lost
+        # The attempts that end when the leader changes, each with the member that it asks.
         self._asking: dict[asyncio.Timeout, str] = {}
         self._waiting: dict[asyncio.Timeout, ActorRef[Any]] = {}  # all attempts that can time out
         self.stopped = StoppedMembers(self._local)
@@ -165,7 +168,7 @@ class RequestSender:
                 scope.reschedule(self._system.loop.time())
 
     def _down(self, event: LinkDown) -> None:
-        endpoint = event.node.partition("@")[2]
+        _, _, endpoint = event.node.partition("@")
         for name in list(self._up):
             url = self.targets.addresses.get(name)
             if url is None or endpoint_text(url) == endpoint:
@@ -212,8 +215,11 @@ class RequestSender:
         return result, False
 
     def _doubt_link(self, name: str) -> None:
-        """The link to a member that could not help may have reached another node."""
-        node, url = self._system._node, self.targets.addresses.get(name)
+        """Ask the node to check its link to a member that could not help. The link may lead to
+        another node than intended.
+        """
+        node = self._system._node
+        url = self.targets.addresses.get(name)
         if node is not None and url is not None:
             node.address_checks.doubt(endpoint_text(url))
 
@@ -224,8 +230,10 @@ class RequestSender:
     async def _attempt(
         self, name: str, request: Callable[[], Any], attempt_s: float | None
     ) -> requests.Answers | NoReply:
-        ref = self._ref(name)  # first: while this waits, another reply may remove the member
-        if attempt_s is None and name in self._local:  # it learns of a new leader by itself
+        # Get the reference first: during the wait, another reply may remove the member's address.
+        ref = self._ref(name)
+        # A local member learns of a new leader by itself, so `moved` need not end this attempt.
+        if attempt_s is None and name in self._local:
             return await self._asked(name, ref, request, self._attempt_s)
         if self._system.is_busy(ref):
             return NoReply(f"{name} is busy", maybe=False)
@@ -236,10 +244,9 @@ class RequestSender:
             sent = True
             return request()
 
+        limit_s = self._attempt_s if attempt_s is None else attempt_s
         try:
-            async with asyncio.timeout(
-                self._attempt_s if attempt_s is None else attempt_s
-            ) as scope:
+            async with asyncio.timeout(limit_s) as scope:
                 if attempt_s is None:
                     self._asking[scope] = name
                 self._waiting[scope] = ref
@@ -298,6 +305,7 @@ class RequestSender:
         return NoReply(str(error), maybe=True)
 
     def _is_foreign(self, group_id: int) -> bool:
+        """Return True if a reply is from another group than the first reply was."""
         self.group_id = self.group_id or group_id
         return group_id not in (0, self.group_id)
 

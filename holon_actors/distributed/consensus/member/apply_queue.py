@@ -1,5 +1,7 @@
-"""The queue of committed entries that wait to be applied. Replies to the calls whose entries are
-applied.
+"""Applies committed entries in order, and replies to the calls that waited for them.
+
+The queue is applied in slices, so that a long backlog does not block the event loop. Such a
+backlog, as after a start, is also decoded *ahead*: many small entries at once, which is faster.
 """
 
 from __future__ import annotations
@@ -84,8 +86,10 @@ class ApplyQueue:
         while pending and limit > 0:
             if len(pending) >= _AHEAD_MIN and pending[0].index > self._looked_at:
                 self._read_ahead()
-            apply = self._apply_decoded if self._readings else self._apply_next
-            limit -= apply(limit, late)
+            if self._readings:
+                limit -= self._apply_decoded(limit, late)
+            else:
+                limit -= self._apply_next(limit, late)
             if self._applier.unfinished or late():
                 return
 
@@ -94,38 +98,42 @@ class ApplyQueue:
         waiting caller.
         """
         ahead = list(islice(self._pending, _AHEAD_MAX))
-        first, self._looked_at = ahead[0].index, ahead[-1].index
+        first = ahead[0].index
+        self._looked_at = ahead[-1].index
         datas = [*map(_data, ahead[: self._without_caller(first)])]
-        if datas and sum(map(len, datas)) <= _AHEAD_BYTES and not any(map(_kind, ahead)):
+        if not datas or sum(map(len, datas)) > _AHEAD_BYTES:
+            return
+        if not any(map(_kind, ahead)):  # Kind 0 is a command.
             self._readings = self._applier.read_ahead(datas)
 
     def _apply_decoded(self, limit: int, late: Callable[[], bool]) -> int:
         """Apply entries that were decoded ahead, up to the next one with a waiting caller. Returns
         the number of commands applied.
         """
-        pending, readings = self._pending, self._readings
+        pending = self._pending
+        readings = self._readings
         first = pending[0].index
         without_caller = self._without_caller(first)
         if without_caller == 0:
             return self._apply_next(limit, late)
         count = self._applier.apply_ahead(pending, islice(readings, without_caller), limit, late)
-        done = self._applier.index + 1 - first
-        self.entries += done
-        self.size += sum([len(pending.popleft().data) for _ in range(done)])
-        del readings[:done]
+        entries_applied = self._applier.index + 1 - first
+        self.entries += entries_applied
+        self.size += sum([len(pending.popleft().data) for _ in range(entries_applied)])
+        del readings[:entries_applied]
         return count
 
     def _without_caller(self, first: int) -> int | None:
         """Return the number of entries from index `first` on that no caller waits for, or None if
         that holds for all.
         """
-        place = self._calls.first_index
-        return None if place is None else max(0, place - first)
+        awaited_index = self._calls.first_index
+        return None if awaited_index is None else max(0, awaited_index - first)
 
     def _apply_next(self, limit: int, late: Callable[[], bool]) -> int:
         entry = self._pending[0]
-        own = self._calls.at(entry.index, entry.term)
-        reading = own.read if isinstance(own, LogCall) else None
+        call = self._calls.at(entry.index, entry.term)
+        reading = call.read if isinstance(call, LogCall) else None
         outcomes = self._applier.apply(entry, reading, limit, late)
         if not self._applier.unfinished:
             self._finish(self._pending.popleft(), outcomes)

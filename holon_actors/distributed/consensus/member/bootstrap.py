@@ -1,5 +1,10 @@
 """Starts a member: from the state on its disk, as a founder of a new group, or as a member that
-joins.
+joins. A *founder* is one of the initial members. `take_state` is the entry point.
+
+This module also finishes a disaster recovery. After `force_new_group` the log may lack commands, so
+the state machine has to skip the numbers that those commands may have used. It does so at the next
+start, and a snapshot replaces the log. No other member ever applies that step, so members of any
+version come to the same state.
 """
 
 from __future__ import annotations
@@ -41,19 +46,9 @@ if TYPE_CHECKING:
 _CONFIGURATION = int(EntryKind.CONFIGURATION)  # faster to compare than the member of an enum
 
 
-# Makes a member the only member of its group, with a log entry written before the start.
-#
-# The entry has a new term, in which no other member can have led, and commits the entries before
-# it. For the core it is an ordinary entry.
-#
-# After `force_new_group` the log may lack commands, so the state machine has to skip the numbers
-# that they may have used. It does so at the next start, and a snapshot replaces the log. No other
-# member ever applies that step, so members of any version come to the same state.
-
-
 def configuration_of(recovered: Recovered) -> Configuration:
     """Return the configuration in force at the end of a log."""
-    for _, _, kind, data in reversed(recovered.entries):  # often all of a long log
+    for _, _, kind, data in reversed(recovered.entries):  # This often scans all of a long log.
         if kind == _CONFIGURATION:
             return Configuration.decode(data)
     return recovered.snapshot.configuration
@@ -68,8 +63,10 @@ def has_moved(recovered: Recovered, node: str, address: str) -> bool:
 
 
 def was_forced(recovered: Recovered, node: str) -> bool:
-    """True if the member has not run since `force_new_group`. Only then is a configuration the one
-    entry of a term in which it has its own vote: an elected leader starts with an empty entry.
+    """True if the member has not run since `force_new_group`.
+
+    `make_alone` leaves a sign that no election can leave: the member has voted for itself, and the
+    only entry of that term is a configuration. An elected leader starts with an empty entry.
     """
     latest = [entry.kind for entry in recovered.entries[-2:] if entry.term == recovered.term]
     return (
@@ -93,11 +90,13 @@ async def finish_recovery(
             applier.apply(entry, late=slices.late)
             await slices.stepped()
     machine.after_recovery(floor)
-    index, term = applier.index, applier.term
+    index = applier.index
+    term = applier.term
     writer = log.snapshots.create(index, term)
     try:
         for part in applier.parts():
-            await writer.write(part() if callable(part) else part)
+            data = part() if callable(part) else part
+            await writer.write(data)
             await slices.stepped()
     except BaseException:
         writer.discard()
@@ -111,7 +110,12 @@ async def finish_recovery(
 async def make_alone(
     log: GroupLog, recovered: Recovered, node: str, address: str, *, forced: bool = False
 ) -> Recovered:
-    """Append a configuration with `node` as the only member. Raises `StoreBroken`."""
+    """Append a configuration with `node` as the only member, before the member starts. Raises
+    `StoreBroken`.
+
+    The entry has a new term, in which no other member can have led, and commits the entries before
+    it. For the core it is an ordinary entry.
+    """
     vote = node if forced else None  # see `was_forced`
     term = recovered.term + 1
     index = recovered.compacted_index + len(recovered.entries) + 1
@@ -129,24 +133,29 @@ def check_members(node: str, members: Mapping[str, str]) -> dict[str, str]:
     members = checked_members(members)
     if node not in members:
         raise ConfigError(f"members= has no {node!r}: list the names and addresses of all members")
-    seen: dict[str, str] = {}
+    names_by_endpoint: dict[str, str] = {}
     for name, url in members.items():
         check_name(name)
         endpoint = findable_endpoint(url) if len(members) > 1 else checked_endpoint(url)
-        if endpoint in seen:
-            raise ConfigError(f"{seen[endpoint]} and {name} have the same address, {url}")
-        seen[endpoint] = name
+        if endpoint in names_by_endpoint:
+            raise ConfigError(
+                f"{names_by_endpoint[endpoint]} and {name} have the same address, {url}"
+            )
+        names_by_endpoint[endpoint] = name
     return members
 
 
 def check_address(member_state: MemberState, url: str) -> None:
     """Check that other members, if any, will find this member at `url`. Raises `ConfigError`."""
     addresses = dict(member_state.configuration.addresses)
-    known = addresses.get(member_state.node, url)
-    if len(addresses) > 1 and elsewhere(endpoint_text(known), reachable(endpoint_text(url))):
+    configured_url = addresses.get(member_state.node, url)
+    if len(addresses) <= 1:
+        return
+    if elsewhere(endpoint_text(configured_url), reachable(endpoint_text(url))):
         raise ConfigError(
-            f"the Raft group {member_state.group} knows {member_state.node} at {known}, not at"
-            f" {url}: a member cannot change its address; replace it with a new member instead"
+            f"the Raft group {member_state.group} knows {member_state.node} at {configured_url},"
+            f" not at {url}: a member cannot change its address; replace it with a new member"
+            " instead"
         )
 
 
@@ -156,7 +165,8 @@ def first_configuration(members: Mapping[str, str], join: bool) -> Configuration
     """
     if join:
         return Configuration()
-    return Configuration(voters=tuple(sorted(members)), addresses=tuple(sorted(members.items())))
+    addresses = tuple(sorted(members.items()))
+    return Configuration(voters=tuple(sorted(members)), addresses=addresses)
 
 
 async def take_state(
@@ -170,9 +180,9 @@ async def take_state(
     rng: random.Random,
     local: float,
 ) -> MemberState:
-    """Recover the member at `address`, or found it. `local` is the time on the member's clock.
-    Raises `ConfigError`, `LogLost`, `SnapshotCorrupted`, `NewerFormat`, `UnreadableSnapshot`,
-    `StoreBroken` and the errors of the state machine.
+    """Recover the member at `address` from its log, or found it if there is none. `local` is the
+    time on the member's clock. Raises `ConfigError`, `LogLost`, `SnapshotCorrupted`, `NewerFormat`,
+    `UnreadableSnapshot`, `StoreBroken` and the errors of the state machine.
     """
     log = store.log(group)
     if log.recovered is None and log.state.snapshot is not None:
@@ -183,12 +193,13 @@ async def take_state(
     recovered = log.recovered
     if recovered is None or _has_other_founders(log, recovered, first):
         await store.begin()
-        recovered = await _found(log, first, rng, recovered)
+        recovered = await _found_group(log, first, rng, recovered)
     else:
         check_log(log, node)
     applier = Applier(machine, recovered.snapshot.configuration)
     await restore(applier, log.snapshots, recovered.snapshot, lambda: True)
-    # Only now, so that a directory with a state that the state machine rejects stays unchanged.
+    # The store is repaired only now, so that a directory stays unchanged if the state machine
+    # rejects its snapshot.
     await store.begin()
     if was_forced(recovered, node):
         # Only the clock can distinguish two recoveries from the same backup.
@@ -214,8 +225,8 @@ async def take_state(
 def check_directory(store: LogStore, group: str, node: str) -> None:
     """Check that a single member's directory belongs to its group. Raises `GroupMismatch`."""
     if store.groups and group not in store.groups:
-        others = ", ".join(store.groups)
-        raise GroupMismatch(group, node, f"its data directory belongs to another group: {others}")
+        names = ", ".join(store.groups)
+        raise GroupMismatch(group, node, f"its data directory belongs to another group: {names}")
 
 
 def _has_other_founders(log: GroupLog, recovered: Recovered, first: Configuration) -> bool:
@@ -233,9 +244,10 @@ def _has_other_founders(log: GroupLog, recovered: Recovered, first: Configuratio
     return len(addresses) > 1 and log.group_id != founders_id(log.name, addresses)
 
 
-async def _found(
+async def _found_group(
     log: GroupLog, first: Configuration, rng: random.Random, before: Recovered | None
 ) -> Recovered:
+    """Write and return the first state of a founder, or of a member that joins."""
     # A member that joins resets the id, too: an earlier start may have been interrupted when only a
     # founder's id was durable.
     group_id = founding_id(log.name, dict(first.addresses), rng) if first.voters else 0

@@ -1,4 +1,8 @@
-"""The calls that a member has accepted and must reply to."""
+"""The calls that a member has accepted and must reply to.
+
+A call holds the deferred reply to a client's request until the outcome is known. `PendingCalls`
+keeps the calls meanwhile.
+"""
 
 from __future__ import annotations
 

@@ -32,7 +32,8 @@ class LastingParts:
     def __init__(
         self, member_state: MemberState, actor: Cell, log: logging.LoggerAdapter[logging.Logger]
     ) -> None:
-        applier, blobs = member_state.applier, Blobs()
+        applier = member_state.applier
+        blobs = Blobs()
         self._actor = actor
         self._tasks: dict[asyncio.Task[None], None] = {}
         self.calls: PendingCalls[MemberCall] = PendingCalls()
@@ -40,7 +41,9 @@ class LastingParts:
         self.peer_transport = PeerTransport(member_state, actor.system, actor, log, blobs)
         self.writer = LogWriter(member_state.log, blobs, actor._hand)
         self.snapshots = Snapshotting(applier, member_state.log.snapshots, self._pipe, actor.tell)
-        self.unhandled: object = None  # a result at which the last instance has failed
+        # A result whose delivery made the last instance of the actor fail. The next instance
+        # handles it.
+        self.unhandled: object = None
 
     def close(self) -> None:
         """Cancel the work, and send no more results."""
@@ -50,7 +53,9 @@ class LastingParts:
             task.cancel()
 
     def _pipe(self, work: Awaitable[object]) -> None:
-        """Do what `pipe_to_self` does, whose work would end with the instance."""
+        """Run `work` and send its result to the actor. Unlike with `pipe_to_self`, the work
+        survives a restart of the actor.
+        """
         task = self._actor.system._start_task(self._report(work))
         self._tasks[task] = None
         task.add_done_callback(self._tasks.pop)

@@ -51,7 +51,7 @@ class Handshake:
     _peers: Peers
     _rejections: Rejections
     _me: ActorRef[Any]
-    _wait: int = 0  # ticks until the handshake is repeated
+    _ticks_to_repeat: int = 0  # ticks until the handshake is repeated
     _has_log: bool = False
     # The sender of each member's last handshake.
     _senders: dict[str, ActorRef[Any]] = field(default_factory=dict)
@@ -59,7 +59,7 @@ class Handshake:
     _replied: dict[str, bool] = field(default_factory=dict)
     # Members that have accepted this one.
     _accepted: dict[str, ActorRef[Any]] = field(default_factory=dict)
-    # The newest that each member and this one speak.
+    # The newest protocol that this member has in common with each other member.
     _protocols: dict[str, int] = field(default_factory=dict)
     _other_logs: dict[str, None] = field(default_factory=dict)  # members with another log
 
@@ -70,7 +70,8 @@ class Handshake:
             return True
         if by is None or accepted != by:
             return False
-        self._accepted[name] = by  # an equal reference: `is` will find it the next time
+        # Keep the equal reference, so that the faster `is` finds it next time.
+        self._accepted[name] = by
         return True
 
     def endpoint_of(self, name: str) -> str | None:
@@ -80,11 +81,11 @@ class Handshake:
 
     def protocol(self, name: str) -> int:
         """Return the newest protocol that this member and member `name` speak."""
-        return self._protocols.get(name, _OLDEST)
+        return self._protocols.get(name, _OLDEST_PROTOCOL)
 
-    def _agree(self, message: MemberHandshake | Greeted) -> None:
+    def _agree_on_protocol(self, message: MemberHandshake | Greeted) -> None:
         if type(message.protocol) is int:
-            self._protocols[message.node] = max(_OLDEST, min(message.protocol, PROTOCOL))
+            self._protocols[message.node] = max(_OLDEST_PROTOCOL, min(message.protocol, PROTOCOL))
 
     def prepare(self, effects: Effects, configuration: Configuration) -> None:
         """Write to the log what a change of members, or a snapshot to restore, means for the known
@@ -102,18 +103,20 @@ class Handshake:
         if effects.restore is not None:
             log.doubt()
         entries = effects.record.entries if effects.record is not None else ()
-        changes = [Configuration.decode(e.data) for e in entries if e.kind == _CONFIGURATION]
-        gone = [
-            name
-            for name in log.established
-            if any(name not in each.members for each in (configuration, *changes))
+        changes = [
+            Configuration.decode(entry.data) for entry in entries if entry.kind == _CONFIGURATION
         ]
-        if gone:
-            log.forget(gone)
+        configurations = (configuration, *changes)
+        remaining = set.intersection(*(set(candidate.members) for candidate in configurations))
+        removed = [name for name in log.established if name not in remaining]
+        if removed:
+            log.forget(removed)
 
     def configure(self, configuration: Configuration) -> None:
         """Apply a new configuration."""
-        self._ask_again(name for name in configuration.members if not self._knows(name))
+        self._ask_again(
+            name for name in configuration.members if not self._knows_directory_of(name)
+        )
         for name in configuration.members:
             if name not in self._senders and name != self._member_state.node:
                 self.send(name)  # the new member's vote may be needed soon
@@ -122,25 +125,29 @@ class Handshake:
         """Repeat the handshake with members that have not completed it, perhaps because they were
         not running.
         """
-        self._wait -= 1
-        started_at = not self._has_log and self._member_state.core.status().durable > 0
-        if self._wait > 0 and not started_at:
+        self._ticks_to_repeat -= 1
+        has_first_entry = not self._has_log and self._member_state.core.status().durable > 0
+        if self._ticks_to_repeat > 0 and not has_first_entry:
             return
         member_state = self._member_state
-        self._wait = member_state.settings.core.election_ticks
+        self._ticks_to_repeat = member_state.settings.core.election_ticks
         # The first entries are about to be acknowledged, so the others must know the directory id
         # soon.
-        self._has_log |= started_at
+        self._has_log |= has_first_entry
         for name in member_state.configuration.members:
-            enough = self._replied.get(name)
-            if name != member_state.node and (enough is None or (self._has_log and not enough)):
+            if name == member_state.node:
+                continue
+            knows_our_id = self._replied.get(name)
+            if knows_our_id is None:
+                self.send(name)  # The member has not replied yet.
+            elif self._has_log and not knows_our_id:
                 self.send(name)
 
     def send(self, name: str) -> None:
         """Send the handshake to a member."""
         ref = self._peers.ref(name)
         if ref is not None:
-            self._send_to(ref, asks=not self._knows(name))
+            self._send_to(ref, asks=not self._knows_directory_of(name))
 
     def ask_for_proof(self, sender: ActorRef[Any]) -> None:
         """Ask for the handshake of a sender with a member's name and an unknown address. The sender
@@ -149,11 +156,9 @@ class Handshake:
         self._send_to(sender, asks=True)
 
     def _send_to(self, ref: ActorRef[Any], *, asks: bool) -> None:
-        node, log, origin = (
-            self._member_state.node,
-            self._member_state.log,
-            self._member_state.applier.origin,
-        )
+        node = self._member_state.node
+        log = self._member_state.log
+        origin = self._member_state.applier.origin
         if log.group_id:
             handshake = MemberHandshake(
                 node, log.group_id, log.folder_id, self._has_log, origin, asks, PROTOCOL
@@ -164,9 +169,12 @@ class Handshake:
         """Process the handshake of another member. Raises `StoreBroken`, and `GroupMismatch` if
         most members have started a new log without this one.
         """
-        name, folder_id, origin = handshake.node, handshake.folder_id, handshake.origin
-        if not all(type(each) is int and each in _NUMBERS for each in (folder_id, origin)):
-            return
+        name = handshake.node
+        folder_id = handshake.folder_id
+        origin = handshake.origin
+        for number in (folder_id, origin):
+            if type(number) is not int or number not in _NUMBERS:
+                return
         if sender is None or not self._is_of_group(handshake, sender, origin):
             return
         if self._senders.get(name) != sender:
@@ -174,14 +182,20 @@ class Handshake:
             self.send(name)
         elif handshake.asks is True:
             self._ask_again([name])
-        self._agree(handshake)
+        self._agree_on_protocol(handshake)
         has_log = handshake.has_log is True
-        leads = self._member_state.core.status().term if self._member_state.leads else 0
-        log, objection = self._member_state.log, self._objection(name, folder_id, has_log, origin)
-        node, group_id = self._member_state.node, log.group_id
-        reply = Greeted(node, group_id, folder_id, has_log, origin, objection, leads, PROTOCOL)
+        leader_term = self._member_state.core.status().term if self._member_state.leads else 0
+        log = self._member_state.log
+        objection = self._objection(name, folder_id, has_log, origin)
+        node = self._member_state.node
+        group_id = log.group_id
+        reply = Greeted(
+            node, group_id, folder_id, has_log, origin, objection, leader_term, PROTOCOL
+        )
         is_new = (
-            has_log and not self._knows(name) and name in self._member_state.configuration.members
+            has_log
+            and not self._knows_directory_of(name)
+            and name in self._member_state.configuration.members
         )
         if is_new and not objection:
             log.establish(name, folder_id)
@@ -191,14 +205,15 @@ class Handshake:
 
     def receive_reply(self, reply: Greeted, sender: ActorRef[Any] | None) -> None:
         """Process the reply of a member to the handshake. Raises `LogLost`."""
-        member_state, name = self._member_state, reply.node
+        member_state = self._member_state
+        name = reply.node
         if sender is None or not self._is_of_group(reply, sender):
             return
         if reply.folder_id != member_state.log.folder_id:
             return  # the handshake was sent by another node under this member's name
         if self._senders.get(name) != sender:
             self._remember(name, sender)
-        self._agree(reply)
+        self._agree_on_protocol(reply)
         self._replied[name] = reply.has_log is True and not reply.objection
         if not reply.objection:
             self._accepted[name] = sender
@@ -221,8 +236,11 @@ class Handshake:
         """
         core = self._member_state.core.status()
         leads = type(term) is int and 0 < term >= core.term
-        known, empty = name in core.configuration.members, core.last_index == 0
-        return (leads and (known or empty)) or (known and empty)
+        is_member = name in core.configuration.members
+        has_empty_log = core.last_index == 0
+        if leads:
+            return is_member or has_empty_log
+        return is_member and has_empty_log
 
     def _remember(self, name: str, sender: ActorRef[Any]) -> None:
         """Record a member that has been started, perhaps again."""
@@ -241,15 +259,16 @@ class Handshake:
         """Return the reason for rejecting a member, or "". Raises `GroupMismatch` if most members
         have another log.
         """
-        member_state, own = self._member_state, self._member_state.applier.origin
-        if own and origin and origin != own:
+        member_state = self._member_state
+        our_origin = member_state.applier.origin
+        if our_origin and origin and origin != our_origin:
             self._rejections.add(
                 name, "the sender has a different log: the group was bootstrapped twice"
             )
             if name in member_state.configuration.members:
                 self._other_logs[name] = None
             if reached(member_state.configuration, self._other_logs):
-                raise GroupMismatch(member_state.group, member_state.node, _WITHOUT)
+                raise GroupMismatch(member_state.group, member_state.node, _RESTARTED_WITHOUT_US)
             return OTHER_LOG
         self._other_logs.pop(name, None)
         if self._has_lost(name, folder_id, has_log):
@@ -260,14 +279,17 @@ class Handshake:
         return ""
 
     def _has_lost(self, name: str, folder_id: int, has_log: bool) -> bool:
-        known = self._member_state.log.established.get(name, folder_id)
-        if folder_id == abs(known):
+        """True if member `name` is known to have had a log in another directory."""
+        recorded_id = self._member_state.log.established.get(name, folder_id)
+        if folder_id == abs(recorded_id):
             return False
-        # With a doubtful id the member may have been replaced. But a replacement gets its vote only
-        # after it has a log.
-        return known > 0 or (not has_log and self._member_state.configuration.votes(name))
+        if recorded_id > 0:
+            return True
+        # A negative id is in doubt: the member may have been replaced. But a replacement gets its
+        # vote only after it has a log.
+        return not has_log and self._member_state.configuration.votes(name)
 
-    def _knows(self, name: str) -> bool:
+    def _knows_directory_of(self, name: str) -> bool:
         return self._member_state.log.established.get(name, 0) > 0
 
     def _ask_again(self, names: Iterable[str]) -> None:
@@ -297,9 +319,10 @@ class Handshake:
 
 _CONFIGURATION = EntryKind.CONFIGURATION
 _NUMBERS = range(2**63)
-_OLDEST = 1  # the protocol of members that have not reported theirs
-_SENDERS_MAX = 1_000  # more than a group has members; the rest are unknown nodes, or made-up names
-_WITHOUT = (
+_OLDEST_PROTOCOL = 1  # the protocol of members that have not reported theirs
+# No group has this many members. The limit is for unknown nodes and made-up names.
+_SENDERS_MAX = 1_000
+_RESTARTED_WITHOUT_US = (
     "most members have restarted with empty data directories, but this one has not: if that was"
     " intended, empty its directory too"
 )

@@ -57,8 +57,9 @@ class Rejections:
         self._member_state.refused += 1
         sender = sender[:_SENDER_CHARS]
         # A sender can choose any name, and use any number of them.
-        known = sender in self._throttles or len(self._throttles) < _SENDERS_MAX
-        throttle = self._throttles.setdefault(sender if known else "others", Throttle(1, _QUIET_S))
+        has_throttle = sender in self._throttles or len(self._throttles) < _SENDERS_MAX
+        key = sender if has_throttle else "others"
+        throttle = self._throttles.setdefault(key, Throttle(1, _QUIET_S))
         if not throttle.admit(self._clock()):
             return
         count = throttle.drain() + 1
@@ -80,9 +81,9 @@ def founding_id(group: str, founders: Mapping[str, str], rng: random.Random) -> 
 
 def founders_id(group: str, founders: Mapping[str, str]) -> int:
     """Return the id that several founders compute alike."""
-    places = [f"{name} {endpoint_text(url)}" for name, url in sorted(founders.items())]
-    named = "\n".join([group, *places]).encode()
-    return int.from_bytes(blake2b(named, digest_size=8).digest()) // 2 + 1
+    founder_lines = [f"{name} {endpoint_text(url)}" for name, url in sorted(founders.items())]
+    identity = "\n".join([group, *founder_lines]).encode()
+    return int.from_bytes(blake2b(identity, digest_size=8).digest()) // 2 + 1
 
 
 class GroupIdentity:
@@ -97,7 +98,8 @@ class GroupIdentity:
         self._peers = peers
         self._rejections = rejections
         self._me = me
-        self.group_id = member_state.log.group_id  # 0: that of the first member to send a message
+        # While the id is 0, the member adopts that of the first member that sends it a message.
+        self.group_id = member_state.log.group_id
 
     def learn(self, group_id: int, to: str) -> None:
         """Adopt the group id of the first member that sends a message. A message addressed `to`
@@ -110,8 +112,8 @@ class GroupIdentity:
 
     def reject(self, group_id: Any, sender: ActorRef[Any] | None) -> None:
         """Reject a message from another group, and send this member's group id back."""
-        which = f"{group_id:016x}" if type(group_id) is int else f"{group_id!r:.40}"
-        self._rejections.add(str(sender), f"the sender belongs to another group: {which}")
+        id_text = f"{group_id:016x}" if type(group_id) is int else f"{group_id!r:.40}"
+        self._rejections.add(str(sender), f"the sender belongs to another group: {id_text}")
         if sender is not None:
             self._tell(sender, asks=True)
 

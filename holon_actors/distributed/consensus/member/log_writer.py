@@ -55,7 +55,8 @@ class LogWriter:
     def write(self, record: Record) -> None:
         """Write a record and have it synced. Raises `StoreBroken`."""
         entries = record.entries
-        self._log.append(record, self._blobs.of(entries) if entries else None)
+        packed = self._blobs.of(entries) if entries else None
+        self._log.append(record, packed)
         self.written = record.number
         if not self.syncing:
             self._start()
@@ -77,5 +78,9 @@ class LogWriter:
         self._log.sync_then(partial(self._ended, self.written))
 
     def _ended(self, number: int, error: BaseException | None) -> None:
-        if self._tell is not None:
-            self._tell(Synced(number) if error is None else NotSynced(error))
+        if self._tell is None:
+            return
+        if error is None:
+            self._tell(Synced(number))
+        else:
+            self._tell(NotSynced(error))

@@ -23,14 +23,14 @@ def log_lost(member_state: MemberState, reason: str) -> LogLost:
     remains after a restart, when the member may reach only members that do not know of the loss.
     Raises `StoreBroken`.
     """
-    member_state.log.establish(member_state.node, _GONE)
+    member_state.log.establish(member_state.node, _LOST_MARK)
     member_state.log.sync_then(lambda error: None)  # the member stops even if the sync fails
     return LogLost(member_state.group, member_state.node, reason)
 
 
 def check_log(log: GroupLog, node: str) -> None:
     """Check that the directory was not marked as lost. Raises `LogLost`."""
-    if log.established.get(node) == _GONE:
+    if log.established.get(node) == _LOST_MARK:
         raise LogLost(log.name, node, "the other members reported this in an earlier run")
 
 
@@ -42,19 +42,25 @@ class LostLog:
     def __init__(self, member_state: MemberState, clock: Callable[[], float]) -> None:
         self._member_state = member_state
         self._clock = clock
+        # The name and term of the leader whose heartbeats are ahead of the log, and the times of
+        # the first and the last such heartbeat.
         self._leader = ("", 0)
         self._since = self._last_at = 0.0
 
     def look(self, rejected: RejectedMessage) -> None:
         """Check a rejected message. Raises `LogLost` once the loss is certain."""
-        heartbeat, member_state, now = rejected.message, self._member_state, self._clock()
+        heartbeat = rejected.message
+        member_state = self._member_state
+        now = self._clock()
         if type(heartbeat) is not Heartbeat or rejected.reason != FROM_THE_FUTURE:
             return
-        if heartbeat.sender not in (member_state.configuration.members or (heartbeat.sender,)):
+        members = member_state.configuration.members
+        if members and heartbeat.sender not in members:
             return  # an unknown node must not be able to stop a member
         leader = (heartbeat.sender, heartbeat.term)
         if leader != self._leader or now - self._last_at > member_state.settings.election_s:
-            self._leader, self._since = leader, now
+            self._leader = leader
+            self._since = now
         self._last_at = now
         if now - self._since >= member_state.settings.election_s:
             last = member_state.core.status().last_index
@@ -62,4 +68,4 @@ class LostLog:
             raise log_lost(member_state, reason)
 
 
-_GONE = 0  # a directory id that no directory has
+_LOST_MARK = 0  # a directory id that no directory has

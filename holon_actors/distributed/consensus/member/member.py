@@ -12,10 +12,7 @@ new `RaftGroup` recovers from the disk. Any other error restarts the actor. The 
 
 from __future__ import annotations
 
-import asyncio
-import logging
 from collections.abc import Callable
-from dataclasses import dataclass
 from enum import Enum
 from functools import partial
 from typing import Any, TypeVar
@@ -30,8 +27,9 @@ from holon_actors.distributed.consensus.core import inputs
 from holon_actors.distributed.consensus.core.configuration import Configuration
 from holon_actors.distributed.consensus.core.entries import SnapshotMeta
 from holon_actors.distributed.consensus.core.messages import AppendReply, SnapshotChunk
-from holon_actors.distributed.consensus.core.reasons import DISK_HANGS
 from holon_actors.distributed.consensus.member.calls import MemberCall
+from holon_actors.distributed.consensus.member.commit_idle import CommitIdleTimer
+from holon_actors.distributed.consensus.member.disk_watch import DiskWatch
 from holon_actors.distributed.consensus.member.effect_runner import LastingParts
 from holon_actors.distributed.consensus.member.log_writer import NotSynced, Synced
 from holon_actors.distributed.consensus.member.member_state import MemberState
@@ -43,102 +41,19 @@ from holon_actors.distributed.consensus.wire import requests
 from holon_actors.distributed.consensus.wire.peer_messages import Packed, SnapshotPart
 from holon_actors.errors import HolonError
 
-# Seconds. Longer than a client takes to send the next command after the result of the last one.
-_MOMENT_S = 0.002
-
 T = TypeVar("T")
 
-# The time for applying commands in one turn of the loop. A heartbeat takes several turns.
+# The share of a tick for which commands are applied in one turn of the loop. It is small because a
+# heartbeat takes several turns.
 _APPLY_TICKS = 0.1
-
-
-# Watches for a disk that hangs without an error.
-#
-# Such a disk keeps a member from applying entries, as only durable entries are applied. A leader
-# with such a disk steps down (`core/raft.py`). The calls that wait here for entries to be applied
-# are rejected, so that their clients go on with the other members.
-
-
-@dataclass(slots=True, eq=False, repr=False)
-class DiskWatch:
-    """Watches the disk of one member, and logs when the disk starts to hang and when it responds
-    again.
-    """
-
-    _member_state: MemberState
-    _calls: PendingCalls[MemberCall]
-    _reads: PendingReads
-    _log: logging.LoggerAdapter[logging.Logger]
-    _hung: bool = False
-
-    def tick(self) -> None:
-        """Check the disk, and reject calls that only a working disk could serve."""
-        member_state = self._member_state
-        core = member_state.core
-        hangs = core.disk_waited >= 2 * member_state.settings.core.election_ticks
-        if hangs != self._hung:
-            self._hung = hangs
-            if hangs:
-                waited_s = core.disk_waited * member_state.settings.tick_s
-                self._log.warning("its disk has stored nothing for %.1f s", waited_s)
-            else:
-                self._log.warning("its disk is storing records again")
-        if core.disk_hangs and not member_state.leads:
-            self._reject_waiting()
-
-    def _reject_waiting(self) -> None:
-        make_reply = self._member_state.make_reply
-        for call, changes in self._calls.take_waiting():
-            call.reject(DISK_HANGS, "", changes, make_reply)
-        self._reads.release()
-
-
-# Detects that a leader has committed nothing for 2 ms.
-#
-# Followers learn the commit index from the next append request. After the last command of a burst
-# there is no next request, and they would have to wait for a heartbeat. The timer also serves
-# followers that did not have the entry yet when it was committed.
-
-
-class CommitIdleTimer:
-    """Calls `idle` once after a commit that is not followed by another one within 2 ms."""
-
-    __slots__ = ("_again", "_idle", "_loop", "_timer")
-
-    def __init__(self, loop: asyncio.AbstractEventLoop, idle: Callable[[], None]) -> None:
-        self._loop = loop
-        self._idle = idle
-        self._timer: asyncio.TimerHandle | None = None
-        self._again = False  # there was a commit since the timer was started
-
-    def committed(self) -> None:
-        """Restart the timer: the commit index has advanced, or a follower has caught up."""
-        if self._timer is None:
-            self._timer = self._loop.call_later(_MOMENT_S, self._over)
-        else:
-            self._again = True
-
-    def close(self) -> None:
-        """Stop the timer."""
-        if self._timer is not None:
-            self._timer.cancel()
-
-    def _over(self) -> None:
-        self._timer = None
-        if self._again:
-            self._again = False
-            self.committed()
-        else:
-            self._idle()
-
-
-# Passes the core's replies on to the waiting calls.
 
 
 def pass_replies_on(
     replies: tuple[fx.ShellReply, ...], calls: PendingCalls[MemberCall], member_state: MemberState
 ) -> None:
-    """Reply to or reject the calls, or note the index for which they have to wait."""
+    """Pass the core's replies on to the waiting calls: end a call, or note the index that it
+    awaits.
+    """
     for reply in replies:
         kind = type(reply)
         if kind is fx.Placed:
@@ -169,10 +84,10 @@ class _Mark(Enum):
     """Messages from a member to itself."""
 
     TICK = "tick"
-    FLUSH = "flush"
-    GO_ON = "go on"
-    COMMIT_IDLE = "commit idle"
-    ASK_AGAIN = "ask again"
+    FLUSH = "flush"  # Pass the collected commands and reads to the core.
+    GO_ON = "go on"  # Apply the next slice of committed entries.
+    COMMIT_IDLE = "commit idle"  # Announce the commit index.
+    ASK_AGAIN = "ask again"  # Repeat the waiting reads that are due.
 
 
 # The results of the core's effects. The core waits for each, so none may be lost.
@@ -199,9 +114,11 @@ class RaftMember(Actor):
         self._applier = member_state.applier
         member_state.parts = member_state.parts or LastingParts(member_state, self._cell, self.log)
         parts = self._parts = member_state.parts
-        self._calls, self._apply_queue = parts.calls, parts.apply_queue
+        self._calls = parts.calls
+        self._apply_queue = parts.apply_queue
         self._peer_transport = parts.peer_transport
-        self._writer, self._snapshots = parts.writer, parts.snapshots
+        self._writer = parts.writer
+        self._snapshots = parts.snapshots
         self._reads = PendingReads(member_state, self._calls, lambda: self._later(_Mark.ASK_AGAIN))
         self._applying = False  # a slice of the queue is being applied or scheduled
         self._snapshot_calls: list[MemberCall] = []  # callers that wait for a snapshot
@@ -230,7 +147,8 @@ class RaftMember(Actor):
     # --- life ---
 
     def started(self) -> None:
-        system, member_state = self.system, self._member_state
+        system = self.system
+        member_state = self._member_state
         self._handlers |= self._peer_transport.handlers
         # The random start keeps request numbers apart from those of an earlier instance.
         self._request_handler = RequestHandler(
@@ -259,16 +177,18 @@ class RaftMember(Actor):
             self.log.warning("this member was removed from the group and no longer participates")
 
     def restarting(self, error: BaseException, message: Any) -> None:
-        if isinstance(message, _RESULTS):  # its handler has not run, or the member would stop
+        # The result's handler has not run: an error in it would have stopped the member.
+        if isinstance(message, _RESULTS):
             self._parts.unhandled = self._parts.unhandled or message
-        self._calls.take_all()  # their asks raise `ActorStopped`
+        self._calls.take_all()  # The callers get `ActorStopped` from their asks.
         if self._running:
             self._commit_idle.close()
 
     def restarted(self, error: BaseException) -> None:
         self.started()
         self._later(_Mark.GO_ON)
-        result, self._parts.unhandled = self._parts.unhandled, None
+        result = self._parts.unhandled
+        self._parts.unhandled = None
         if result is not None:
             self.receive(result, None)
 
@@ -310,7 +230,7 @@ class RaftMember(Actor):
             )
         self.stop()
 
-    def _or_stop(self, work: Callable[..., T], *args: Any) -> T:
+    def _call_or_stop(self, work: Callable[..., T], *args: Any) -> T:
         """Call the core or the state machine. An error leaves its work half done, and is fatal."""
         try:
             return work(*args)
@@ -323,18 +243,19 @@ class RaftMember(Actor):
         try:
             self.defer_reply().fail(self._member_state.stopped_error())
         except (AlreadyReplied, NotInHandler):
-            pass  # it was a signal, or the reply is deferred, and fails with the other calls
+            # The message was a signal, or its reply is deferred and fails with the other calls.
+            pass
 
     # --- the core ---
 
     def _step(self, event: inputs.Event) -> None:
-        self._or_stop(self._run_step, event)
+        self._call_or_stop(self._run_step, event)
 
     def _run_step(self, event: inputs.Event) -> None:
         effects = self._core.step(event)
         if effects.configuration is not None:
             self._peer_transport.prepare(effects, effects.configuration)
-            # Before the messages, as it may add recipients.
+            # The configuration changes before the messages are sent, as it may add recipients.
             self._configuration_changed(effects.configuration)
         if effects.messages:
             # Messages go out before the record is written, so that the others write at the same
@@ -347,7 +268,7 @@ class RaftMember(Actor):
         if effects.leadership is not None:
             self._leadership_changed(effects.leadership)
         if effects.replies:
-            # After the change of leader, as replies contain the leader's name.
+            # Replies follow the change of leader, as they contain the leader's name.
             pass_replies_on(effects.replies, self._calls, self._member_state)
         if effects.committed:
             self._apply_queue.add(effects.committed)
@@ -365,11 +286,13 @@ class RaftMember(Actor):
         """
         if not self._apply_queue or self._applying:
             self._reads.serve()
-        elif (
-            self._member_state.leads
-            or type(event) is inputs.RecordsStored
-            or not (self._writer.syncing and self._calls.idle)
-        ):
+            return
+
+        if self._member_state.leads or type(event) is inputs.RecordsStored:
+            self._apply()
+            return
+        waits_for_sync = self._writer.syncing and self._calls.idle
+        if not waits_for_sync:
             self._apply()
 
     def _leadership_changed(self, leadership: fx.Leadership) -> None:
@@ -380,14 +303,16 @@ class RaftMember(Actor):
             member_state.feed.push(events.LeaderChanged(leadership.leader, leadership.term))
             self._reads.release()
 
-    def _configuration_changed(self, now: Configuration) -> None:
-        self._member_state.configuration = now
-        self._peer_transport.configure(now)
-        self._member_state.feed.push(events.MembersChanged(now.voters, now.learners, now.joint))
+    def _configuration_changed(self, configuration: Configuration) -> None:
+        self._member_state.configuration = configuration
+        self._peer_transport.configure(configuration)
+        self._member_state.feed.push(
+            events.MembersChanged(configuration.voters, configuration.learners, configuration.joint)
+        )
 
     def _take_rare_effects(self, effects: fx.Effects) -> None:
-        for wanted in effects.chunks:
-            self._snapshots.fetch(self._member_state.node, wanted)
+        for chunk in effects.chunks:
+            self._snapshots.fetch(self._member_state.node, chunk)
         if effects.to_store is not None:
             self._snapshots.store(effects.to_store)
         for rejected in effects.rejected:
@@ -407,16 +332,18 @@ class RaftMember(Actor):
 
     def _apply(self) -> None:
         self._applying = True
-        applier, settings = self._applier, self._member_state.settings
-        before, time = applier.index, applier.now
+        applier = self._applier
+        settings = self._member_state.settings
+        index_before = applier.index
+        time_before = applier.now
         clock = self.system.clock
         ends_at = clock() + settings.tick_s * _APPLY_TICKS
         self._apply_queue.run(settings.apply_slice, lambda: clock() >= ends_at)
-        if applier.now > time:
+        if applier.now > time_before:
             self._member_state.clock.observe(
                 applier.now, self.system.clock(), self._member_state.leads
             )
-        if applier.index != before:
+        if applier.index != index_before:
             if self._member_state.feed.heard:
                 self._member_state.feed.push(events.Applied(applier.index))
             self._step(inputs.EntriesApplied(applier.index))
@@ -466,19 +393,21 @@ class RaftMember(Actor):
         self._peer_transport.send((chunk,))
 
     def _reply_to_snapshot_calls(self, outcomes: list[CommandOutcome]) -> None:
-        calls, self._snapshot_calls = self._snapshot_calls, []
+        calls = self._snapshot_calls
+        self._snapshot_calls = []
         for call in calls:
             call.reply(outcomes, self._member_state.make_reply)
 
     def _on_take_snapshot(
         self, request: requests.TakeSnapshot, sender: ActorRef[Any] | None
     ) -> None:
-        call, index = MemberCall(self.defer_reply()), self._applier.index
+        call = MemberCall(self.defer_reply())
+        index = self._applier.index
         if index == self._core.status().snapshot.index:
             call.reply([index], self._member_state.make_reply)
             return
         self._snapshot_calls.append(call)
-        self._or_stop(self._take_snapshot)
+        self._call_or_stop(self._take_snapshot)
 
     # --- requests ---
 
@@ -491,15 +420,15 @@ class RaftMember(Actor):
             self._disk_watch.tick()
             self._reads.expire(self.system.clock())
             if self._snapshots.restoring is None:
-                self._request_handler.tell_time(partial(self._or_stop, self._applier.deadline))
+                self._request_handler.tell_time(partial(self._call_or_stop, self._applier.deadline))
         elif mark is _Mark.ASK_AGAIN:
-            self._or_stop(self._reads.ask_again)
+            self._call_or_stop(self._reads.ask_again)
         elif mark is _Mark.COMMIT_IDLE:
             self._step(inputs.Lull())
         else:
             self._applying = False
             if self._apply_queue and self._snapshots.restoring is None:
-                self._or_stop(self._apply)
+                self._call_or_stop(self._apply)
 
     def _on_peer(self, message: Packed, sender: ActorRef[Any] | None) -> None:
         received = self._peer_transport.read(message, sender)

@@ -1,4 +1,8 @@
-"""The parts of a member, and its state as seen by its `RaftGroup`."""
+"""The parts of a member, and its state as seen by its `RaftGroup`.
+
+`MemberState` is shared by the member's actor, the actor's helpers and the `RaftGroup`. It outlives
+restarts of the actor, so the group can read the status without sending a message.
+"""
 
 from __future__ import annotations
 
@@ -14,8 +18,7 @@ from holon_actors.distributed.consensus.apply.outcomes import CommandOutcome
 from holon_actors.distributed.consensus.core.configuration import Configuration
 from holon_actors.distributed.consensus.core.raft import Raft
 from holon_actors.distributed.consensus.core.roles import Role
-from holon_actors.distributed.consensus.core.status import CoreStatus
-from holon_actors.distributed.consensus.core.status import PeerStatus as Sending
+from holon_actors.distributed.consensus.core.status import CoreStatus, PeerStatus
 from holon_actors.distributed.consensus.errors import MemberStopped
 from holon_actors.distributed.consensus.events import Feed, MemberFailed
 from holon_actors.distributed.consensus.settings import RaftSettings
@@ -38,12 +41,12 @@ class MemberState:
     applier: Applier
     log: GroupLog
     clock: GroupClock
-    configuration: Configuration  # the one in force, whether applied or not
+    configuration: Configuration  # the configuration in force, even if its entry is not applied yet
     listed: Mapping[str, str] = field(default_factory=dict)  # the addresses in `members=`
     feed: Feed = field(default_factory=Feed)
     leader: str = ""
     stopped: str = ""  # the reason why the member is out of service
-    failure: BaseException | None = None  # the error that has stopped it
+    failure: BaseException | None = None  # the error that has stopped the member
     refused: int = 0  # rejected messages
     parts: LastingParts | None = None  # made by the first instance of the actor
     ended: asyncio.Event = field(default_factory=asyncio.Event)
@@ -87,14 +90,14 @@ class MemberState:
         reply for it. A member that has applied nothing yet sends no addresses, as it does not know
         the current members.
         """
-        tells = self.leader != self.node and self.applier.index
-        members = self.configuration.voter_addresses if tells else {}
+        sends_addresses = self.leader != self.node and self.applier.index
+        members = self.configuration.voter_addresses if sends_addresses else {}
         return Answers(outcomes, self.leader, members, self.log.group_id)
 
     def status(self, local: float, waiting: int = 0) -> RaftStatus:
         """Return the status of the member. `local` is the time on its clock."""
         core = self.core.status()
-        sending = {member.name: member for member in core.members}
+        peers = {member.name: member for member in core.members}
         return RaftStatus(
             group=self.group,
             group_id=f"{self.log.group_id:016x}",
@@ -113,7 +116,7 @@ class MemberState:
             waiting=waiting,
             refused=self.refused,
             members=[
-                self._member(name, core, sending.get(name)) for name in core.configuration.members
+                self._member(name, core, peers.get(name)) for name in core.configuration.members
             ],
             joint=core.configuration.joint,
             stopped=self.stopped,
@@ -123,10 +126,12 @@ class MemberState:
         """Return the last `last` entries of the log."""
         return [log_line(entry) for entry in self.core.tail(last)]
 
-    def _member(self, name: str, core: CoreStatus, sending: Sending | None) -> MemberStatus:
-        if sending is not None:
-            state, match = sending.sending, sending.match
+    def _member(self, name: str, core: CoreStatus, peer: PeerStatus | None) -> MemberStatus:
+        if peer is not None:
+            state = peer.sending
+            match = peer.match
         else:
-            state, match = "", core.durable if name == self.node else -1
+            state = ""
+            match = core.durable if name == self.node else -1
         address = dict(core.configuration.addresses).get(name, "")
         return MemberStatus(name, address, core.configuration.votes(name), state, match)

@@ -1,15 +1,18 @@
-"""Sends and receives the messages between the members of a group."""
+"""Sends and receives the messages between the members of a group.
+
+Before the core gets a message, the message has to come from the right group (`identity.py`) and
+from the sender's known address (`peers.py`). A request also waits until its sender has accepted
+this member's handshake (`handshake.py`).
+"""
 
 from __future__ import annotations
 
 import logging
-import math
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.actors import ActorRef
 from holon_actors.actors.remote.datagrams import DatagramRoute
-from holon_actors.distributed.consensus.client.request_sender import member_address
 from holon_actors.distributed.consensus.core.configuration import Configuration
 from holon_actors.distributed.consensus.core.effects import Effects, RejectedMessage
 from holon_actors.distributed.consensus.core.messages import (
@@ -24,16 +27,13 @@ from holon_actors.distributed.consensus.core.messages import (
     VoteReply,
     VoteRequest,
 )
-from holon_actors.distributed.consensus.errors import LogLost
 from holon_actors.distributed.consensus.member.handshake import Handshake
 from holon_actors.distributed.consensus.member.identity import GroupIdentity, Rejections
 from holon_actors.distributed.consensus.member.lost_log import LostLog
 from holon_actors.distributed.consensus.member.member_state import MemberState
-from holon_actors.distributed.consensus.member.peers import Peers, elsewhere
-from holon_actors.distributed.consensus.wire.message_fields import can_be_name
+from holon_actors.distributed.consensus.member.peers import Peers
+from holon_actors.distributed.consensus.member.rejoin_check import RejoinCheck
 from holon_actors.distributed.consensus.wire.peer_messages import (
-    LOST_LOG,
-    PROTOCOL,
     Blobs,
     Greeted,
     MalformedMessage,
@@ -50,87 +50,14 @@ if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
 
-# The most frequent messages. They are sent as datagrams, as a leader notices by itself when one is
-# lost. Not so for a removed member that has yet to learn of its removal: the leader soon stops
-# sending to it.
-_REPEATED = frozenset({AppendRequest, AppendReply, Heartbeat, HeartbeatReply, SnapshotReply})
+# The most frequent messages are sent as datagrams, as a leader notices by itself when one is lost.
+# Messages to a removed member are the exception, because the leader soon stops sending to it.
+_SENT_AS_DATAGRAMS = frozenset(
+    {AppendRequest, AppendReply, Heartbeat, HeartbeatReply, SnapshotReply}
+)
 
 _REPLIES = frozenset(
     {AppendReply, HeartbeatReply, ProposalReply, ReadReply, SnapshotReply, VoteReply}
-)
-
-
-# Detects that a member that was started to join a group had a log in it before.
-#
-# Such a member has an emptied directory, and `join=True` is left in its start command. A leader
-# would detect that, but the loss may be the reason why nobody leads. So when a member of `members=`
-# asks for its vote, this member sends a handshake to all of `members=`. Those that know it by
-# another directory id object.
-#
-# The objection of one member is no proof: it may have been away while this member was removed, to
-# be added again. One reply without an objection therefore settles the matter. If there are
-# objections only, for an election time-out, the member stops. The directory is not marked as lost,
-# so if the member was removed after all, it can be started again once the group has a leader.
-
-
-class RejoinCheck:
-    """The check of one member, whose actor is `me`."""
-
-    __slots__ = ("_group_id", "_me", "_member_state", "_objected_at", "_system")
-
-    def __init__(self, member_state: MemberState, system: ActorSystem, me: ActorRef[Any]) -> None:
-        self._member_state = member_state
-        self._system = system
-        self._me = me
-        self._group_id = 0  # of the members that were asked
-        # When the first member objected; None if none has, infinite once a member has not objected.
-        self._objected_at: float | None = None
-
-    def ask(self, group_id: int, name: str, sender: ActorRef[Any] | None) -> None:
-        """Send the handshake to all of `members=`, as member `name` of a group wants a vote. Other
-        senders are ignored: they may be left from another group.
-        """
-        if not self._is_listed(name, sender):
-            return
-        member_state = self._member_state
-        if group_id != self._group_id:
-            self._group_id, self._objected_at = group_id, None
-        handshake = MemberHandshake(
-            member_state.node, group_id, member_state.log.folder_id, False, 0, False, PROTOCOL
-        )
-        for other, url in member_state.listed.items():
-            if other != member_state.node:
-                address = member_address(member_state.group, other, url)
-                self._system.ref(address).tell(handshake, self._me)
-
-    def take(self, reply: Greeted, sender: ActorRef[Any] | None) -> None:
-        """Process the reply of a member. Raises `LogLost` once the loss is certain."""
-        member_state, name = self._member_state, reply.node
-        if (
-            member_state.configuration.members
-            or (reply.group_id, reply.folder_id) != (self._group_id, member_state.log.folder_id)
-            or not self._is_listed(name, sender)
-        ):
-            return
-        now = self._system.clock()
-        if reply.objection != LOST_LOG:
-            self._objected_at = math.inf
-        elif self._objected_at is None:
-            self._objected_at = now
-        elif now - self._objected_at >= member_state.settings.election_s:
-            raise LogLost(member_state.group, member_state.node, f"{name} {_REASON}")
-
-    def _is_listed(self, name: str, sender: ActorRef[Any] | None) -> bool:
-        url = self._member_state.listed.get(name) if can_be_name(name) else None
-        if url is None or sender is None or name == self._member_state.node:
-            return False
-        address = member_address(self._member_state.group, name, url)
-        return not elsewhere(address.endpoint, sender.address.endpoint)
-
-
-_REASON = (
-    "recorded that it had a log in another directory, and there is no leader to confirm that (if"
-    " the member has been removed since, restart it once there is a leader)"
 )
 
 
@@ -220,7 +147,8 @@ class PeerTransport:
 
     def send(self, messages: tuple[Message, ...]) -> None:
         """Send messages to the members whose address is known, and which are not busy."""
-        group_id, members = self._identity.group_id, self._member_state.configuration.members
+        group_id = self._identity.group_id
+        members = self._member_state.configuration.members
         urgent = False
         for message in messages:
             ref = self._peers.ref(message.to)
@@ -231,7 +159,8 @@ class PeerTransport:
                 packed = encode(group_id, message, self._blobs, protocol)
             except UnknownToReceiver:
                 continue
-            if type(message) in _REPEATED and type(packed) is bytes and message.to in members:
+            may_be_lost = type(message) in _SENT_AS_DATAGRAMS and message.to in members
+            if may_be_lost and type(packed) is bytes:
                 self._route(message.to, ref).send(packed)
             else:
                 ref.tell(packed, self._me)
@@ -273,13 +202,11 @@ class PeerTransport:
             return None
         if not identity.group_id:
             identity.learn(group_id, received.to)
-        if (
-            self._handshake.is_accepted(received.sender, sender)
-            or type(received) in _REPLIES
-            or self._member_state.node != received.to  # the core rejects this case and the next
-            or self._member_state.node == received.sender
-        ):
+        if self._handshake.is_accepted(received.sender, sender) or type(received) in _REPLIES:
             return received
+        node = self._member_state.node
+        if received.to != node or received.sender == node:
+            return received  # The core rejects the message, and names the reason.
         self._handshake.send(received.sender)
         self._held = message, sender
         return None
@@ -287,9 +214,12 @@ class PeerTransport:
     def _on_reply(self, reply: Greeted, sender: ActorRef[Any] | None) -> None:
         self._rejoin_check.take(reply, sender)
         self._handshake.receive_reply(reply, sender)
-        if self._held is not None and self._handshake.is_accepted(reply.node, self._held[1]):
-            held, self._held = self._held, None
-            self._me.tell(*held)
+        if self._held is None:
+            return
+        message, held_sender = self._held
+        if self._handshake.is_accepted(reply.node, held_sender):
+            self._held = None
+            self._me.tell(message, held_sender)
 
     def on_rejected(self, rejected: RejectedMessage) -> None:
         """Count and check a message that the core has rejected. Raises `LogLost`."""

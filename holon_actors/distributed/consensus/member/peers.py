@@ -1,4 +1,9 @@
-"""The addresses of the other members, and the member at each endpoint."""
+"""Knows where the other members are, and checks that a message comes from the right address.
+
+A message names its sender, but any node can claim a name. So `Peers` compares the sender's endpoint
+with the one that is known for that name. An *outsider* is a sender that is not in this member's
+configuration, perhaps because that configuration is out of date.
+"""
 
 from __future__ import annotations
 
@@ -41,11 +46,11 @@ class Peers:
                     self._proved.pop(name, None)
                 self._refs[name] = self._system.ref(address)
                 self._by_endpoint[address.endpoint or ""] = name
-        known = {name for name, _ in configuration.addresses}
-        for name in [name for name in self._refs if name not in known]:
+        member_names = {name for name, _ in configuration.addresses}
+        for name in [name for name in self._refs if name not in member_names]:
             # The member may still have to be notified of its removal.
             self._outsiders.setdefault(name, self._refs.pop(name))
-        for name in known:
+        for name in member_names:
             self._outsiders.pop(name, None)
 
     def ref(self, name: str) -> ActorRef[Any] | None:
@@ -54,8 +59,10 @@ class Peers:
 
     def has_moved(self, name: str, sender: ActorRef[Any]) -> bool:
         """True if a member is known at another address than the sender's."""
-        known = self._proved.get(name) or self._refs.get(name)
-        return known is not None and elsewhere(known.address.endpoint, sender.address.endpoint)
+        expected = self._proved.get(name) or self._refs.get(name)
+        return expected is not None and elsewhere(
+            expected.address.endpoint, sender.address.endpoint
+        )
 
     def show(self, name: str, sender: ActorRef[Any]) -> None:
         """Use the sender's address for a member that has proved its identity, whatever the
@@ -72,10 +79,10 @@ class Peers:
             return None
         if sender.path != self._path:
             return f"the message comes from {sender.path}"
-        known = self._proved.get(name) or self._refs.get(name)
-        if known is not None:
-            if elsewhere(known.address.endpoint, sender.address.endpoint):
-                return f"{name} is at {known.address.endpoint}, not at {sender.address.endpoint}"
+        expected = self._proved.get(name) or self._refs.get(name)
+        if expected is not None:
+            if elsewhere(expected.address.endpoint, sender.address.endpoint):
+                return f"{name} is at {expected.address.endpoint}, not at {sender.address.endpoint}"
             self._checked[name] = sender
         else:
             self._outsiders[name] = sender
@@ -85,7 +92,8 @@ class Peers:
 
     def at(self, node: str) -> str | None:
         """Return the member at a node, given as `name@endpoint`."""
-        return self._by_endpoint.get(node.partition("@")[2])
+        _, _, endpoint = node.partition("@")
+        return self._by_endpoint.get(endpoint)
 
 
 def elsewhere(expected: str | None, actual: str | None) -> bool:
@@ -95,11 +103,11 @@ def elsewhere(expected: str | None, actual: str | None) -> bool:
     """
     if expected is None or actual is None or expected == actual:
         return False
-    literal = _NUMBERS.fullmatch(expected) and _NUMBERS.fullmatch(actual)
-    return bool(literal) or scheme_of(expected) == scheme_of(actual) != "tcp"
+    are_numeric = _NUMERIC_ENDPOINT.fullmatch(expected) and _NUMERIC_ENDPOINT.fullmatch(actual)
+    return bool(are_numeric) or scheme_of(expected) == scheme_of(actual) != "tcp"
 
 
-_NUMBERS = re.compile(r"[0-9.]+:[0-9]+")
+_NUMERIC_ENDPOINT = re.compile(r"[0-9.]+:[0-9]+")
 
 # The most members remembered from outside of the configuration. They may belong to a newer one.
 _OUTSIDERS_MAX = 64

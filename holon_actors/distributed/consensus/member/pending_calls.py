@@ -24,8 +24,8 @@ class PendingCalls(Generic[C]):
 
     def __init__(self) -> None:
         self._requests: dict[int, C] = {}
-        self._placed: dict[int, list[tuple[int, C]]] = {}
-        self._reads: list[tuple[int, int, C]] = []  # a heap
+        self._placed: dict[int, list[tuple[int, C]]] = {}  # pairs of term and call, by log index
+        self._reads: list[tuple[int, int, C]] = []  # a heap of (index, tie-breaker, call)
         self._tie = 0  # keeps calls with the same index in order, and from being compared
 
     def __len__(self) -> int:
@@ -73,23 +73,28 @@ class PendingCalls(Generic[C]):
         return min(self._placed, default=None)
 
     def passed(self, index: int) -> list[C]:
-        """Remove and return the calls placed at or below an index whose entries were applied
-        unseen.
+        """Remove and return the calls placed at or below `index`. Their entries were applied before
+        the calls were placed, or were replaced by a snapshot.
         """
-        gone = sorted(place for place in self._placed if place <= index)
-        return [call for place in gone for _, call in self._placed.pop(place)]
+        calls: list[C] = []
+        for place in sorted(place for place in self._placed if place <= index):
+            calls += [call for _, call in self._placed.pop(place)]
+        return calls
 
     def due(self, applied: int) -> Iterator[C]:
         """Remove and return the reads that can be served now."""
         reads = self._reads
         while reads and reads[0][0] <= applied:
-            yield heappop(reads)[2]
+            _, _, call = heappop(reads)
+            yield call
 
     def take_waiting(self) -> list[tuple[C, bool]]:
         """Remove and return the calls that wait until an entry is applied. True marks calls with an
         entry in the log, which may change the state.
         """
-        placed = [(call, True) for calls in self._placed.values() for _, call in calls]
+        placed: list[tuple[C, bool]] = []
+        for calls in self._placed.values():
+            placed += [(call, True) for _, call in calls]
         reads = [(call, False) for _, _, call in self._reads]
         self._placed.clear()
         self._reads.clear()
@@ -98,7 +103,8 @@ class PendingCalls(Generic[C]):
     def take_all(self) -> list[C]:
         """Remove and return all calls."""
         calls = list(self._requests.values())
-        calls += [call for entries in self._placed.values() for _, call in entries]
+        for placed in self._placed.values():
+            calls += [call for _, call in placed]
         calls += [call for _, _, call in self._reads]
         self._requests.clear()
         self._placed.clear()

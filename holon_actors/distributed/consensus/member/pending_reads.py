@@ -33,13 +33,16 @@ class PendingReads:
     _member_state: MemberState
     _calls: PendingCalls[MemberCall]
     _ask_soon: Callable[[], None]
-    _kept: dict[_Kept, None] = field(default_factory=dict)  # each is also in `_topics` or in `_due`
-    _topics: dict[str | None, dict[_Kept, None]] = field(default_factory=dict)
-    _lengths: Counter[int] = field(default_factory=Counter)  # of the strings in `_topics`
-    _due: OrderedDict[_Kept, None] = field(default_factory=OrderedDict)
+    # Every kept read is also in `_topics` or in `_due`.
+    _kept: dict[_KeptRead, None] = field(default_factory=dict)
+    _topics: dict[str | None, dict[_KeptRead, None]] = field(default_factory=dict)
+    # How many topics have each length. `applied` looks up the prefixes of these lengths.
+    _lengths: Counter[int] = field(default_factory=Counter)
+    _due: OrderedDict[_KeptRead, None] = field(default_factory=OrderedDict)
     _asking: bool = False  # a call of `ask_again` is scheduled
     _ends_at: float = inf  # no kept read expires before this time
-    _withdrawn: set[int] = field(default_factory=set)  # numbers of the reads, since the last tick
+    # The numbers of the reads that were withdrawn since the last tick.
+    _withdrawn: set[int] = field(default_factory=set)
 
     def __len__(self) -> int:
         return len(self._kept)
@@ -47,12 +50,13 @@ class PendingReads:
     def serve(self) -> None:
         """Serve the reads whose results are ready."""
         applier = self._member_state.applier
-        query, make_reply = applier.query, self._member_state.make_reply
+        query = applier.query
+        make_reply = self._member_state.make_reply
         for call in self._calls.due(applier.index):
             assert isinstance(call, ReadCall)
             for reply, commands in call.reads:
                 if isinstance(call, WaitingCall):
-                    self._try(_Kept(reply, commands, call.ends_at, call.number))
+                    self._serve_or_keep(_KeptRead(reply, commands, call.ends_at, call.number))
                 else:
                     reply.send(make_reply([query(value) for _, value in commands]))
 
@@ -64,8 +68,12 @@ class PendingReads:
         if changed is None:
             topics = list(self._topics)
         else:
-            prefixes = (each[:length] for each in changed for length in self._lengths)
-            topics = [None, *filter(self._topics.__contains__, prefixes)]
+            topics = [None]  # Reads without a topic are repeated after every change.
+            for changed_topic in changed:
+                for length in self._lengths:
+                    prefix = changed_topic[:length]
+                    if prefix in self._topics:
+                        topics.append(prefix)
         for topic in topics:
             if topic in self._topics:
                 self._due.update(self._pop_topic(topic))
@@ -79,7 +87,7 @@ class PendingReads:
             read = next(iter(self._due))
             limit -= max(1, len(read.commands))
             self._remove(read)
-            self._try(read)
+            self._serve_or_keep(read)
         self._schedule()
 
     def withdraw(self, number: int) -> None:
@@ -92,12 +100,13 @@ class PendingReads:
         """End the expired reads, by the member's clock, and the withdrawn ones."""
         if now < self._ends_at and not self._withdrawn:
             return
-        withdrawn, self._withdrawn = self._withdrawn, set()
-        over = [read for read in self._kept if read.ends_at <= now or read.number in withdrawn]
-        for read in over:
+        withdrawn = self._withdrawn
+        self._withdrawn = set()
+        ended = [read for read in self._kept if read.ends_at <= now or read.number in withdrawn]
+        for read in ended:
             self._remove(read)
         self._ends_at = min((read.ends_at for read in self._kept), default=inf)
-        self._reject(over, NOT_YET)
+        self._reject(ended, NOT_YET)
 
     def release(self) -> None:
         """Reject all kept reads, as this member may be cut off from new entries. Clients retry."""
@@ -113,25 +122,26 @@ class PendingReads:
             self._asking = True
             self._ask_soon()
 
-    def _try(self, read: _Kept) -> None:
+    def _serve_or_keep(self, read: _KeptRead) -> None:
         outcomes = [self._member_state.applier.query(value) for _, value in read.commands]
-        if not any(_is_open(outcome) for outcome in outcomes):
+        if not any(_is_not_yet(outcome) for outcome in outcomes):
             read.reply.send(self._member_state.make_reply(outcomes))
         elif len(self._kept) >= self._member_state.settings.core.reads_max:
             self._reject([read], BUSY)
         else:
             self._keep(read)
 
-    def _keep(self, read: _Kept) -> None:
-        if len(read.commands) == 1:  # as clients send them
-            read.topic = self._member_state.applier.wait_topic(read.commands[0][1])
+    def _keep(self, read: _KeptRead) -> None:
+        if len(read.commands) == 1:  # Clients send each waiting read alone.
+            _, request = read.commands[0]
+            read.topic = self._member_state.applier.wait_topic(request)
         if read.topic is not None and read.topic not in self._topics:
             self._lengths[len(read.topic)] += 1
         self._topics.setdefault(read.topic, {})[read] = None
         self._kept[read] = None
         self._ends_at = min(self._ends_at, read.ends_at)
 
-    def _remove(self, read: _Kept) -> None:
+    def _remove(self, read: _KeptRead) -> None:
         del self._kept[read]
         if read in self._due:
             del self._due[read]
@@ -140,25 +150,25 @@ class PendingReads:
         else:
             self._pop_topic(read.topic)
 
-    def _remove_all(self) -> list[_Kept]:
+    def _remove_all(self) -> list[_KeptRead]:
         reads = list(self._kept)
         for read in reads:
             self._remove(read)
         return reads
 
-    def _pop_topic(self, topic: str | None) -> dict[_Kept, None]:
+    def _pop_topic(self, topic: str | None) -> dict[_KeptRead, None]:
         if topic is not None:
             self._lengths -= Counter([len(topic)])
         return self._topics.pop(topic)
 
-    def _reject(self, reads: Iterable[_Kept], reason: str) -> None:
+    def _reject(self, reads: Iterable[_KeptRead], reason: str) -> None:
         for read in reads:
             refusal = Refusal(reason, "", unknown=False)
             read.reply.send(self._member_state.make_reply([refusal] * len(read.commands)))
 
 
 @dataclass(slots=True, eq=False, repr=False)
-class _Kept:
+class _KeptRead:
     reply: DeferredReply
     commands: list[Command]
     ends_at: float
@@ -166,5 +176,5 @@ class _Kept:
     topic: str | None = None
 
 
-def _is_open(outcome: CommandOutcome) -> bool:
+def _is_not_yet(outcome: CommandOutcome) -> bool:
     return type(outcome) is Refusal and outcome.reason == NOT_YET

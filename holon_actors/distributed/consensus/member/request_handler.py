@@ -31,55 +31,11 @@ from holon_actors.distributed.consensus.member.calls import (
 )
 from holon_actors.distributed.consensus.member.member_state import MemberState
 from holon_actors.distributed.consensus.member.pending_calls import PendingCalls
+from holon_actors.distributed.consensus.member.tick_counter import TickCounter
 from holon_actors.distributed.consensus.wire import requests
 from holon_actors.distributed.consensus.wire.requests import objection_to
 
 _TICK = inputs.Tick()
-
-
-# Counts the ticks that the core of a member has to get.
-#
-# The core measures the lease of a leader in ticks, and a timer is late, or skips ticks, when the
-# process was paused or the event loop was busy. So a leader whose reads use leases gets every tick,
-# and gets the missing ones before the next such read. All other members get one tick each time that
-# the timer fires: after a pause, their leader has time to send a heartbeat.
-#
-# Invariant: the time up to which ticks are counted is never ahead of the clock. If it were, as
-# after a late tick of a follower that becomes the leader, a lease would last longer than the core
-# assumes.
-
-
-class TickCounter:
-    """The ticks of one member. Times are in seconds, by the clock of the member; `now` is the time
-    of the start.
-    """
-
-    __slots__ = ("_counted_to", "_tick_s")
-
-    def __init__(self, tick_s: float, now: float) -> None:
-        self._tick_s = tick_s
-        self._counted_to = now
-
-    def at_timer(self, now: float, every: bool) -> int:
-        """Return the number of ticks that the core has to get when the timer fires: one, or with
-        `every` as many as are missing. Those that a read has counted before are not counted again.
-        """
-        if not every:
-            self._counted_to = now
-            return 1
-        return self._count(now, _ROUNDING)
-
-    def before_read(self, now: float) -> int:
-        """Return the number of ticks that the core has to get before a read by lease."""
-        return self._count(now, 0.0)
-
-    def _count(self, now: float, rounding: float) -> int:
-        count = int((now - self._counted_to) / self._tick_s + rounding)
-        self._counted_to = min(self._counted_to + count * self._tick_s, now)
-        return count
-
-
-_ROUNDING = 0.01  # of a tick: a timer that fires on time may be early by the clock
 
 
 class RequestHandler:
@@ -110,7 +66,7 @@ class RequestHandler:
         self._read_entry = entry_codec.EntryReader().read
         self._clock_call: _ClockCall | None = None
         self._ticks = TickCounter(member_state.settings.tick_s, clock())
-        self._takers: dict[type, Callable[[Any, DeferredReply], None]] = {
+        self._handlers: dict[type, Callable[[Any, DeferredReply], None]] = {
             requests.Submit: self._submit,
             requests.Reads: self._read,
             requests.WaitingRead: self._wait,
@@ -125,27 +81,29 @@ class RequestHandler:
         """Handle a request. It always gets a reply; an invalid request fails with `CodecError`."""
         objection = objection_to(request)
         if objection is None:
-            self._takers[type(request)](request, reply)
+            self._handlers[type(request)](request, reply)
         else:
             reply.fail(CodecError(f"{type(request).__name__}: {objection}"))
 
     @property
     def kinds(self) -> tuple[type, ...]:
         """The classes of requests that `take` handles."""
-        return tuple(self._takers)
+        return tuple(self._handlers)
 
     def flush(self) -> None:
         """Pass the collected commands and reads to the core."""
         self._flushing = False
         if self._proposals:
-            proposals, self._proposals = self._proposals, []
+            proposals = self._proposals
+            self._proposals = []
             self._step(inputs.Propose(tuple(proposals)))
         if self._reads:
-            reads, self._reads = self._reads, {}
+            reads = self._reads
+            self._reads = {}
             for lease, call in reads.items():
                 if lease and self._member_state.leads:
                     self._count_ticks(self._ticks.before_read(self._clock()))
-                self._step(inputs.Read(self._taken_on(call), lease))
+                self._step(inputs.Read(self._register(call), lease))
 
     def tick(self) -> None:
         """Pass a tick to the core, and the ticks that the timer has skipped if reads use leases."""
@@ -157,9 +115,9 @@ class RequestHandler:
         """Propose an entry with the current time, if the state machine waits for a time that has
         come.
         """
-        if not self._member_state.leads or (
-            self._clock_call is not None and not self._clock_call.over
-        ):
+        if not self._member_state.leads:
+            return
+        if self._clock_call is not None and not self._clock_call.over:
             return
         due = deadline()
         now = self._now()
@@ -211,7 +169,7 @@ class RequestHandler:
 
     def _propose(self, data: bytes, call: MemberCall) -> None:
         idle = self._calls.idle
-        self._proposals.append((self._taken_on(call), data))
+        self._proposals.append((self._register(call), data))
         self._flush_in_time(idle)
 
     def _read(self, request: requests.Reads, reply: DeferredReply) -> None:
@@ -233,10 +191,10 @@ class RequestHandler:
             reply.fail(error)
             return
         call = WaitingCall(reply, commands, self._clock() + request.wait_s, request.number)
-        self._step(inputs.Read(self._taken_on(call), False))
+        self._step(inputs.Read(self._register(call), False))
 
     def _change(self, request: requests.ChangeMembers, reply: DeferredReply) -> None:
-        number = self._taken_on(MemberCall(reply))
+        number = self._register(MemberCall(reply))
         self._step(
             inputs.ConfigurationChange(
                 number,
@@ -250,17 +208,19 @@ class RequestHandler:
         )
 
     def _hand_over(self, request: requests.HandOver, reply: DeferredReply) -> None:
-        self._step(inputs.Transfer(self._taken_on(MemberCall(reply)), request.target or None))
+        self._step(inputs.Transfer(self._register(MemberCall(reply)), request.target or None))
 
     def _read_log(self, request: requests.ReadLog, reply: DeferredReply) -> None:
         reply.send(self._member_state.log_lines(request.last))
 
-    def _taken_on(self, call: MemberCall) -> int:
+    def _register(self, call: MemberCall) -> int:
+        """Keep a call until the core replies, and return its request number."""
         self._request += 1
         self._calls.add(self._request, call)
         return self._request
 
     def _flush_in_time(self, idle: bool) -> None:
+        """Flush now if the member was `idle`, and otherwise at the end of this turn of the loop."""
         if self._flushing:
             return
         if idle:

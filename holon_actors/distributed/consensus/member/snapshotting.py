@@ -36,10 +36,11 @@ from holon_actors.distributed.consensus.storage import (
 from holon_actors.storage import DiskFull, FileMissing
 
 _SLICE_S = 0.001
-_STEPS_MAX = 100  # needed with a simulated clock, which stands still while plain code runs
+# A slice also ends after this many steps, as a simulated clock stands still while plain code runs.
+_STEPS_MAX = 100
 # Turns of the event loop after each slice: a message that came meanwhile takes several turns until
 # it gets a reply. Idle turns cost little.
-_TURNS = 4
+_TURNS_AFTER_SLICE = 4
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,17 +140,17 @@ class Snapshotting:
             await restore(self._applier, self._files, meta, lambda: self.restoring is meta)
         return Restored(meta)
 
-    def fetch(self, node: str, wanted: ChunkToSend) -> None:
-        """Read a chunk, and later send the member a `SnapshotChunk` message for `wanted.to`. No
+    def fetch(self, node: str, chunk: ChunkToSend) -> None:
+        """Read a chunk, and later send the member a `SnapshotChunk` message for `chunk.to`. No
         message is sent if the snapshot has been deleted; the core will want a chunk of the newer
         one.
         """
         try:
-            reader = self._files.open(wanted.meta)
+            reader = self._files.open(chunk.meta)
         except FileMissing:
             return
-        fetched = reader.fetch(wanted.offset, wanted.size)
-        fetched.add_done_callback(partial(self._fetched, node, wanted))
+        fetched = reader.fetch(chunk.offset, chunk.size)
+        fetched.add_done_callback(partial(self._fetched, node, chunk))
 
     def store(self, chunk: ChunkToStore) -> None:
         """Write a chunk to its place in the file. The member later gets `ChunkStored` or, after the
@@ -160,7 +161,9 @@ class Snapshotting:
         stored = ChunkStored(meta, self._files.receive(meta, chunk.offset, chunk.data))
         if stored.offset == meta.size:
             self._pipe(self._received(meta))
-        elif (pending := self._files.pending()) is None:
+            return
+        pending = self._files.pending()
+        if pending is None:
             self._notify(stored)
         else:
             pending.add_done_callback(partial(self._on_freed, stored, self._files.receiving))
@@ -171,12 +174,16 @@ class Snapshotting:
 
     # Chunks are many, so they are handled by callbacks instead of tasks.
 
-    def _fetched(self, node: str, wanted: ChunkToSend, data: asyncio.Future[bytes]) -> None:
+    def _fetched(self, node: str, chunk: ChunkToSend, data: asyncio.Future[bytes]) -> None:
         if not self._has_failed(data):
-            to, term, meta, offset = wanted.to, wanted.term, wanted.meta, wanted.offset
-            self._notify(SnapshotChunk(node, to, term, meta, offset, data.result()))
+            self._notify(
+                SnapshotChunk(node, chunk.to, chunk.term, chunk.meta, chunk.offset, data.result())
+            )
 
     def _on_freed(self, stored: ChunkStored, receiving: object, work: asyncio.Future[None]) -> None:
+        """Report a stored chunk once there is room for more writes, unless the snapshot was
+        restarted.
+        """
         if self._files.receiving is receiving and not self._has_failed(work):
             self._notify(stored)
 
@@ -208,13 +215,13 @@ def _not_taken(error: Exception) -> NotTaken:
 
 
 async def restore(
-    applier: Applier, files: Snapshots, meta: SnapshotMeta, wanted: Callable[[], bool]
+    applier: Applier, files: Snapshots, meta: SnapshotMeta, is_wanted: Callable[[], bool]
 ) -> None:
     """Restore a snapshot into the state machine, step by step, with other work in between, for as
-    long as `wanted` returns True. Raises `SnapshotCorrupted`, `NewerFormat`, `UnreadableSnapshot`,
-    `StorageError` and the errors of the state machine.
+    long as `is_wanted` returns True. Raises `SnapshotCorrupted`, `NewerFormat`,
+    `UnreadableSnapshot`, `StorageError` and the errors of the state machine.
     """
-    if not meta.index or not wanted():
+    if not meta.index or not is_wanted():
         return
     file = ReadAhead(files.open(meta), at_once=not applier.restores_in_steps)
     unpacked: bytes | None = None
@@ -223,7 +230,7 @@ async def restore(
     # restored.
     restoring = applier.restoring(file.read, meta.size, meta.configuration)
     with naming(files.name(meta)), closing(restoring) as steps:
-        while wanted():
+        while is_wanted():
             missing = file.missing()
             if missing is not None:
                 await missing
@@ -257,7 +264,7 @@ class Slices:
             # Linux flushes files in kernel threads bound to this processor. They would wait for
             # milliseconds while it is busy, and commands would wait for them.
             os.sched_yield()
-        for _ in range(_TURNS):
+        for _ in range(_TURNS_AFTER_SLICE):
             await asyncio.sleep(0)
         self._steps = 0
         self._due = self._time() + _SLICE_S

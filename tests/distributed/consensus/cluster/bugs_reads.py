@@ -8,7 +8,7 @@ from typing import Any
 from holon_actors.distributed.consensus.core._progress import Progress
 from holon_actors.distributed.consensus.core._reads import ReadIndexes
 from holon_actors.distributed.consensus.core._replication import Replication
-from holon_actors.distributed.consensus.member.request_handler import TickCounter
+from holon_actors.distributed.consensus.member.tick_counter import TickCounter
 from tests.distributed.consensus.cluster.planting import Replace, mutant
 
 __all__: list[str] = []

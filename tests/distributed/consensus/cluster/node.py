@@ -10,7 +10,7 @@ from holon_actors.distributed.consensus.core.configuration import Configuration
 from holon_actors.distributed.consensus.core.effects import Record
 from holon_actors.distributed.consensus.core.entries import SnapshotMeta
 from holon_actors.distributed.consensus.core.roles import Role
-from holon_actors.distributed.consensus.member.request_handler import TickCounter
+from holon_actors.distributed.consensus.member.tick_counter import TickCounter
 from tests.distributed.consensus.cluster.image import Image
 
 __all__ = ["Node"]

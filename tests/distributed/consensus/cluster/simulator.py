@@ -24,7 +24,7 @@ from holon_actors.distributed.consensus.core.inputs import (
 )
 from holon_actors.distributed.consensus.core.messages import Message
 from holon_actors.distributed.consensus.core.roles import LEADER
-from holon_actors.distributed.consensus.member.request_handler import TickCounter
+from holon_actors.distributed.consensus.member.tick_counter import TickCounter
 from tests.distributed.consensus.cluster.agenda import Act, Agenda
 from tests.distributed.consensus.cluster.clients import Clients
 from tests.distributed.consensus.cluster.delays import BITS, delays

@@ -14,8 +14,9 @@ import pytest
 from holon_actors.distributed.consensus import OutcomeUnknown, RaftClient, RaftSettings
 from holon_actors.distributed.consensus.core.messages import AppendRequest
 from holon_actors.distributed.consensus.member import snapshotting as slicing
+from holon_actors.distributed.consensus.member.commit_idle import CommitIdleTimer
+from holon_actors.distributed.consensus.member.disk_watch import DiskWatch
 from holon_actors.distributed.consensus.member.log_writer import LogWriter
-from holon_actors.distributed.consensus.member.member import CommitIdleTimer, DiskWatch
 from holon_actors.distributed.consensus.member.peer_transport import PeerTransport
 from holon_actors.distributed.consensus.member.pending_calls import PendingCalls
 from holon_actors.testing import DiskProfile, LinkProfile, Simulation, eventually

@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from holon_actors.distributed.consensus.member.request_handler import TickCounter
+from holon_actors.distributed.consensus.member.tick_counter import TickCounter
 
 
 def late_times(rng: random.Random, count: int) -> list[float]:

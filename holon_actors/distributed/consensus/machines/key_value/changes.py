@@ -1,6 +1,8 @@
-"""Checks the fields of commands and queries, and returns the changes of a command. Pure.
+"""Checks the fields of commands and queries, and works out which keys a command changes. Pure.
 
-Pure. Functions here raise `InvalidCommand` or `LeaseNotFound`, and change nothing.
+Any client may propose a command, and type annotations do not bind the clients. So every field is
+checked before anything is applied. The functions here raise `InvalidCommand` or `LeaseNotFound`,
+and change nothing.
 """
 
 from __future__ import annotations
@@ -28,21 +30,19 @@ NUMBER_BELOW = 1 << 63
 LIMIT_MAX = 10_000  # the most items or events in a result, which is built in one go
 
 
-# Checks the fields of commands and queries before they are applied. Pure.
-#
-# Any client may propose a command, and type annotations do not bind the clients.
-
-
 def _reject(command: Any, reason: str) -> InvalidCommand:
     return InvalidCommand(type(command).__name__, reason)
 
 
-def _shown(value: Any) -> str:
+def _describe(value: Any) -> str:
     """Return a number as text, or the class name of any other value, which may be too long or fail
     to convert.
     """
-    number = type(value) is float or (type(value) is int and abs(value) < NUMBER_BELOW)
-    return str(value) if number else type(value).__name__
+    if type(value) is float:
+        return str(value)
+    if type(value) is int and abs(value) < NUMBER_BELOW:
+        return str(value)
+    return type(value).__name__
 
 
 def checked_key(command: Any, key: Any, field: str = "key") -> str:
@@ -67,7 +67,7 @@ def checked_count(
     """Return an integer: a lease, a revision or a limit."""
     if type(number) is not int or not least <= number <= most:
         span = f"from {least} on" if most == NUMBER_BELOW - 1 else f"from {least} to {most}"
-        raise _reject(command, f"{field} is a whole number {span}, not {_shown(number)}")
+        raise _reject(command, f"{field} is a whole number {span}, not {_describe(number)}")
     return number
 
 
@@ -81,7 +81,9 @@ def checked_flag(command: Any, flag: Any, field: str) -> bool:
 def checked_ttl(command: Any, ttl: Any) -> float:
     """Return the ttl of a lease in seconds."""
     if type(ttl) not in (int, float) or not 0 < ttl <= TTL_MAX_S:
-        raise _reject(command, f"ttl is seconds, above 0 and at most ten years, not {_shown(ttl)}")
+        raise _reject(
+            command, f"ttl is seconds, above 0 and at most ten years, not {_describe(ttl)}"
+        )
     return float(ttl)
 
 
@@ -91,7 +93,7 @@ def checked_list(command: Any, parts: Any, field: str, classes: tuple[type, ...]
         raise _reject(command, f"{field} is a list, not {type(parts).__name__}")
     for part in parts:
         if not isinstance(part, classes):
-            names = " or ".join(each.__name__ for each in classes)
+            names = " or ".join(cls.__name__ for cls in classes)
             raise _reject(command, f"{field} holds {names}, not {type(part).__name__}")
     return list(parts)
 
@@ -132,29 +134,35 @@ def swap_of(swap: CompareAndSet, leases: Leases) -> tuple[Compare, KeyChange]:
 
 def checked_comparisons(transaction: Transaction) -> list[Compare | CompareRevision]:
     """Return the conditions of a transaction."""
-    found = checked_list(transaction, transaction.compare, "compare", (Compare, CompareRevision))
-    for each in found:
-        checked_key(each, each.key)
-        if isinstance(each, CompareRevision):
-            checked_count(each, each.revision, "revision")
-    return found
+    comparisons = checked_list(
+        transaction, transaction.compare, "compare", (Compare, CompareRevision)
+    )
+    for comparison in comparisons:
+        checked_key(comparison, comparison.key)
+        if isinstance(comparison, CompareRevision):
+            checked_count(comparison, comparison.revision, "revision")
+    return comparisons
 
 
 def holds(comparison: Compare | CompareRevision, items: Items) -> bool:
     """True if a key meets a condition."""
     stored = items.get(comparison.key)
     if isinstance(comparison, CompareRevision):
-        return comparison.revision == (0 if stored is None else stored.revision)
+        revision = 0 if stored is None else stored.revision
+        return comparison.revision == revision
     if comparison.value is None or stored is None:
         return comparison.value is None and stored is None
     value = dumps(comparison.value)
-    return value == stored.value or (has_classes(stored.value) and value == _renewed(stored.value))
+    if value == stored.value:
+        return True
+    return has_classes(stored.value) and value == _encode_again(stored.value)
 
 
-def _renewed(stored: bytes) -> bytes | None:
-    """Return a stored value as it would be stored now: its classes may have another name or more
-    fields since. Members that have stored it before and after that must compare alike. None if this
-    version has no such value.
+def _encode_again(stored: bytes) -> bytes | None:
+    """Return a stored value as this version would encode it, or None if it cannot be decoded.
+
+    A class in the value may have been renamed or got new fields since it was stored. Members that
+    stored the value before and after such a change must reach the same verdict in a comparison.
     """
     try:
         return dumps(loads(stored))

@@ -74,5 +74,6 @@ def of_failure(type_name: str, text: str) -> HolonError | None:
         command, _, reason = text.partition(": ")
         return InvalidCommand(command, reason)
     if type_name == LeaseNotFound.__name__:
-        return LeaseNotFound(int(text.split()[1]))
+        _, number, *_ = text.split()  # The text starts with "lease 7 has expired".
+        return LeaseNotFound(int(number))
     return None

@@ -1,4 +1,9 @@
-"""`HeldLease` and `HeldLock`: a lease or a lock that is held as long as a block of code runs."""
+"""`HeldLease` and `HeldLock`: a lease or a lock that is held as long as a block of code runs.
+
+The group ends a lease that was not renewed for its *ttl* (time to live). A background task renews
+the lease while the block runs. If renewals fail, the holder counts the lease as lost a little
+before the group could end it, and so stops before another process gets the lock.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +32,7 @@ from holon_actors.errors import ConfigError, HolonError
 from holon_actors.util.loops.loop_clock import precise_clock
 
 # The number of times a lease is extended per ttl: one attempt may fail without a loss.
-_KEPT_PER_TTL = 3
+_RENEWALS_PER_TTL = 3
 # The part of the ttl by which a holder gives up early, as clocks drift and timers are late.
 _MARGIN = 0.1
 _CONFIRM_ATTEMPTS = 3
@@ -79,7 +84,7 @@ class HeldLease:
         it was not renewed for 90% of its `ttl`, by this process's clock. It then stays True.
         """
         if self._timer is not None and self._clock() >= self._lost_at:
-            self._lose()  # the event loop was blocked
+            self._lose()  # The timer is late, because the event loop was blocked.
         return self._lost.is_set()
 
     @property
@@ -146,7 +151,7 @@ class HeldLease:
         """Renew the lease while it may exist, even if it counts as lost: the block still runs."""
         asked_at = self._renewed_at
         while not self._gone:
-            await asyncio.sleep(asked_at + self._ttl / _KEPT_PER_TTL - self._clock())
+            await asyncio.sleep(asked_at + self._ttl / _RENEWALS_PER_TTL - self._clock())
             asked_at = self._clock()
             await self._renew()
             self._set_timer()
@@ -187,19 +192,21 @@ class HeldLock:
         self._timeout_s = timeout_s
         self._lease = HeldLease(store, ttl)
         self._token: int | None = None
-        self._cancelled: asyncio.Task[object] | None = None  # the holder, after a loss
+        # The task that holds the lock, once it has been cancelled because of a loss.
+        self._cancelled_holder: asyncio.Task[object] | None = None
         self._cancelling = 0  # the holder's cancellations from before the block
 
     async def __aenter__(self) -> int:
         await self._lease.__aenter__()
         try:
-            self._token = await self._taken()
+            self._token = await self._acquire()
         except BaseException as error:
             await self._lease.__aexit__(type(error), error, error.__traceback__)
             raise
         holder = asyncio.current_task()
         assert holder is not None
-        self._cancelled, self._cancelling = None, holder.cancelling()
+        self._cancelled_holder = None
+        self._cancelling = holder.cancelling()
         self._lease._on_lost = partial(self._cancel, holder)
         return self._token
 
@@ -210,20 +217,25 @@ class HeldLock:
         traceback: TracebackType | None,
     ) -> None:
         self._lease._on_lost = None
-        # A cancellation from elsewhere passes, as with `asyncio.timeout`.
-        interrupted = self._cancelled is not None and self._cancelled.uncancel() <= self._cancelling
+        # Only our own cancellation becomes `LockLost`. Any other propagates, as with
+        # `asyncio.timeout`.
+        interrupted = (
+            self._cancelled_holder is not None
+            and self._cancelled_holder.uncancel() <= self._cancelling
+        )
         await self._lease.__aexit__(kind, error, traceback)
-        same_task = self._cancelled is asyncio.current_task()
+        same_task = self._cancelled_holder is asyncio.current_task()
         if interrupted and same_task and isinstance(error, asyncio.CancelledError):
             raise LockLost(self._name, self._token) from error
-        if error is None and (interrupted or not self._lease.kept):
+        may_be_lost = interrupted or not self._lease.kept
+        if error is None and may_be_lost:
             raise LockLost(self._name, self._token)
 
     def _cancel(self, holder: asyncio.Task[object]) -> None:
-        self._cancelled = holder
+        self._cancelled_holder = holder
         holder.cancel()
 
-    async def _taken(self) -> int:
+    async def _acquire(self) -> int:
         try:
             token: int | None = await self._store.propose(AcquireLock(self._name, int(self._lease)))
         except LeaseNotFound:
@@ -236,12 +248,14 @@ class HeldLock:
         return token
 
     async def _wait_in_line(self) -> int | None:
-        """Only this wait has the time limit, so that a free lock is never called busy."""
+        """Wait for the lock. Returns the token, or None if the lease has ended. Only this wait has
+        the time limit, so a free lock never raises `LockBusy`.
+        """
         token: int | None = 0
         try:
             async with asyncio.timeout(self._timeout_s) as limit:
                 while token == 0:
-                    token = await self._asked()
+                    token = await self._read_ticket()
         except TimeoutError:
             if limit.expired():
                 assert self._timeout_s is not None
@@ -249,7 +263,7 @@ class HeldLock:
             raise
         return token
 
-    async def _asked(self) -> int | None:
+    async def _read_ticket(self) -> int | None:
         try:
             ticket = GetTicket(self._name, int(self._lease), wait=True)
             token: int | None = await self._store.read(ticket)

@@ -1,7 +1,8 @@
-"""The history of the latest changes, for watches. Pure.
+"""Remembers the latest changes of keys, so that watches can read them. Pure.
 
-Its limits, a number of changes and of bytes, depend only on the order of the log, so that all
-replicas delete the same changes.
+`ChangeHistory` keeps the changes with their values. Its limits, a number of changes and of bytes,
+depend only on the order of the log, so all replicas delete the same changes. `ChangedKeys` is an
+index beside it, with which a watch skips the changes of other keys.
 """
 
 from __future__ import annotations
@@ -14,16 +15,11 @@ from typing import Any, NamedTuple
 
 _CHANGE_BYTES = 128  # about the memory for a change, without the characters of its key
 _BLOCK_BYTES = 1 << 16  # a block ends with the revision that fills it
-_COUNTED_MAX = 1 << 18  # of one block, so that a bulk delete does not displace all others
+# A block counts as at most this many bytes, so that a bulk delete does not displace all others.
+_COUNTED_MAX = 1 << 18
 _BYTES_MAX = 1 << 24
 
-_SCANNED_MAX = 32  # so few changes are quicker to go through than to look up
-
-
-# An index of the keys that have changed lately, with which a watch skips other keys. Pure.
-#
-# It has no values, and so reaches further back than the history. It is not a part of snapshots, and
-# no command depends on it: members may differ in how far back it reaches.
+_SCANNED_MAX = 32  # Up to this many changes are quicker to scan than to look up in the index.
 
 
 @dataclass(slots=True)
@@ -36,6 +32,7 @@ class _Block:
     is_sorted: bool = True
 
     def revisions(self, prefix: str, after: int) -> Iterator[int]:
+        """Yield the revisions after `after` at which a key with this prefix has changed."""
         if not self.is_sorted:
             self.changes.sort()
             self.is_sorted = True
@@ -48,10 +45,14 @@ class _Block:
 
 
 class ChangedKeys:
-    """The keys of all changes after the revision `since`.
+    """An index of the keys of all changes after the revision `since`.
 
-    `checkpoint` moves to the latest revision whenever half of the index is new. Watches from before
-    it have to continue from a later revision, while the index still reaches back to theirs.
+    It has no values, and so reaches further back than the history. It is not a part of snapshots,
+    and no command depends on it: members may differ in how far back it reaches.
+
+    `checkpoint` moves to the latest revision whenever half of the index is new. A watch from before
+    the checkpoint is then told to continue from a later revision, while the index still reaches
+    back to the watch's own.
     """
 
     def __init__(self, since: int) -> None:
@@ -69,7 +70,8 @@ class ChangedKeys:
             self._blocks.append(block)
         block.changes.append((key, revision))
         block.size += len(key) + _CHANGE_BYTES
-        block.last, block.is_sorted = revision, False
+        block.last = revision
+        block.is_sorted = False
 
     def unchanged_until(self, prefix: str, after: int) -> int:
         """Return the last revision up to which the keys with a prefix are known to be as they were
@@ -78,7 +80,8 @@ class ChangedKeys:
         if after < self._since:
             return after
         for block in self._blocks[self._place(after) :]:
-            if first := min(block.revisions(prefix, after), default=0):
+            first = min(block.revisions(prefix, after), default=0)
+            if first:
                 return first - 1
         return max(after, self._blocks[-1].last)
 
@@ -88,7 +91,8 @@ class ChangedKeys:
             # Watches may still be at the last checkpoint, but not before it.
             del self._blocks[: self._place(self.checkpoint)]
             self._since = max(self._since, self.checkpoint)
-            self.checkpoint, self._size = block.last, 0
+            self.checkpoint = block.last
+            self._size = 0
 
     def _place(self, after: int) -> int:
         return bisect_right(self._blocks, after, key=attrgetter("last"))
@@ -104,11 +108,15 @@ class Past(NamedTuple):
 
 
 def _size(past: Past) -> int:
-    return len(past.key) + (0 if past.value is None else len(past.value))
+    if past.value is None:
+        return len(past.key)
+    return len(past.key) + len(past.value)
 
 
 class ChangeHistory:
-    """Invariant: all changes with a revision above `forgotten` are kept in order, from
+    """The latest changes, with their values.
+
+    Invariant: all changes with a revision above `forgotten` are kept in order, from
     `_events[_first]` on.
     """
 
@@ -147,7 +155,8 @@ class ChangeHistory:
             yield self._events[number]
 
     def _forget_some(self) -> None:
-        events, first = self._events, self._first
+        events = self._events
+        first = self._first
         while self._bytes > self._bytes_max or len(events) - first > self._events_max:
             self._bytes -= _size(events[first])
             self.forgotten = events[first].revision

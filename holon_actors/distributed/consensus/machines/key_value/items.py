@@ -10,44 +10,45 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Collection, Iterator
 from typing import Any, NamedTuple
 
-# Without a read the lists are sorted again when new and deleted keys are more than this number, and
-# more than the keys present.
-_UNSETTLED_MIN = 1_024
-_FEW = 32
-
-
-# An index of the keys in sorted order, for ranges. Pure.
-#
-# New keys are collected beside the sorted list until a range is read. Deleted keys stay in the list
-# until there are many. So a change costs the same however many keys there are.
+# Even without a read, the index is rebuilt once its new and deleted keys outnumber both this limit
+# and the keys that are present.
+_CHANGES_BEFORE_REBUILD = 1_024
+_FEW = 32  # Up to this many new keys are inserted one by one.
 
 
 class KeyIndex:
-    """Invariant: every key that is `present` is in `_sorted` or in `_fresh`."""
+    """An index of the keys in sorted order, for reading ranges.
+
+    New keys are collected beside the sorted list until a range is read. Deleted keys stay in the
+    list until there are many. So a change costs the same however many keys there are.
+
+    Invariant: every key that is `present` is in `_sorted` or in `_fresh`.
+    """
 
     def __init__(self, present: Collection[str]) -> None:
         self._present = present
         self._sorted: list[str] = []
         self._fresh: list[str] = []
-        self._gone = 0
+        self._deleted_count = 0
 
     def added(self, key: str) -> None:
         """Add a key that was not present. It may have been deleted before."""
         self._fresh.append(key)
-        self._settle_sometimes()
+        self._rebuild_if_due()
 
     def deleted(self) -> None:
         """Count a deleted key."""
-        self._gone += 1
-        self._settle_sometimes()
+        self._deleted_count += 1
+        self._rebuild_if_due()
 
     def matching(self, prefix: str, after: str) -> Iterator[str]:
         """Iterate in order over the keys that start with `prefix` and come after `after`."""
         self._merge()
         keys = self._sorted
-        place = (
-            bisect_right(keys, after) if after and after >= prefix else bisect_left(keys, prefix)
-        )
+        if after and after >= prefix:
+            place = bisect_right(keys, after)
+        else:
+            place = bisect_left(keys, prefix)
         for number in range(place, len(keys)):
             key = keys[number]
             if not key.startswith(prefix):
@@ -58,24 +59,24 @@ class KeyIndex:
     def _merge(self) -> None:
         """Insert the new keys into the sorted list: a few one by one, many by sorting again."""
         if len(self._fresh) > _FEW:
-            self._settle()
+            self._rebuild()
         for key in self._fresh:
             place = bisect_left(self._sorted, key)
             if self._sorted[place : place + 1] != [key]:
                 self._sorted.insert(place, key)
         self._fresh = []
 
-    def _settle_sometimes(self) -> None:
-        unsettled = len(self._fresh) + self._gone
-        if unsettled > _UNSETTLED_MIN and unsettled > len(self._present):
-            self._settle()
+    def _rebuild_if_due(self) -> None:
+        changes = len(self._fresh) + self._deleted_count
+        if changes > _CHANGES_BEFORE_REBUILD and changes > len(self._present):
+            self._rebuild()
 
-    def _settle(self) -> None:
+    def _rebuild(self) -> None:
         # A key that was deleted and added again is in the lists twice.
-        there = [key for key in self._sorted + self._fresh if key in self._present]
-        self._sorted = list(dict.fromkeys(sorted(there)))
+        present = [key for key in self._sorted + self._fresh if key in self._present]
+        self._sorted = list(dict.fromkeys(sorted(present)))
         self._fresh = []
-        self._gone = 0
+        self._deleted_count = 0
 
 
 class StoredValue(NamedTuple):
@@ -135,8 +136,9 @@ class Items:
         """Iterate over the current entries for a snapshot, in the order in which the keys were
         added.
         """
-        # Made one by one, the pairs do not trigger the garbage collector. It would traverse the
-        # whole state, and take twenty times as long as this copy.
+        # `zip` makes the pairs one by one. Making them all at once would trigger the garbage
+        # collector, which would traverse the whole state and take twenty times as long as this
+        # copy.
         return zip(list(self._stored), list(self._stored.values()), strict=True)
 
     def load(self, items: list[Any]) -> None:

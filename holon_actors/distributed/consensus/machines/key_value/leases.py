@@ -1,4 +1,8 @@
-"""Leases and their deadlines, by the time in the log. Pure."""
+"""Leases and their deadlines, by the time in the log. Pure.
+
+A lease ends at its deadline unless it is extended. The deadlines are in a heap. Extending or ending
+a lease leaves its old deadline in the heap, where it is skipped later.
+"""
 
 from __future__ import annotations
 
@@ -24,14 +28,16 @@ class KeyLease:
 
 
 class Leases:
-    """Invariant: the deadline of every lease is in `_deadlines`, perhaps beside outdated deadlines
-    of leases that were extended or have ended. Numbers are never used again.
+    """The leases that have not ended.
+
+    Invariant: the deadline of every lease is in `_deadlines`, perhaps beside outdated deadlines of
+    leases that were extended or have ended. Numbers are never used again.
     """
 
     def __init__(self) -> None:
         self._leases: dict[int, KeyLease] = {}
         self._deadlines: list[tuple[float, int]] = []
-        self.last = 0
+        self.last = 0  # the number of the last lease granted
         self._now = 0.0
 
     def __len__(self) -> int:
@@ -52,14 +58,14 @@ class Leases:
         """Create a lease and return its number."""
         self.last += 1
         lease = self._leases[self.last] = KeyLease(self.last, ttl, self._now + ttl)
-        self._expect(lease)
+        self._push_deadline(lease)
         return self.last
 
     def keep(self, number: int) -> float:
         """Extend a lease by its full ttl, and return the ttl. Raises `LeaseNotFound`."""
         lease = self.get(number)
         lease.deadline = self._now + lease.ttl
-        self._expect(lease)
+        self._push_deadline(lease)
         return lease.ttl
 
     def end(self, number: int) -> KeyLease:
@@ -74,7 +80,7 @@ class Leases:
 
     def deadline(self) -> float | None:
         """Return the next time for which `advance` has something to do, or None without leases."""
-        while self._deadlines and not self._counts(*self._deadlines[0]):
+        while self._deadlines and not self._is_current(*self._deadlines[0]):
             heappop(self._deadlines)
         return self._deadlines[0][0] if self._deadlines else None
 
@@ -83,37 +89,40 @@ class Leases:
         expired leases and returns them, the earliest deadline first.
         """
         self._now = max(self._now, now)
-        over = []
+        expired = []
         while self._deadlines and self._deadlines[0][0] <= self._now:
             deadline, number = heappop(self._deadlines)
-            if self._counts(deadline, number):
-                over.append(self.end(number))
-        return over
+            if self._is_current(deadline, number):
+                expired.append(self.end(number))
+        return expired
 
-    def _expect(self, lease: KeyLease) -> None:
+    def _push_deadline(self, lease: KeyLease) -> None:
         heappush(self._deadlines, (lease.deadline, lease.number))
         # A long lease that is extended often leaves an outdated deadline each time.
         if len(self._deadlines) > 2 * len(self._leases) + _OUTDATED_MIN:
             self._rebuild(self._leases.values())
 
-    def _counts(self, deadline: float, number: int) -> bool:
+    def _is_current(self, deadline: float, number: int) -> bool:
         lease = self._leases.get(number)
         return lease is not None and lease.deadline == deadline
 
     def _rebuild(self, leases: Iterable[KeyLease]) -> None:
-        self._deadlines = [(each.deadline, each.number) for each in leases]
+        self._deadlines = [(lease.deadline, lease.number) for lease in leases]
         heapify(self._deadlines)
 
     def state(self) -> dict[str, Any]:
         """Return the leases for a snapshot, without their keys: a key is stored with its lease."""
-        leases = [[each.number, each.ttl, each.deadline] for each in self._leases.values()]
+        leases = [[lease.number, lease.ttl, lease.deadline] for lease in self._leases.values()]
         return {"leases": leases, "lease": self.last, "now": self._now}
 
     @classmethod
     def of_state(cls, state: dict[str, Any]) -> Leases:
         """Restore the leases from a snapshot."""
         leases = cls()
-        leases.last, leases._now = state["lease"], state["now"]
-        leases._leases = {each[0]: KeyLease(*each) for each in state["leases"]}
+        leases.last = state["lease"]
+        leases._now = state["now"]
+        leases._leases = {
+            number: KeyLease(number, ttl, deadline) for number, ttl, deadline in state["leases"]
+        }
         leases._rebuild(leases._leases.values())
         return leases

@@ -51,7 +51,7 @@ class Locks:
         return 0
 
     def ticket(self, name: str, lease: int) -> int | None:
-        """Return the token of a lease that holds the lock, 0 for a lease in line, else None."""
+        """Return the token if the lease holds the lock, 0 if it waits in line, else None."""
         lock = self._locks.get(name)
         if lock is None:
             return None
@@ -82,13 +82,14 @@ class Locks:
             self.release(name, lease)
 
     def _pass_on(self, name: str, lock: Lock) -> None:
-        following = next(iter(lock.waiting), None)
-        if following is None:
+        next_lease = next(iter(lock.waiting), None)
+        if next_lease is None:
             del self._locks[name]
             return
-        del lock.waiting[following]
-        self.on_change(following)
-        lock.lease, lock.token = following, self._next_token()
+        del lock.waiting[next_lease]
+        self.on_change(next_lease)
+        lock.lease = next_lease
+        lock.token = self._next_token()
 
     def _next_token(self) -> int:
         self.last_token += 1
@@ -114,6 +115,6 @@ class Locks:
         locks.last_token = state["token"]
         for name, lease, token, waiting in state["locks"]:
             locks._locks[name] = Lock(lease, token, dict.fromkeys(waiting))
-            for each in (lease, *waiting):
-                locks._names.setdefault(each, {})[name] = None
+            for holder_or_waiter in (lease, *waiting):
+                locks._names.setdefault(holder_or_waiter, {})[name] = None
         return locks

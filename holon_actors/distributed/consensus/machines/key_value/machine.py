@@ -74,7 +74,8 @@ class KeyValue(StateMachine):
 
     def wait_topic(self, request: Any) -> str | None:
         """Return the topic of a watch, or of a lease that waits for a lock."""
-        if type(self).query is not KeyValue.query:  # it may wait for other keys
+        # The `query` of a subclass may wait for other keys.
+        if type(self).query is not KeyValue.query:
             return None
         if type(request) is GetEvents:
             return KEY_TOPIC + request.prefix
@@ -105,7 +106,8 @@ class KeyValue(StateMachine):
         """Replace the state by that of a snapshot. Raises `StateMismatch` and then
         changes nothing.
         """
-        for _ in self.restore_parts(iter(state if isinstance(state, list) else [state])):
+        parts = state if isinstance(state, list) else [state]
+        for _ in self.restore_parts(iter(parts)):
             pass
 
     def snapshot_parts(self) -> Iterable[Any]:
@@ -152,8 +154,9 @@ def _transact(state: KeyValueState, command: commands.Transaction) -> commands.T
     comparisons = checked_comparisons(command)
     then = changes_of(command, "then", state.leases)
     otherwise = changes_of(command, "otherwise", state.leases)
-    done = all(holds(each, state.items) for each in comparisons)
-    return commands.Transacted(done, state.change(then if done else otherwise))
+    done = all(holds(comparison, state.items) for comparison in comparisons)
+    changes = then if done else otherwise
+    return commands.Transacted(done, state.change(changes))
 
 
 def _grant_lease(state: KeyValueState, command: commands.GrantLease) -> int:

@@ -1,4 +1,8 @@
-"""The queries of the store and their results."""
+"""The queries of the store and their results.
+
+A query is a message for `KeyValueStore.read`, and `reading.py` answers it. The *revision* of the
+store counts the changes of keys, and so names a moment in its history.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Evaluates queries, or raises `NotYet`. Pure; changes nothing."""
+"""Answers the queries of the key-value store from its state. Pure; changes nothing.
+
+Each class of query has one function here. A query with `wait` raises `NotYet` while there is
+nothing to report, and the member then repeats it after the state has changed.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +31,7 @@ _PAGE_BYTES = 1 << 20
 
 # A watch that is this many revisions behind gets the new revision instead of waiting. Its next
 # read may go to a member that knows less of the past.
-_OTHERS_MAX = 100
+_REVISIONS_BEHIND_MAX = 100
 
 
 def evaluate(state: KeyValueState, request: Any) -> Any:
@@ -83,9 +87,9 @@ def _lease(state: KeyValueState, request: queries.GetLease) -> queries.LeaseInfo
 def _lock(state: KeyValueState, request: queries.GetLock) -> queries.LockInfo | None:
     name = checked_key(request, request.name, "name")
     lock = state.locks.get(name)
-    return (
-        None if lock is None else queries.LockInfo(name, lock.lease, lock.token, list(lock.waiting))
-    )
+    if lock is None:
+        return None
+    return queries.LockInfo(name, lock.lease, lock.token, list(lock.waiting))
 
 
 def _ticket(state: KeyValueState, request: queries.GetTicket) -> int | None:
@@ -105,7 +109,8 @@ def _events(state: KeyValueState, request: queries.GetEvents) -> queries.EventPa
     start = history.start_of(prefix, after) if wait else after
     if start < history.forgotten:
         return queries.EventPage([], state.revision, history.forgotten)
-    forgotten = min(after, history.forgotten)  # the later ones were changes of other keys
+    # Forgotten changes after `after` concerned other keys, so the watch has missed nothing.
+    forgotten = min(after, history.forgotten)
     events: list[queries.Event] = []
     size = 0
     for past in history.after(start):
@@ -115,7 +120,9 @@ def _events(state: KeyValueState, request: queries.GetEvents) -> queries.EventPa
         if past.key.startswith(prefix):
             events.append(_event(past))
             size += len(past.value or b"")
-    recent = max(state.revision - _OTHERS_MAX + 1, history.forgotten, history.keys.checkpoint)
+    recent = max(
+        state.revision - _REVISIONS_BEHIND_MAX + 1, history.forgotten, history.keys.checkpoint
+    )
     if not events and wait and after >= recent:
         raise NotYet
     return queries.EventPage(events, max(after, state.revision), forgotten)

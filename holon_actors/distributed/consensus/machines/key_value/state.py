@@ -1,4 +1,9 @@
-"""The whole state of the store, and the changes that concern several of its parts. Pure."""
+"""The whole state of the store, and the changes that concern several of its parts. Pure.
+
+The *revision* counts the changes of keys. A *topic* names something that a waiting read may wait
+for: a key, or the locks of a lease. The state collects the topics that change, so that the member
+repeats only the reads concerned (see `StateMachine.wait_topic`).
+"""
 
 from __future__ import annotations
 
@@ -17,13 +22,15 @@ from holon_actors.distributed.consensus.machines.key_value.items import (
 from holon_actors.distributed.consensus.machines.key_value.leases import KeyLease, Leases
 from holon_actors.distributed.consensus.machines.key_value.locks import Locks
 
-_NAME, _VERSION = "holon.kv", 1  # see `format_numbers.py` for the next one
+_NAME = "holon.kv"
+_VERSION = 1  # `format_numbers.py` says how to number the next format.
 _FORMAT = f"{_NAME}/{_VERSION}"
 # The most items or events in a part of a snapshot, and the bytes of values after which it ends.
 _PART_MAX = 500
 _PART_BYTES = 1 << 20
 _TOPICS_MAX = 20_000  # with more changes at once, all waiting reads are repeated
-_SKIPPED = 10**9  # numbers, after a recovery with a clock that is behind that of an earlier one
+# A recovery skips this many numbers if its clock is behind that of an earlier recovery.
+_SKIPPED = 10**9
 KEY_TOPIC = "key "  # followed by the key
 
 T = TypeVar("T")
@@ -48,14 +55,16 @@ class KeyValueState:
         self.locks = Locks()
         self.history = ChangeHistory(history_max, history_bytes_max)
         self._topics: deque[str] = deque(maxlen=_TOPICS_MAX)
-        self._checkpoint = 0  # of the history's keys, when the topics were last taken
+        # The checkpoint of the history's keys at the last call of `take_topics`.
+        self._checkpoint = 0
         self.locks.on_change = self._note_lease
 
     def take_topics(self) -> list[str] | None:
         """Return the topics that have changed since the last call, or None for all."""
         topics = list(self._topics)
         self._topics.clear()
-        before, self._checkpoint = self._checkpoint, self.history.keys.checkpoint
+        before = self._checkpoint
+        self._checkpoint = self.history.keys.checkpoint
         return topics if len(topics) < _TOPICS_MAX and before == self._checkpoint else None
 
     def skip_to(self, floor: int) -> None:
@@ -128,10 +137,10 @@ class KeyValueState:
         `NewerFormat` as its cause if a later version has made the snapshot.
         """
         head = next(parts, None)
-        form = head.get("format") if isinstance(head, dict) else type(head).__name__
-        if not isinstance(head, dict) or form != _FORMAT:
-            newer = NewerFormat(str(form), _FORMAT) if _is_newer(form) else None
-            reason = f"its format is {form!r}, not {_FORMAT!r}"
+        format_name = head.get("format") if isinstance(head, dict) else type(head).__name__
+        if not isinstance(head, dict) or format_name != _FORMAT:
+            newer = NewerFormat(str(format_name), _FORMAT) if _is_newer(format_name) else None
+            reason = f"its format is {format_name!r}, not {_FORMAT!r}"
             raise StateMismatch("the key-value store", reason) from newer
         self.revision = head["revision"]
         self.leases = Leases.of_state(head)
@@ -146,8 +155,8 @@ class KeyValueState:
             self.leases.get(lease).keys[key] = None
 
 
-def _is_newer(form: Any) -> bool:
-    name, _, number = str(form).partition("/")
+def _is_newer(format_name: Any) -> bool:
+    name, _, number = str(format_name).partition("/")
     return name == _NAME and number.isdecimal() and int(number) > _VERSION
 
 
@@ -155,21 +164,27 @@ def _snapshot_parts(
     head: dict[str, Any], items: Iterator[tuple[str, StoredValue]], events: list[Past]
 ) -> Iterator[Any]:
     yield head
-    for items_part in _parted(items, lambda item: len(item[1].value)):
+    for items_part in _split_into_parts(items, _value_size):
         yield {"items": [[key, *stored] for key, stored in items_part], "events": []}
-    for events_part in _parted(events, lambda past: len(past.value or b"")):
+    for events_part in _split_into_parts(events, lambda past: len(past.value or b"")):
         yield {"items": [], "events": [list(past) for past in events_part]}
 
 
-def _parted(whole: Iterable[T], size_of: Callable[[T], int]) -> Iterator[list[T]]:
+def _value_size(pair: tuple[str, StoredValue]) -> int:
+    _, stored = pair
+    return len(stored.value)
+
+
+def _split_into_parts(values: Iterable[T], size_of: Callable[[T], int]) -> Iterator[list[T]]:
     """Split items into parts that can be packed in a short time."""
     part: list[T] = []
     size = 0
-    for each in whole:
-        part.append(each)
-        size += size_of(each)
+    for value in values:
+        part.append(value)
+        size += size_of(value)
         if len(part) == _PART_MAX or size >= _PART_BYTES:
             yield part
-            part, size = [], 0
+            part = []
+            size = 0
     if part:
         yield part

@@ -1,7 +1,7 @@
 """`KeyValueStore`: the methods of the key-value store, for a member of its group or a client.
 
-A thin shell: each method sends one command or one linearizable read. Held leases, held locks and
-watches have modules of their own.
+This is a thin shell: each method sends one command or one linearizable read, and `watch` repeats a
+read. Held leases and locks are in `held_lease.py`.
 """
 
 from __future__ import annotations
@@ -40,17 +40,21 @@ from holon_actors.distributed.consensus.machines.key_value.queries import (
 
 async def watch(store: Store, prefix: str, after: int | None) -> AsyncIterator[Event]:
     """Iterate over the changes after a revision (None: the current one). Raises `Compacted`."""
-    seen: int = await store.read(GetRevision()) if after is None else after
+    revision: int
+    if after is None:
+        revision = await store.read(GetRevision())
+    else:
+        revision = after
     while True:
         try:
-            page: EventPage = await store.read(GetEvents(prefix, seen, wait=True))
+            page: EventPage = await store.read(GetEvents(prefix, revision, wait=True))
         except NotYet:
             continue
-        if seen < page.forgotten:
-            raise Compacted(seen, page.forgotten)
+        if revision < page.forgotten:
+            raise Compacted(revision, page.forgotten)
         for event in page.events:
             yield event
-        seen = page.revision
+        revision = page.revision
 
 
 class Group(Protocol):
@@ -82,14 +86,14 @@ class KeyValueStore:
         try:
             return await self._group.propose(command, timeout=self._timeout)
         except CommandFailed as failed:
-            raise _own(failed) from None
+            raise _original_error(failed) from None
 
     async def read(self, request: Any) -> Any:
         """Send a query from `queries.py` and return its result."""
         try:
             return await self._group.read(request, timeout=self._timeout)
         except QueryFailed as failed:
-            raise _own(failed) from None
+            raise _original_error(failed) from None
 
     # --- keys ---
 
@@ -112,13 +116,13 @@ class KeyValueStore:
 
     async def delete(self, key: str) -> bool:
         """Delete a key. Returns True if it existed."""
-        found: bool = await self.propose(Delete(key))
-        return found
+        existed: bool = await self.propose(Delete(key))
+        return existed
 
     async def delete_prefix(self, prefix: str) -> int:
         """Delete all keys that start with `prefix`. Returns the number of deleted keys."""
-        found: int = await self.propose(DeletePrefix(prefix))
-        return found
+        deleted_count: int = await self.propose(DeletePrefix(prefix))
+        return deleted_count
 
     async def compare_and_set(
         self, key: str, expected: Any, value: Any, *, lease: HeldLease | int = 0
@@ -161,7 +165,8 @@ class KeyValueStore:
         """Iterate over all keys that start with `prefix`, in order. Keys are read in pages, and
         each page shows the store at the time of its own read.
         """
-        after, more = "", True
+        after = ""
+        more = True
         while more:
             page = await self.page(prefix, after=after)
             for item in page.items:
@@ -207,5 +212,6 @@ class KeyValueStore:
         return watch(self, prefix, after)
 
 
-def _own(failed: CommandFailed | QueryFailed) -> Exception:
+def _original_error(failed: CommandFailed | QueryFailed) -> Exception:
+    """Return the store's own error behind a failure, or the failure if it has another cause."""
     return of_failure(failed.type_name, failed.message) or failed

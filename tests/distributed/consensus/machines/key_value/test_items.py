@@ -49,10 +49,10 @@ def check_ranges(steps, more, prefix, after):
 def test_keys_that_come_and_go_take_no_room():
     present = {}
     index = KeyIndex(present)
-    for number in range(20 * items._UNSETTLED_MIN):
+    for number in range(20 * items._CHANGES_BEFORE_REBUILD):
         key = f"k{number % 7}"
         present[key] = True
         index.added(key)
         del present[key]
         index.deleted()
-    assert len(index._fresh) + len(index._sorted) <= 2 * items._UNSETTLED_MIN
+    assert len(index._fresh) + len(index._sorted) <= 2 * items._CHANGES_BEFORE_REBUILD
