@@ -1,4 +1,12 @@
-"""The service mesh: flows as named services, with discovery and load balancing."""
+"""The service mesh: flows as named services, with discovery and load balancing.
+
+A `MeshNode` serves flows, and a `Router` calls them by name. The router learns the addresses of
+nodes from a *discovery* (`discovery/`). It subscribes to each node's *offers*, which list the flows
+that the node serves, and keeps them in a table (`service_table.py`). For each call a *balancer*
+(`balancing/`) picks a node, and `caller.py` sends the call and retries it where that is safe.
+
+Replicas of a node share its name. An *instance* is the name of one replica.
+"""
 
 from typing import TYPE_CHECKING
 

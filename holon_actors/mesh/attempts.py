@@ -1,7 +1,8 @@
-"""What follows from one attempt: the result, another attempt, or an error.
+"""Decides what follows from one attempt of a call: the result, another attempt, or an error.
 
-Only the router next to a failure retries. If it gives up, the calling flow fails, and no router
-above retries that: three layers with three attempts each would turn one call into 27.
+An *attempt* sends the call to one node. Only the router next to a failure retries. If it gives up,
+the calling flow fails, and no router above retries that: three layers with three attempts each
+would turn one call into 27.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from typing import Literal
 from holon_actors.mesh.balancing import HealthOutcome
 from holon_actors.serving import Code
 
-ATTEMPTS_MAX = 3  # of a call that may have run
+ATTEMPTS_MAX = 3  # A call is given up after this many attempts that may have run the flow.
 
 
 @dataclass(frozen=True, slots=True)

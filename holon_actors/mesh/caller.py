@@ -1,4 +1,14 @@
-"""Sends one call to a node that serves it, and retries on another node if that fails."""
+"""Sends one call to a node that serves it, and retries on another node if that fails.
+
+`Caller.start` checks a call and returns its `CallState`. `Caller.run` then repeats three steps: it
+picks a node, makes an attempt, and decides whether to retry (`attempts.py`). A call that no node
+has started can always go elsewhere. A call that may have run is repeated only if the flow allows
+that, and only within the service's *retry budget*, which limits the share of repeated calls.
+
+Nodes may serve different versions of a flow. If one version rejects the input, the call goes on to
+a version that may take it. A call with an idempotency key is *pinned*: it stays with the node that
+knows the key.
+"""
 
 from __future__ import annotations
 
@@ -48,54 +58,64 @@ from holon_actors.serving.stored_answers import key_of_caller
 from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.setting_checks import check_number
 
-KEY_PAUSE_S = 0.5  # between two polls for the result of a call that runs elsewhere
-NODE_WAIT_S = 5.0  # more delays the error for a dead service; must exceed a link's reconnect time
+# The pause between two polls for the result of a call that is already running under the same key.
+KEY_PAUSE_S = 0.5
+# How long a call waits for a node to appear. It must exceed the time that a link takes to
+# reconnect. A longer wait delays the error for a service that is gone.
+NODE_WAIT_S = 5.0
 
 
 @dataclass(slots=True)
 class CallState:
     """The state of a call across its attempts."""
 
-    service: str
-    found: Service
+    name: str  # of the service, as the caller has written it
+    service: Service
     data: Any
     version: str | None
     key: str | None
     hash_key: str | None
     deadline: float
-    at_most_once: bool  # also when the nodes that declared it have left
+    # True if the flow must not run twice. It stays True when the nodes that declared it have left.
+    at_most_once: bool
     sent_to: str = ""  # the instance that has the call now
-    offer: Offer | None = None  # of that instance, for this call
-    tried: list[str] = field(default_factory=list)  # the instances that had it
+    offer: Offer | None = None  # the offer of `sent_to` that this call uses
+    tried: list[str] = field(default_factory=list)  # the instances that have had the call
     # Versions that have rejected the input, and instances that could not decode it.
     rejected: tuple[Offer | str, ...] = ()
-    rejection: Exception | None = None  # the first one
-    urls: list[str] = field(default_factory=list)
+    rejection: Exception | None = None  # the error of the first rejection
+    urls: list[str] = field(default_factory=list)  # the addresses tried, for error messages
     lost: int = 0  # attempts after which the flow may have run
     cut_off_at: float | None = None  # when all nodes first were unreachable
-    plain: bool = False  # for a caller without the classes of the result
+    plain: bool = False  # True if the caller lacks the classes of the result
     json: str = ""  # see `serving.Call`
-    named: bool = False  # as above
+    named: bool = False  # see `serving.Call`
     limit_s: float = 0.0  # the seconds from the start to the deadline
     sent: CallFlow | None = None  # the latest message
 
     @property
     def input(self) -> Any:
-        """The input to send. The codec replaces iterators of pydantic in a message by lists."""
+        """The input to send. A retry takes it from the last message, because the codec has replaced
+        pydantic's iterators there by lists.
+        """
         if self.sent is not None:
             return self.sent.input
         return None if self.data is NO_INPUT else self.data
 
     @property
     def pinned_key(self) -> str | None:
-        """The idempotency key, if perhaps only one node knows it. Every node finds a job."""
-        is_job = self.found.durable == self.found.inputs.total()
+        """The idempotency key, if the call has to stay with the node that knows the key. That is
+        not needed for a durable flow, as every node can find its job.
+        """
+        is_job = self.service.durable == self.service.inputs.total()
         return None if is_job else self.key
 
     def pick(self, now: float, tried: Sequence[str]) -> Pick | None:
         """Ask the balancer for a node."""
-        balancer, may_probe = self.found.balancer, not self.at_most_once
-        if key := self.pinned_key:
+        balancer = self.service.balancer
+        may_probe = not self.at_most_once
+        key = self.pinned_key
+        if key:
             return balancer.pick_pinned(now, key, self.hash_key, tried=tried, may_probe=may_probe)
         return balancer.pick(now, self.hash_key, tried=tried, may_probe=may_probe)
 
@@ -103,14 +123,17 @@ class CallState:
         """Return the idempotency key to send. A node of an older release ignores the caller, so it
         gets the key that a newer one would derive. Both then find the same record in a store.
         """
-        if self.key is None or (self.offer is not None and self.offer.durable is not None):
+        if self.key is None:
+            return None
+        knows_callers = self.offer is not None and self.offer.durable is not None
+        if knows_callers:
             return self.key
         return key_of_caller(self.key, current_caller.get())
 
     def version_for_node(self) -> str | None:
         """Return the version to ask for. Without one, a node before 0.4.0 runs its newest."""
         offer = self.offer
-        if offer and offer.types is None and len(self.found.offers.get(self.sent_to, ())) > 1:
+        if offer and offer.types is None and len(self.service.offers.get(self.sent_to, ())) > 1:
             return offer.version
         return self.version
 
@@ -124,35 +147,37 @@ class CallState:
         elif not isinstance(error, FlowInputError) or may_be_used(self.input):
             raise error
         elif offer.types is not None:  # the node has tried all its versions
-            self.rejected += (offer, *(each for each, _ in self.found.offers.get(self.sent_to, ())))
+            node_offers = self.service.offers.get(self.sent_to, ())
+            self.rejected += (offer, *(node_offer for node_offer, _ in node_offers))
         elif offer.at_most_once:  # before 0.4.0, a flow that has run may report invalid input
             raise error
         else:
             self.rejected += (offer,)
         self.rejection = self.rejection or error
-        if not self.found.best_offers(self.data, self.rejected):
+        if not self.service.best_offers(self.data, self.rejected):
             raise self.rejection
 
     def correct(self, error: Exception) -> None:
-        """Add to the error that ends the call whether an earlier attempt may have run, and have it
-        name the idempotency key that the caller gave.
+        """Amend the error that ends the call. It then names the idempotency key as the caller gave
+        it, and says so if an earlier attempt may have run.
         """
         is_of_key = self.key is not None and type(error) in (KeyInUse, KeyReused)
         if is_of_key and vars(error).get("key") == self.key_for_node():
             original = type(error)(self.key)
             error.args = original.args
             vars(error).update(vars(original))
-        if self.lost and isinstance(error, _BEFORE_A_RUN):
+        if self.lost and isinstance(error, _NOT_RUN_ERRORS):
             errors.note_may_have_run(error, "a node was lost during the call")
 
 
 class Caller:
-    """What the calls of one router have in common."""
+    """Runs the calls of one router."""
 
     def __init__(self, system: ActorSystem, table: ServiceTable, timeout: float) -> None:
         self.system = system
         self.table = table
-        self.actor: ActorRef[Any] | None = None  # nodes know our calls by it
+        # The sender of all calls. A node tells the calls of different routers apart by it.
+        self.actor: ActorRef[Any] | None = None
         self._timeout_s = timeout
         self._numbers = count(1)
 
@@ -163,7 +188,7 @@ class Caller:
 
     def start(
         self,
-        service: str,
+        name: str,
         data: Any,
         timeout: float | None,
         version: str | None,
@@ -174,17 +199,20 @@ class Caller:
         `FlowInputError` and `ConfigError`.
         """
         self.check_running()
-        if type(service) is not str or not (version is hash_key is key is None):
-            _check_strings(service=service, version=version, hash_key=hash_key, idempotency_key=key)
+        if type(name) is not str or not (version is hash_key is key is None):
+            _check_strings(service=name, version=version, hash_key=hash_key, idempotency_key=key)
         now = self._time()
-        found = self._find(service, version, now)
-        found.check_input(data)
-        found.retries.note_start(now)
+        service = self._find(name, version, now)
+        service.check_input(data)
+        service.retries.note_start(now)
         limit_s = self._seconds(timeout, now)
-        deadline, once = now + limit_s, found.at_most_once
-        if found.durable and key is None:  # a job outlives its node: a retry has to attach to it
+        deadline = now + limit_s
+        if service.durable and key is None:
+            # A job outlives its node, so a retry needs a key to attach to the job.
             key = self._new_key()
-        state = CallState(service, found, data, version, key, hash_key, deadline, once)
+        state = CallState(
+            name, service, data, version, key, hash_key, deadline, service.at_most_once
+        )
         state.limit_s = limit_s
         return state
 
@@ -202,7 +230,7 @@ class Caller:
         """
         try:
             return start(timeout)
-        except _NO_NODE as error:
+        except _NO_NODE_ERRORS as error:
             started_at = now = self._time()
             is_unknown = isinstance(error, errors.ServiceNotFound)
             if is_unknown and self.table.missing_s(error.service, now) >= NODE_WAIT_S:
@@ -214,7 +242,7 @@ class Caller:
             now = self._time()
             try:
                 return start(started_at + left_s - now)
-            except _NO_NODE:
+            except _NO_NODE_ERRORS:
                 if BUSY in self.table.out_of_reach.values():
                     until = min(now + NODE_WAIT_S, started_at + _NODE_WAIT_SHARE * left_s)
                 if now >= until:
@@ -239,7 +267,7 @@ class Caller:
             while True:
                 try:
                     pick = self.pick(state)
-                except _NO_NODE:
+                except _NO_NODE_ERRORS:
                     pick = await self.pick_with_retries(state)
                 try:
                     reply, end = await self._attempt(pick, state)
@@ -264,8 +292,8 @@ class Caller:
         another node, the call would be unknown to duplicates from other routers.
         """
         state.urls.append(pick.endpoint.address)
-        again = len(state.found.offers) > 1 and not end.is_final and self.may_repeat(state)
-        if not (again and await self._wait_for_key(state, end)):
+        is_retried = len(state.service.offers) > 1 and not end.is_final and self.may_repeat(state)
+        if not (is_retried and await self._wait_for_key(state, end)):
             self._give_up(state, end)
 
     async def _wait_for_key(self, state: CallState, end: AttemptResult) -> bool:
@@ -279,46 +307,53 @@ class Caller:
         return True
 
     def _seconds(self, timeout: float | None, now: float) -> float:
+        """Return the time limit of a call, which ends no later than that of the calling flow."""
         if timeout is None:
-            own_s = self._timeout_s
+            limit_s = self._timeout_s
         else:
             check_number("Router.call(timeout)", timeout)
-            own_s = 0.0 if math.isnan(timeout) else timeout
+            limit_s = 0.0 if math.isnan(timeout) else timeout
         inherited_s = time_remaining(now)
-        return own_s if inherited_s is None else min(own_s, inherited_s)
+        return limit_s if inherited_s is None else min(limit_s, inherited_s)
 
     def _find(self, name: str, version: str | None, now: float) -> Service:
-        found = self.table.service(name, version, now)
-        if found is None:
+        service = self.table.service(name, version, now)
+        if service is None:
             raise missing_service(self.table, name, version)
-        return found
+        return service
 
     def pick(self, state: CallState) -> Pick:
         """Choose a node for the next attempt."""
         if self.actor is None:
-            self.check_running()  # it has ended meanwhile
+            self.check_running()  # This raises, as the router has stopped during the call.
         now = self._time()
-        found = state.found
-        if not found.is_offered:  # all nodes have left since the call started; others may have come
-            found = state.found = self._find(state.service, state.version, now)
-            state.at_most_once |= found.at_most_once
+        service = state.service
+        if not service.is_offered:
+            # All nodes have left since the call started, but others may have come.
+            service = state.service = self._find(state.name, state.version, now)
+            state.at_most_once |= service.at_most_once
         if state.at_most_once:
-            self._check_health(found, now)
+            self._check_health(service, now)
         best: dict[str, Offer] = {}
         skip: Sequence[str] = ()
-        if len(found.inputs) > 1 or state.rejected or state.urls:
-            best = found.best_offers(state.data, state.rejected)
-            owner = state.key and found.balancer.pinned_to(state.key)
-            if owner and owner not in best and not state.rejected:  # it may have run the call
-                best |= found.best_offers(state.data, [*found.offers.keys() - {owner}])
-            skip = [instance for instance in found.offers if instance not in best]
+        if len(service.inputs) > 1 or state.rejected or state.urls:
+            best = service.best_offers(state.data, state.rejected)
+            owner = service.balancer.pinned_to(state.key) if state.key else None
+            # The node that had the key last may have run the call, so it stays a candidate.
+            if owner and owner not in best and not state.rejected:
+                best |= service.best_offers(state.data, [*service.offers.keys() - {owner}])
+            skip = [instance for instance in service.offers if instance not in best]
         pick = state.pick(now, [*state.tried, *skip])
         assert pick is not None
         instance = pick.endpoint.instance
-        if instance in skip or (self._is_busy(instance) and not state.pinned_key):
+        is_unsuitable = instance in skip
+        if not is_unsuitable and self._is_busy(instance):
+            is_unsuitable = not state.pinned_key  # A pinned call stays with a busy node.
+        if is_unsuitable:
             pick = self._instead_of(pick, state, skip, now)
         instance = state.sent_to = pick.endpoint.instance
-        state.offer = best.get(instance) or found.offers[instance][-1][0]
+        newest_offer, _ = service.offers[instance][-1]
+        state.offer = best.get(instance) or newest_offer
         return pick
 
     def _is_busy(self, instance: str) -> bool:
@@ -329,16 +364,16 @@ class Caller:
         """Replace the pick of a node that is busy, or does not take the input. If there is no
         other, a busy node gets the call.
         """
-        found = state.found
-        avoided = {*state.tried, *skip, *filter(self._is_busy, found.offers)}
-        other = found.balancer.pick_except(now, state.hash_key, avoided)
+        service = state.service
+        avoided = {*state.tried, *skip, *filter(self._is_busy, service.offers)}
+        other = service.balancer.pick_except(now, state.hash_key, avoided)
         if other is None and pick.endpoint.instance not in skip:
             return pick
-        found.balancer.report(pick, HealthOutcome.IGNORED, now)
-        other = other or found.balancer.pick_except(now, state.hash_key, {*state.tried, *skip})
+        service.balancer.report(pick, HealthOutcome.IGNORED, now)
+        other = other or service.balancer.pick_except(now, state.hash_key, {*state.tried, *skip})
         if other is None:
             reason = "no node whose version takes the input is available"
-            raise errors.NoHealthyEndpoint(state.service, reason, dict.fromkeys(state.urls))
+            raise errors.NoHealthyEndpoint(state.name, reason, dict.fromkeys(state.urls))
         return other
 
     async def pick_with_retries(self, state: CallState) -> Pick:
@@ -346,7 +381,7 @@ class Caller:
         while True:
             try:
                 return self.pick(state)
-            except _NO_NODE:
+            except _NO_NODE_ERRORS:
                 if not await self._wait_for_nodes(state):
                     raise
 
@@ -354,23 +389,25 @@ class Caller:
         """True if the retry budget allows one more attempt. False if less time is left than the
         flow's median latency, or if the input can be read only once: even validation reads it.
         """
-        now, found = self._time(), state.found
-        is_useful = state.deadline - now >= found.half_s and not may_be_used(state.input)
-        return is_useful and found.retries.take(now)
+        now = self._time()
+        service = state.service
+        is_useful = state.deadline - now >= service.median_s and not may_be_used(state.input)
+        return is_useful and service.retries.take(now)
 
-    def _check_health(self, found: Service, now: float) -> None:
+    def _check_health(self, service: Service, now: float) -> None:
         """Check the health of an endpoint whose ejection is over, as no call may probe it."""
-        probe = found.balancer.pick_check(now)
+        probe = service.balancer.pick_check(now)
         if probe is not None:
             node = self.table.nodes.get(probe.endpoint.instance)
             if node is None or not node.connected:
-                found.balancer.report(probe, HealthOutcome.UNREACHABLE, now)
+                service.balancer.report(probe, HealthOutcome.UNREACHABLE, now)
             else:
-                node.link.tell(Check(found.balancer, probe))
+                node.link.tell(Check(service.balancer, probe))
 
     async def _attempt(self, pick: Pick, state: CallState) -> tuple[Answered | None, AttemptResult]:
         """Ask one node, and report the outcome to the balancer."""
-        reply, end = None, _GIVEN_UP
+        reply = None
+        end = _GIVEN_UP
         node = self.table.nodes.get(pick.endpoint.instance)
         left_s = _left_s(state, pick.sent_at)
         try:
@@ -383,9 +420,9 @@ class Caller:
                 reply, end = await self.ask(node, message, left_s, self.actor)
         finally:
             now = self._time()
-            state.found.balancer.report(pick, end.outcome, now, pause_s=end.retry_after or 0.0)
+            state.service.balancer.report(pick, end.outcome, now, pause_s=end.retry_after or 0.0)
         if reply is not None:
-            state.found.count(_CODES.get(reply.code, Code.FAILED), now - pick.sent_at)
+            state.service.count(_CODES.get(reply.code, Code.FAILED), now - pick.sent_at)
         return reply, end
 
     async def ask(
@@ -425,23 +462,31 @@ class Caller:
         trace = current_trace.get()
         context = current_context()
         execution = current_execution.get()
+        timeout_s = None if left_s == math.inf else left_s
+        key = state.key_for_node() if state.key else state.key
+        context_values = dict(context) if context else None
+        traceparent = trace_state = baggage = ""
+        if trace is not None:
+            traceparent = trace.traceparent
+            trace_state = trace.state
+            baggage = trace.baggage
         state.sent = CallFlow(
             next(self._numbers),
-            state.found.flow,
+            state.service.flow,
             state.input,
             state.version_for_node(),
-            None if left_s == math.inf else left_s,
-            state.key and state.key_for_node(),
-            "" if trace is None else trace.traceparent,
-            "" if trace is None else trace.state,
-            dict(context) if context else None,
+            timeout_s,
+            key,
+            traceparent,
+            trace_state,
+            context_values,
             ahead,
             plain=state.plain,
             retried_above=execution is not None and execution.retried_above,
             json=state.json,
             named=state.named,
             no_input=state.data is NO_INPUT,
-            baggage="" if trace is None else trace.baggage,
+            baggage=baggage,
             caller=current_caller.get(),
         )
         return state.sent
@@ -452,22 +497,26 @@ class Caller:
         state.urls.append(pick.endpoint.address)
         if end.kind == "timed out":
             urls = dict.fromkeys(state.urls)
-            raise errors.CallTimeout(state.service, _NO_RESPONSE, urls)
-        found = state.found
+            raise errors.CallTimeout(state.name, _NO_RESPONSE, urls)
+        service = state.service
         state.lost += end.kind == "lost"
-        again = may_retry(end, state.lost, at_most_once=state.at_most_once)
-        if end.kind == "lost" and not again and state.at_most_once:
-            raise OutcomeUnknown(found.flow)
-        if end.kind == "lost" and may_be_used(state.input):  # by a node of the same system
-            error = OutcomeUnknown(found.flow)
+        is_retried = may_retry(end, state.lost, at_most_once=state.at_most_once)
+        if end.kind == "lost" and not is_retried and state.at_most_once:
+            raise OutcomeUnknown(service.flow)
+        # A node in this actor system gets the input itself and not a copy, so it may have consumed
+        # it.
+        if end.kind == "lost" and may_be_used(state.input):
+            error = OutcomeUnknown(service.flow)
             add_note(error, "not retried: the input can be read only once; pass a list")
             raise error
         overloaded = end.reason == Code.OVERLOADED.value
-        never_there = end.kind == "not begun" and not overloaded
-        # A call that never got there adds no load, so it needs no budget.
-        if not again or not (never_there or self.may_repeat(state)):
+        never_arrived = end.kind == "not begun" and not overloaded
+        if not is_retried:
             self._give_up(state, end)
-        if found.best_offers(state.data, state.rejected).keys() - state.tried:
+        # A call that never arrived has added no load, so it needs no retry budget.
+        if not never_arrived and not self.may_repeat(state):
+            self._give_up(state, end)
+        if service.best_offers(state.data, state.rejected).keys() - state.tried:
             return
         if overloaded or not await self._wait_for_nodes(state):
             self._give_up(state, end)
@@ -489,16 +538,16 @@ class Caller:
     def _give_up(self, state: CallState, end: AttemptResult) -> NoReturn:
         urls = dict.fromkeys(state.urls)
         if end.reason == Code.OVERLOADED.value:
-            raise errors.ServiceOverloaded(state.service, end.reason, urls, end.retry_after or 1.0)
-        raise errors.NoHealthyEndpoint(state.service, end.reason, urls)
+            raise errors.ServiceOverloaded(state.name, end.reason, urls, end.retry_after or 1.0)
+        raise errors.NoHealthyEndpoint(state.name, end.reason, urls)
 
 
-_NO_NODE = (errors.NoHealthyEndpoint, errors.ServiceNotFound)
-_SAME_S = 0.001
-_NODE_WAIT_SHARE = 0.9  # of a call's time
+_NO_NODE_ERRORS = (errors.NoHealthyEndpoint, errors.ServiceNotFound)
+_SHARED_TIMER_S = 0.001
+_NODE_WAIT_SHARE = 0.9  # the share of a call's time that it may spend waiting for a node
 _NO_RESPONSE = "timed out without a response; the flow may have run"
 # Errors that by themselves mean that the flow has not run.
-_BEFORE_A_RUN = (errors.MeshError, FlowInputError, CodecError, SystemNotRunning)
+_NOT_RUN_ERRORS = (errors.MeshError, FlowInputError, CodecError, SystemNotRunning)
 _CALL = wire_name(CallFlow)
 _OK = Code.OK.value
 _CODES = {code.value: code for code in Code}
@@ -507,14 +556,15 @@ _GIVEN_UP = AttemptResult("timed out", "given up", HealthOutcome.CANCELLED)
 
 async def _wait_for_link(ref: ActorRef[Any], left_s: float) -> AttemptResult | None:
     """Wait for space on the link to a node. Returns the attempt's result if there is none."""
+    timeout_s = None if left_s == math.inf else left_s
     try:
-        async with asyncio.timeout(None if left_s == math.inf else left_s):
+        async with asyncio.timeout(timeout_s):
             is_up = await wait_capacity(ref)
     except TimeoutError:
         return AttemptResult("timed out", "the link was full", HealthOutcome.IGNORED)
-    return (
-        None if is_up else AttemptResult("not begun", "the link is down", HealthOutcome.UNREACHABLE)
-    )
+    if is_up:
+        return None
+    return AttemptResult("not begun", "the link is down", HealthOutcome.UNREACHABLE)
 
 
 def _is_full(reply: Answered | None) -> bool:
@@ -526,11 +576,11 @@ def _is_full(reply: Answered | None) -> bool:
 
 def _unserializable(error: CodecError, flow: str, url: str) -> CodecError:
     is_input = is_undelivered(error) or error.message == _CALL
-    what = "input" if is_input else "result"
-    named = CodecError(f"service {flow!r}, at {url}: the {what} cannot be serialized: {error}")
+    part = "input" if is_input else "result"
+    explained = CodecError(f"service {flow!r}, at {url}: the {part} cannot be serialized: {error}")
     if is_input:
-        mark_undelivered(named)
-    return named
+        mark_undelivered(explained)
+    return explained
 
 
 def _node_wait_s(left_s: float) -> float:
@@ -545,19 +595,21 @@ def _left_s(state: CallState, now: float) -> float:
     as asks with the same limit share a timer.
     """
     left_s = state.deadline - now
-    return state.limit_s if 0 <= state.limit_s - left_s < _SAME_S else left_s
+    return state.limit_s if 0 <= state.limit_s - left_s < _SHARED_TIMER_S else left_s
 
 
 def _check_strings(**arguments: Any) -> None:
     """Raise `ConfigError` unless each argument is a string, or None if the call can do without."""
     for name, value in arguments.items():
-        if not isinstance(value, str) and (value is not None or name == "service"):
+        is_omitted = value is None and name != "service"
+        if not is_omitted and not isinstance(value, str):
             raise ConfigError(f"{name}={value!r}: must be a string")
     if arguments["idempotency_key"] == "":  # all calls with it would count as duplicates
         raise ConfigError("idempotency_key='': must be a non-empty string, or None")
 
 
 def result_of(reply: Answered) -> Any:
+    """Return the value in a node's reply, or raise its error."""
     if reply.code == _OK:
         return reply.value
     raise of_flow(rebuild(reply.error), reply.code)
@@ -568,7 +620,7 @@ def of_flow(error: BaseException, code: str) -> BaseException:
     have had no effect, but the flow has run.
     """
     if code in (Code.FAILED.value, Code.REJECTED.value):
-        mark_in_flow(error)  # nodes before 0.4.0 do not
+        mark_in_flow(error)  # Nodes before 0.4.0 do not set this mark.
     if code == Code.FAILED.value and isinstance(error, errors.MeshError):
         errors.note_may_have_run(error, "the called flow raised this error")
     return error
@@ -576,25 +628,28 @@ def of_flow(error: BaseException, code: str) -> BaseException:
 
 def missing_service(table: ServiceTable, name: str, version: str | None) -> errors.MeshError:
     """Return the error for a service that the table does not have."""
-    if ending := table.ending(name, version):
-        return errors.NoHealthyEndpoint(name, "all nodes that serve it are draining", ending)
+    draining = table.ending(name, version)
+    if draining:
+        return errors.NoHealthyEndpoint(name, "all nodes that serve it are draining", draining)
     versions = table.versions(name)
     if version is not None and versions:
         return errors.ServiceNotFound(
             name, f"no version {version!r}; available: {listed(versions)}"
         )
     flows = table.flows
-    names = ", ".join(flows[:20]) + (", ..." if len(flows) > 20 else "")
-    nodes = len(table.nodes)
+    names = ", ".join(flows[:20])
+    if len(flows) > 20:
+        names += ", ..."
+    node_count = len(table.nodes)
     out_of_reach = table.out_of_reach
-    if not nodes and out_of_reach:
+    if not node_count and out_of_reach:
         reason = next(iter(out_of_reach.values()))
         return errors.NoHealthyEndpoint(name, f"no node is reachable: {reason}", out_of_reach)
-    if not nodes and table.is_awaited:
+    if not node_count and table.is_awaited:
         return errors.NoHealthyEndpoint(name, "discovery has not responded yet")
-    if not nodes:
+    if not node_count:
         return errors.ServiceNotFound(name, "discovery found no reachable node")
-    text = f"none of {nodes} nodes serves it; available: {names or 'none'}"
+    text = f"none of {node_count} nodes serves it; available: {names or 'none'}"
     if out_of_reach:
         text += f"; another node is not used: {next(iter(out_of_reach.values()))}"
     return errors.ServiceNotFound(name, text, out_of_reach)

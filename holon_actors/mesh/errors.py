@@ -26,9 +26,9 @@ class MeshError(HolonError):
         super().__init__(f"service {service!r}: {text}{tried}")
 
 
-def note_may_have_run(error: BaseException, why: str) -> None:
+def note_may_have_run(error: BaseException, reason: str) -> None:
     """Correct an error that by itself would mean that the call had no effect."""
-    text = f"the flow may have run: {why}"
+    text = f"the flow may have run: {reason}"
     if not isinstance(error, MeshError):
         add_note(error, text)
     elif not error.may_have_run:

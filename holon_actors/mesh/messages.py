@@ -1,4 +1,10 @@
-"""What routers and nodes send each other. Fields may be added, with defaults."""
+"""The messages between routers and nodes.
+
+A router sends `Subscribe`, and from then on gets the node's `Offers`. A call is a `CallFlow`, and
+its reply an `Answered`. The items of a stream come as `Item` messages, paced by the router's
+`ReadOn`. Routers and nodes of different releases work together, so fields may only be added, with
+defaults.
+"""
 
 from __future__ import annotations
 
@@ -23,17 +29,19 @@ class CallFlow:
     trace: str = ""  # W3C `traceparent` and `tracestate`
     trace_state: str = ""
     context: dict[str, Any] | None = None
-    # More than 0: the flow is a generator, and its items go to the sender, one by one. So many may
-    # be sent before the first `ReadOn`.
+    # For a stream, the number of items that the node may send before the first `ReadOn`. It is 0
+    # for an ordinary call.
     ahead: int = 0
     route: bool = False  # the node passes the call on if it does not serve the flow itself
     plain: bool = False  # the caller has no classes: see `plain_results`
-    retried_above: bool = False  # a flow calls that runs again if this fails: see `nesting`
+    # True if the calling flow is itself retried when this call fails: see `runtime.nesting`.
+    retried_above: bool = False
     json: str = ""  # see `serving.Call`
     baggage: str = ""  # W3C `baggage`
-    caller: str | None = None  # the identity; a node trusts its link peers
-    # No item of a stream is sent while the unread ones have this size. 0: the reader does not know
-    # `ConfirmItems`.
+    # The identity of the caller. A node believes it, as it trusts the peers of its links.
+    caller: str | None = None
+    # The node pauses a stream while its unread items have this many bytes. It is 0 from a reader
+    # that does not know `ConfirmItems`.
     ahead_bytes: int = 0
     named: bool = False  # see `serving.Call`
     no_input: bool = False  # `input` is None, but the caller has passed nothing
@@ -51,8 +59,8 @@ class Answered:
     retry_after_s: float | None = None
 
 
-# Not by `@message`, which freezes: both are made on both sides of each call, and that takes several
-# times as long for a frozen dataclass.
+# `@message` would freeze these two classes. Both are created on both sides of each call, and
+# creating a frozen dataclass takes several times as long.
 register_message(CallFlow, name="holon.mesh.CallFlow")
 register_message(Answered, name="holon.mesh.Answered")
 
@@ -71,7 +79,7 @@ class Item:
     __flow_values__: ClassVar = {"value": "result"}
 
     value: Any
-    number: int = 0  # from 0
+    number: int = 0  # the position in the stream, from 0
 
 
 @message(name="holon.mesh.LastItem")
@@ -105,7 +113,7 @@ class CheckHealth:
 class Describe:
     """The reply is what the node knows of all services, as plain values."""
 
-    schemas: bool = False  # with those of the inputs and outputs of the node's own flows
+    schemas: bool = False  # whether to include the schemas of the node's own flows
 
 
 @message(name="holon.mesh.Subscribe")
@@ -127,10 +135,12 @@ class Offer:
     tags: tuple[str, ...] = ()
     idempotent: bool = False
     at_most_once: bool = False
-    # What `flows.inputs.Parameters` has, in its order, so that invalid input is not sent. None if
-    # no single function gets the input or, before 0.4.0, unless it has several parameters.
+    # The fields of `flows.inputs.Parameters`, in order, so that a router need not send invalid
+    # input. None if no single function gets the input. A node before 0.4.0 sends them only for a
+    # function with several parameters.
     parameters: list[Any] | None = None
-    # Each call becomes a job. None from a node so old that it also ignores `CallFlow.caller`.
+    # True if each call becomes a job. None from a node so old that it also ignores
+    # `CallFlow.caller`.
     durable: bool | None = None
     # A digest of the flow's types: nodes with equal offers reject the same inputs. None from a node
     # before 0.4.0, which does not choose among its versions by the input.
@@ -146,4 +156,4 @@ class Offers:
     ready: bool
     added: tuple[Offer, ...] = ()
     removed: tuple[tuple[str, str | None], ...] = ()  # names and versions
-    complete: bool = False  # `added` is all that there is
+    complete: bool = False  # True if `added` lists all offers of the node

@@ -31,16 +31,16 @@ METRICS = (NODES, CALLS, SECONDS, ENDPOINTS)
 
 
 def read_router(table: ServiceTable, readings: Readings) -> None:
-    """Add the metrics of a router: of each flow that it was asked for."""
+    """Add the metrics of a router, for each flow that it has been asked to call."""
     readings.add(NODES, len(table.nodes))
     for flow in table.flows:
         breakers: dict[str, str] = {}  # by instance
         for service in table.callable_as(flow):
-            counted = service.statistics
+            statistics = service.statistics
             for code in Code:
-                readings.add(CALLS, counted.calls[code], flow, code)
-            taken = Distribution(BOUNDS_S, tuple(counted.latencies), counted.seconds)
-            readings.add(SECONDS, taken, flow)
+                readings.add(CALLS, statistics.calls[code], flow, code)
+            latencies = Distribution(BOUNDS_S, tuple(statistics.latencies), statistics.seconds)
+            readings.add(SECONDS, latencies, flow)
             for view in service.balancer.endpoints():
                 if view.breaker != "closed":
                     breakers[view.endpoint.instance] = view.breaker

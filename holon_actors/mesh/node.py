@@ -1,4 +1,9 @@
-"""A node: serves flows by name to routers."""
+"""`MeshNode`: serves flows by name to routers.
+
+A node runs its flows with a `FlowServer`, takes calls through its actor (`node_actor.py`), and
+announces its address to a discovery. With a discovery it also has a `Router` of its own. So its
+flows can call other services (`mesh.call`), and it can forward a call that it cannot serve.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +33,7 @@ from holon_actors.mesh.errors import ServiceNotFound
 from holon_actors.mesh.messages import Offer, Offers
 from holon_actors.mesh.node_actor import ACTOR_NAME, Changed, Node, NodeActor, current_node
 from holon_actors.mesh.router import Router
-from holon_actors.mesh.service_table import offer_of, parameters_of
+from holon_actors.mesh.service_table import TAKES_INPUT, offer_of, parameters_of
 from holon_actors.mesh.views import answer_of, described_flow
 from holon_actors.runtime import Engine
 from holon_actors.runtime.execution import without_slot
@@ -99,7 +104,7 @@ class MeshNode(FlowHost):
         if discovery is not None:
             check_discovery(discovery)
         self.name = check_name(name)
-        self.instance = instance or ""  # by default known once the node listens
+        self.instance = instance or ""  # The default is set once the node listens.
         self._discovery = discovery
         self._catalog = Catalog(flows)
         self._engine = engine or default_engine()
@@ -130,11 +135,13 @@ class MeshNode(FlowHost):
     @property
     def _address(self) -> NodeAddress:
         """The address for discovery. With keys, it names the system whose key callers expect."""
-        has_key = self.system.security is not None
-        return NodeAddress(with_peer(self.endpoint, self.system.name) if has_key else self.endpoint)
+        if self.system.security is None:
+            return NodeAddress(self.endpoint)
+        return NodeAddress(with_peer(self.endpoint, self.system.name))
 
     def _why_unable(self) -> str | None:
-        ask = getattr(self._discovery, "why_not_announced", None)  # a discovery need not have it
+        # The method is optional for a discovery.
+        ask = getattr(self._discovery, "why_not_announced", None)
         reason: str | None = None if ask is None else ask(self._address)
         return reason
 
@@ -166,7 +173,9 @@ class MeshNode(FlowHost):
             await self._join(self._discovery)
 
     async def _join(self, discovery: Discovery) -> None:
-        """Let others find this node, and find them: both may take seconds."""
+        """Announce this node and discover the others. Both may take seconds, so they run
+        together.
+        """
         self._router = Router(discovery=discovery, system=self.system)
         finding = asyncio.ensure_future(self._router.start())
         try:
@@ -233,20 +242,23 @@ class MeshNode(FlowHost):
         awaited on any event loop. See `Router.call`.
         """
         loop = self.system.loop
-        if asyncio.get_running_loop() is not loop:  # of a flow that runs in a thread
-            state = self.call(service, data, **options)
-            return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(state, loop))
-        own = service.removeprefix(f"{self.name}/")
+        # The caller is on another loop, such as that of a flow that runs in a thread.
+        if asyncio.get_running_loop() is not loop:
+            coroutine = self.call(service, data, **options)
+            return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(coroutine, loop))
+        flow_name = service.removeprefix(f"{self.name}/")
         # Routers send nothing to a node that drains, and running flows have to end.
-        stays = not self._is_serving and _node_of_flow() is self and own in self._catalog.names
-        if self._router is not None and not stays:
+        runs_here = (
+            not self._is_serving and _node_of_flow() is self and flow_name in self._catalog.names
+        )
+        if self._router is not None and not runs_here:
             return await without_slot(self._router.call(service, data, **options))
-        if self._server is None or own not in self._catalog.names:
+        if self._server is None or flow_name not in self._catalog.names:
             raise ConfigError(
                 f"MeshNode({self.name!r}) has no flow {service!r}, and knows no other nodes: pass"
                 " discovery="
             )
-        return await self._call_own(self._server, own, data, **options)
+        return await self._call_own(self._server, flow_name, data, **options)
 
     async def _call_own(
         self,
@@ -256,7 +268,7 @@ class MeshNode(FlowHost):
         *,
         timeout: Duration | None = None,
         version: str | None = None,
-        hash_key: str | None = None,  # there is one node only
+        hash_key: str | None = None,  # unused, as there is only one node
         idempotency_key: str | None = None,
     ) -> Any:
         call = Call(
@@ -270,7 +282,7 @@ class MeshNode(FlowHost):
             nested=_node_of_flow() is self,
             caller=current_caller.get(),
         )
-        token = current_node.set(self)  # of the flow that starts
+        token = current_node.set(self)  # The flow that starts inherits this variable.
         try:
             answer = await server.answer(call)
         finally:
@@ -284,49 +296,55 @@ class MeshNode(FlowHost):
     async def route(self, call: Call) -> Answer:
         """Run a call. Forward it if this node lacks the flow, or a version that takes the input."""
         assert self._server is not None
-        is_own = self._catalog._versions(call.flow)
-        own = call.flow if is_own else call.flow.removeprefix(f"{self.name}/")
-        own_match, other_match = self._matches(call, own)
+        flow_name = call.flow
+        if not self._catalog._versions(flow_name):
+            flow_name = flow_name.removeprefix(f"{self.name}/")
+        own_match, other_match = self._matches(call, flow_name)
         if other_match > own_match:
             return await self._forward(call)
-        here = await self._server.answer(replace(call, flow=own))
-        if here.code is Code.INVALID_INPUT and other_match > 1:
+        local_answer = await self._server.answer(replace(call, flow=flow_name))
+        if local_answer.code is Code.INVALID_INPUT and other_match >= TAKES_INPUT:
             return await self._forward(call)
-        if here.code is not Code.NOT_FOUND:
-            return here
+        if local_answer.code is not Code.NOT_FOUND:
+            return local_answer
         if self._router is None:
-            return _not_found(call, f"{here.error}; the node knows no others")
-        there = await self._forward(call)
-        error = there.error
+            return _not_found(call, f"{local_answer.error}; the node knows no others")
+        remote_answer = await self._forward(call)
+        error = remote_answer.error
         if isinstance(error, ServiceNotFound) and error.service == call.flow:
-            return _not_found(call, f"{here.error}; elsewhere, {error.reason}")
-        return there
+            return _not_found(call, f"{local_answer.error}; elsewhere, {error.reason}")
+        return remote_answer
 
-    def _matches(self, call: Call, own: str) -> tuple[int, int]:
-        """Return how well the input matches this node's versions of a flow, and different ones."""
+    def _matches(self, call: Call, flow_name: str) -> tuple[int, int]:
+        """Return how well the input matches the best version of a flow on this node, and the best
+        different version on other nodes. See `match_of` for the scale.
+        """
         if self._router is None or not self._is_serving:
             return 0, 0
-        found = self._router._table.service(call.flow, call.version, self.system.loop.time())
-        if found is None:
+        service = self._router._table.service(call.flow, call.version, self.system.loop.time())
+        if service is None:
             return 0, 0
-        versions = self._catalog._versions(own)
-        here = [offer_of(each) for each in versions if call.version in (None, each.version)]
+        versions = self._catalog._versions(flow_name)
+        local_offers = [
+            offer_of(served) for served in versions if call.version in (None, served.version)
+        ]
 
-        def best(offers: Iterable[Offer]) -> int:
-            return max((match_of(parameters_of(each), call.input) for each in offers), default=0)
+        def best_match(offers: Iterable[Offer]) -> int:
+            return max((match_of(parameters_of(offer), call.input) for offer in offers), default=0)
 
-        return best(here), best(found.best_offers(call.input, here).values())
+        other_offers = service.best_offers(call.input, rejected=local_offers)
+        return best_match(local_offers), best_match(other_offers.values())
 
     async def _forward(self, call: Call) -> Answer:
         assert self._router is not None
-        token = current_trace.set(call.trace)
-        identity = current_caller.set(call.caller)
+        trace_token = current_trace.set(call.trace)
+        caller_token = current_caller.set(call.caller)
         try:
             with Context(call.context).active():
                 return await answer_of(pass_on(self._router._caller, call))
         finally:
-            current_trace.reset(token)
-            current_caller.reset(identity)
+            current_trace.reset(trace_token)
+            current_caller.reset(caller_token)
 
     def describe(self) -> dict[str, Any]:
         """Return the services that this node knows, with their endpoints, as JSON."""
@@ -349,7 +367,9 @@ def _instance_at(endpoint: str) -> str:
     """Return a name that a node keeps if it is started again, and that no other one has: host and
     port, or the path of a socket.
     """
-    return f"{socket.gethostname()}-{endpoint.partition('://')[2].rpartition(':')[2]}"
+    _, _, location = endpoint.partition("://")
+    _, _, port_or_path = location.rpartition(":")
+    return f"{socket.gethostname()}-{port_or_path}"
 
 
 async def call(service: str, data: Any = NO_INPUT, **options: Any) -> Any:
@@ -369,14 +389,17 @@ def _node_of_flow() -> Node | None:
     """Return the node of the running flow. Of several on its engine, that is the one that took the
     call, or else the oldest.
     """
-    called = current_node.get()
+    called_node = current_node.get()
     execution = current_execution.get()
     if execution is None:
-        return called
-    if isinstance(called, MeshNode) and called._engine._workload is execution.host:
-        return called
-    nodes = (reference() for reference in _running.keyrefs())  # a copy, as threads call this
-    return next((n for n in nodes if n and n._engine._workload is execution.host), called)
+        return called_node
+    if isinstance(called_node, MeshNode) and called_node._engine._workload is execution.host:
+        return called_node
+    for reference in _running.keyrefs():  # `keyrefs` returns a copy, which is safe in any thread.
+        node = reference()
+        if node and node._engine._workload is execution.host:
+            return node
+    return called_node
 
 
 def _why_no_node() -> str:
@@ -394,11 +417,13 @@ def _why_no_node() -> str:
 
 
 async def pass_on(caller: Caller, call: Call) -> Any:
-    """Return the result of a flow without the flow's classes: see `plain_results`."""
+    """Forward a call to another node. The result comes without the flow's classes, which this node
+    may lack: see `plain_results`.
+    """
 
-    def start(left: float | None) -> CallState:
+    def start(left_s: float | None) -> CallState:
         key = call.idempotency_key
-        return caller.start(call.flow, call.input, left, call.version, None, key)
+        return caller.start(call.flow, call.input, left_s, call.version, None, key)
 
     state = await caller.start_with_retries(start, call.timeout)
     state.plain = True

@@ -1,6 +1,8 @@
-"""The router's actors: one that listens to discovery, and one for each node.
+"""The router's actors, which keep its `ServiceTable` up to date.
 
-What is known of the nodes is kept outside of the actors, so calls continue while one restarts.
+`DiscoveryActor` listens to discovery, and starts a `NodeLink` for each address. A `NodeLink`
+connects to its node, subscribes to the node's offers, and reconnects after a loss. What is known of
+the nodes is kept outside of the actors, so calls continue while an actor restarts.
 """
 
 from __future__ import annotations
@@ -40,12 +42,14 @@ from holon_actors.util.backoff import jittered_backoff_s
 CONNECT_S = 2.0
 RETRY_S = 0.25
 RETRY_MAX_S = 5.0
-WINDOW_S = 10.0  # longer: outages of a registry do less harm; nodes that are gone stay known longer
+# The window of `RemovalLimit`. With a longer one, an outage of a registry does less harm, but nodes
+# that are gone stay known for longer.
+WINDOW_S = 10.0
 
 _logger = logging.getLogger("holon_actors")
 
 
-ABSENT_S = 0.5  # within this time a system reports that it has no node
+ABSENT_S = 0.5  # Within this time an actor system reports that it runs no node.
 
 
 class _Watch:
@@ -57,7 +61,7 @@ class _Connect:
 
 
 class _Present:
-    """A timer message: the actor that is watched seems to be there."""
+    """A timer message: the watched actor has not been reported missing, so subscribe to it."""
 
 
 @dataclass(frozen=True)
@@ -83,7 +87,7 @@ class _Remove:
 
 
 def start_discovery(
-    system: ActorSystem, discovery: Discovery, table: ServiceTable, known: asyncio.Future[None]
+    system: ActorSystem, discovery: Discovery, table: ServiceTable, discovered: asyncio.Future[None]
 ) -> Component:
     """Start the actors that keep `table` up to date. It loses its nodes when they stop."""
     nodes: dict[str, KnownNode] = {}
@@ -93,7 +97,7 @@ def start_discovery(
         for node in nodes.values():
             _forget(table, node, system.loop.time())
 
-    return Component(system, DiscoveryActor, discovery, table, nodes, known, on_end=forget_all)
+    return Component(system, DiscoveryActor, discovery, table, nodes, discovered, on_end=forget_all)
 
 
 def _forget(table: ServiceTable, node: KnownNode, now: float) -> None:
@@ -111,12 +115,12 @@ class RemovalLimit:
     def __init__(self) -> None:
         self._removed_at: deque[float] = deque()
 
-    def may_remove(self, known: int, now: float) -> bool:
-        """Return whether to remove one of the `known` nodes, and count it."""
+    def may_remove(self, node_count: int, now: float) -> bool:
+        """Return whether to remove one of the `node_count` nodes, and count it."""
         while self._removed_at and now - self._removed_at[0] >= WINDOW_S:
             self._removed_at.popleft()
         removed = len(self._removed_at)
-        if 2 * (removed + 1) > removed + known:
+        if 2 * (removed + 1) > removed + node_count:
             return False
         self._removed_at.append(now)
         return True
@@ -125,7 +129,7 @@ class RemovalLimit:
 class DiscoveryActor(Actor):
     """Has a `NodeLink` for each node that discovery reports.
 
-    `known` is done once the first nodes have replied, or cannot be reached.
+    `discovered` is done once the first nodes have replied, or cannot be reached.
     """
 
     def __init__(
@@ -133,12 +137,12 @@ class DiscoveryActor(Actor):
         discovery: Discovery,
         table: ServiceTable,
         nodes: dict[str, KnownNode],
-        known: asyncio.Future[None],
+        discovered: asyncio.Future[None],
     ) -> None:
         self._nodes = nodes  # by address
         self._discovery = discovery
         self._table = table
-        self._known = known
+        self._discovered = discovered
         self._awaited: set[str] | None = None  # the first nodes that have not settled
         self._removals = RemovalLimit()
         self._leaving: dict[str, Timer] = {}  # nodes that are removed later
@@ -159,10 +163,10 @@ class DiscoveryActor(Actor):
             case _Settled(url=url):
                 if self._awaited is not None:
                     self._awaited.discard(url)
-                    self._check_known()
+                    self._check_discovered()
             case PipeFailed(error=StopAsyncIteration()):
                 self._table.is_awaited = False
-                self._check_known()  # there will be no other nodes
+                self._check_discovered()  # there will be no other nodes
             case PipeFailed(error=error):
                 self._on_failure(error)
             case _Watch():
@@ -183,14 +187,15 @@ class DiscoveryActor(Actor):
     def _on_failure(self, error: BaseException) -> None:
         """Keep the nodes that are known, and listen again after a pause."""
         _logger.warning("discovery failed, retrying: %r", error)
-        self._check_known()
+        self._check_discovered()
         self._failures += 1
         pause_s = jittered_backoff_s(self._failures, RETRY_S, RETRY_MAX_S, self.system.rng)
         self.schedule(pause_s, _Watch())
 
     def _on_change(self, change: Change) -> None:
         removed: Iterable[str] = change.removed
-        if self._is_first:  # it has all nodes
+        # The first change of a watch lists all nodes, so any other node is gone.
+        if self._is_first:
             removed = self._nodes.keys() - {address.url for address in change.added}
             self._is_first = False
         self._failures = 0
@@ -203,7 +208,7 @@ class DiscoveryActor(Actor):
             self._add(address)
         if self._awaited is None:
             self._awaited = {address.url for address in change.added}
-            self._check_known()
+            self._check_discovered()
 
     def _add(self, address: NodeAddress) -> None:
         """Link to a new node, or apply new settings for the balancer."""
@@ -211,7 +216,9 @@ class DiscoveryActor(Actor):
         if node is None:
             node = self._nodes[address.url] = KnownNode(address.url)
             self._link(node)
-        node.weight, node.priority, node.zone = address.weight, address.priority, address.zone
+        node.weight = address.weight
+        node.priority = address.priority
+        node.zone = address.zone
         if node.instance:
             unchanged = Offers(node.service, node.instance, node.ready)
             self._table.apply(node, unchanged, self.system.loop.time())
@@ -234,9 +241,9 @@ class DiscoveryActor(Actor):
             node.link.stop()
             _forget(self._table, node, self.system.loop.time())
 
-    def _check_known(self) -> None:
-        if not self._awaited and not self._known.done():
-            self._known.set_result(None)
+    def _check_discovered(self) -> None:
+        if not self._awaited and not self._discovered.done():
+            self._discovered.set_result(None)
 
 
 class NodeLink(Actor):
@@ -248,9 +255,9 @@ class NodeLink(Actor):
         self.node = node
         self._failures = 0
         self._rejection = ""
-        self._asking: Timer | None = None  # a node that was rejected
-        self._absent = False  # the system is there, and has no node
-        self._subscribing: Timer | None = None
+        self._recheck_timer: Timer | None = None  # the next attempt to use a node that was rejected
+        self._absent = False  # True if the actor system at the address runs no node
+        self._subscribe_timer: Timer | None = None
 
     def started(self) -> None:
         """Reach the node."""
@@ -279,7 +286,7 @@ class NodeLink(Actor):
                 self.unhandled(message)
 
     def restarting(self, error: BaseException, message: Any) -> None:
-        """Settle what the failed message would have. The next instance subscribes again."""
+        """Finish the work of the message that has failed. The next instance subscribes again."""
         if isinstance(message, Check):
             message.balancer.report(message.pick, HealthOutcome.IGNORED, self._now)
         elif isinstance(message, Terminated):
@@ -296,8 +303,8 @@ class NodeLink(Actor):
         self._absent = reason == NOT_FOUND
         if self._absent:
             self.system._remote.address_checks.doubt(endpoint_text(self.node.url))
-        if self._subscribing is not None:
-            self._subscribing.cancel()
+        if self._subscribe_timer is not None:
+            self._subscribe_timer.cancel()
         self._table.lost(self.node, self._now)
         if not self.node.instance:
             self._table.out_of_reach[self.node.url] = "no node runs there"
@@ -320,7 +327,7 @@ class NodeLink(Actor):
         if self._absent:
             # The members of a cluster need not have nodes. Each message to one that has none would
             # become a dead letter there.
-            self._subscribing = self.schedule(ABSENT_S, _Present())
+            self._subscribe_timer = self.schedule(ABSENT_S, _Present())
         else:
             tell_always(self.node.ref, Subscribe(), self.ref)
 
@@ -332,9 +339,10 @@ class NodeLink(Actor):
             if rejection != self._rejection:
                 _logger.warning("the node at %s is not used: %s", self.node.url, rejection)
             self._rejection = rejection
-            if self._asking is not None:
-                self._asking.cancel()
-            self._asking = self.schedule(RETRY_MAX_S, _Connect())  # the other one may have left
+            if self._recheck_timer is not None:
+                self._recheck_timer.cancel()
+            # The node with the same instance name may have left by then.
+            self._recheck_timer = self.schedule(RETRY_MAX_S, _Connect())
         elif not self.node.connected:
             self._table.found(self.node)
             self._failures = 0
@@ -346,7 +354,7 @@ class NodeLink(Actor):
             answered = await self.node.ref.ask(CheckHealth(), timeout=CONNECT_S)
             is_alive = answered.code == Code.OK.value
         except ActorError:
-            pass  # it is not back
+            pass  # The node has not come back.
         finally:
             if not is_alive and self.system.is_busy(self.node.ref):
                 check.balancer.report(check.pick, HealthOutcome.IGNORED, self._now)

@@ -1,4 +1,8 @@
-"""Results for callers that have none of the flow's classes, such as the command line."""
+"""Converts results for callers that have none of the flow's classes, such as the command line.
+
+A message with an unknown class cannot be decoded. So for such a caller the node replaces
+dataclasses, models and enums in a result by plain dicts and values before it sends the result.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""Calls flows by name, wherever they are served."""
+"""`Router`: calls flows by name, wherever they are served.
+
+This module is the public face. The actors in `node_link.py` keep the router's table of services up
+to date, `caller.py` runs its calls, and `streams.py` its streams. A *hedge* is a second copy of a
+slow call, sent to another node; the first result wins.
+"""
 
 from __future__ import annotations
 
@@ -84,12 +89,12 @@ class Router(SystemUser, Startable):
 
     async def start(self) -> None:
         """Discover the nodes. Returns once the initial nodes have responded, or failed to."""
-        known = self.system.loop.create_future()
+        discovered = self.system.loop.create_future()
         self.system.add_metrics(self._read_metrics)
-        self._actor = start_discovery(self.system, self._discovery, self._table, known)
+        self._actor = start_discovery(self.system, self._discovery, self._table, discovered)
         self._caller.actor = self._actor.ref
         try:
-            await asyncio.wait([known], timeout=2 * CONNECT_S)
+            await asyncio.wait([discovered], timeout=2 * CONNECT_S)
         except BaseException:
             await self.stop()
             raise
@@ -136,7 +141,7 @@ class Router(SystemUser, Startable):
         """
         loop = self.system.loop
         if asyncio.get_running_loop() is not loop:
-            crossing = self.call(
+            coroutine = self.call(
                 service,
                 data,
                 timeout=timeout,
@@ -144,12 +149,12 @@ class Router(SystemUser, Startable):
                 hash_key=hash_key,
                 idempotency_key=idempotency_key,
             )
-            return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(crossing, loop))
+            return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(coroutine, loop))
         caller = self._caller
         timeout = None if timeout is None else to_seconds("timeout", timeout)
 
-        def start(left: float | None) -> CallState:
-            return caller.start(service, data, left, version, hash_key, idempotency_key)
+        def start(left_s: float | None) -> CallState:
+            return caller.start(service, data, left_s, version, hash_key, idempotency_key)
 
         try:
             state = start(timeout)
@@ -195,11 +200,13 @@ class Router(SystemUser, Startable):
         caller = self._caller
         timeout = None if timeout is None else to_seconds("timeout", timeout)
 
-        def start(left: float | None) -> CallState:
-            return caller.start(service, data, left, version, hash_key)
+        def start(left_s: float | None) -> CallState:
+            return caller.start(service, data, left_s, version, hash_key)
 
         state = await caller.start_with_retries(start, timeout)
-        state.plain, state.json, state.named = plain, json, named
+        state.plain = plain
+        state.json = json
+        state.named = named
         return state
 
     def describe(self) -> list[dict[str, Any]]:
@@ -209,18 +216,19 @@ class Router(SystemUser, Startable):
 
 async def hedged(caller: Caller, state: CallState) -> Any:
     """Return the first result. Raises `ConfigError` for a flow that must run once only."""
-    found = state.found
-    if found.at_most_once:
-        if any(offer.at_most_once for offer in found.best_offers(state.data).values()):
-            raise ConfigError(f"hedge({state.service!r}): the flow is not idempotent")
-        return await caller.run(state)  # a node may still choose a version that is not
+    service = state.service
+    if service.at_most_once:
+        if any(offer.at_most_once for offer in service.best_offers(state.data).values()):
+            raise ConfigError(f"hedge({state.name!r}): the flow is not idempotent")
+        # A node may still choose a version that is not idempotent, so the call is not hedged.
+        return await caller.run(state)
     loop = caller.system.loop
     first = loop.create_task(caller.run(state))
     tasks = [first]
     failure: BaseException | None = None
     try:
-        await asyncio.wait(tasks, timeout=found.most_s)
-        nodes = () if first.done() else found.best_offers(state.data, state.rejected)
+        await asyncio.wait(tasks, timeout=service.p95_s)
+        nodes = () if first.done() else service.best_offers(state.data, state.rejected)
         if len(nodes) > 1 and caller.may_repeat(state):
             tried = [*state.tried, state.sent_to]
             tasks.append(loop.create_task(caller.run(replace(state, tried=tried, urls=[]))))
@@ -239,5 +247,5 @@ async def hedged(caller: Caller, state: CallState) -> Any:
     finally:
         for task in tasks:
             task.cancel()
-        # The error of a call that nobody waits for any more is no news.
+        # Nobody waits for the cancelled calls any more, so their errors are dropped.
         await asyncio.gather(*tasks, return_exceptions=True)

@@ -1,6 +1,10 @@
-"""Which nodes offer which flows, and a balancer for each service that was called.
+"""A router's knowledge of which nodes offer which flows.
 
-A change of one node costs what that node offers, however many services and nodes there are.
+A `KnownNode` holds what one node has reported: its *offers*, one for each version of each flow. A
+`Service` is what a caller names: a flow, perhaps with a node name and a version. It is created at
+its first call, and has the matching offers and a balancer over their nodes. `ServiceTable` keeps
+both in step. A change of one node costs time in proportion to that node's offers, however many
+services and nodes there are.
 """
 
 from __future__ import annotations
@@ -15,6 +19,7 @@ from holon_actors.flows import FlowInputError
 from holon_actors.flows.inputs import Parameters, bind_input
 from holon_actors.flows.stages import is_durable
 from holon_actors.mesh.balancing import Balancer, Endpoint
+from holon_actors.mesh.latency_quantile import LatencyQuantile
 from holon_actors.mesh.messages import Offer, Offers
 from holon_actors.runtime import RetryBudget
 from holon_actors.runtime.recovery import RetryLedger
@@ -27,78 +32,33 @@ from holon_actors.serving.parameters import (
     parameters_from_list,
 )
 
-_STEP = 0.1
-_SAMPLE = 20  # calls, before there is an estimate
-_LEAST_S = 1e-6  # from nothing no relative step leads up
-
 BUSY = "the node is busy, and has not responded yet"  # in `ServiceTable.out_of_reach`
-_UNKNOWN_S = 0.1
+TAKES_INPUT = 2  # From this rank of `match_of` on, a version uses the input.
+_UNKNOWN_S = 0.1  # stands in for the 95th percentile of a service with too few calls
 _MISSED_MAX = 1_000
-
-
-# What a node reports of its flows, and what a router makes of it.
 
 
 def offer_of(served: ServedFlow) -> Offer:
     """Return what callers have to know of a flow."""
     parameters = entry_parameters(served.flow)
+    parameter_list = None if parameters is None else parameters_as_list(parameters)
     return Offer(
         served.name,
         served.version,
         served.tags,
         served.idempotent,
         served.flow.meta.at_most_once,
-        None if parameters is None else parameters_as_list(parameters),
+        parameter_list,
         is_durable(served.flow),
         hints_digest(served.flow),
     )
 
 
 def parameters_of(offer: Offer) -> Parameters | None:
-    """Return the parameters that input is checked against before it is sent, if there are any. What
-    another version reports about them, the node has to check itself.
+    """Return the parameters against which a router checks input before it sends a call. Returns
+    None if the offer has none that this release can read; the node then checks the input itself.
     """
     return parameters_from_list(offer.parameters)
-
-
-# The time within which a certain share of recent calls ended, without keeping their latencies.
-#
-# Each call moves the estimate by a small step: up if the call took longer, else down. The steps are
-# such that up and down cancel each other out at the wanted share. They are relative to the
-# estimate, as flows take from microseconds to minutes. After an incident in which all calls were
-# slow, some hundred quick ones bring the estimate down again.
-
-
-class LatencyQuantile:
-    """Estimates a quantile of the latencies of one flow."""
-
-    __slots__ = ("_down", "_first", "_share", "_up", "_value_s")
-
-    def __init__(self, share: float) -> None:
-        self._share = share
-        self._up = 1 + _STEP * share
-        self._down = 1 - _STEP * (1 - share)
-        self._first: list[float] | None = []
-        self._value_s = 0.0
-
-    def observe(self, latency_s: float) -> None:
-        """Record the latency of a call that has ended."""
-        if self._first is not None:
-            self._start(self._first, latency_s)
-        elif latency_s > self._value_s:
-            self._value_s *= self._up
-        elif self._value_s > _LEAST_S:
-            self._value_s *= self._down
-
-    def _start(self, first: list[float], latency_s: float) -> None:
-        first.append(latency_s)
-        if len(first) == _SAMPLE:
-            self._value_s = max(_LEAST_S, sorted(first)[int(self._share * _SAMPLE)])
-            self._first = None
-
-    def value_s(self, unknown_s: float) -> float:
-        """Return the estimate in seconds, or `unknown_s` after too few calls."""
-        return self._value_s if self._first is None else unknown_s
 
 
 @dataclass(eq=False)
@@ -113,53 +73,54 @@ class KnownNode:
     instance: str = ""
     ready: bool = False
     connected: bool = False
-    ref: Any = None  # the reference to its actor
-    link: Any = None  # and to our actor for it
-    offers: dict[str, dict[str | None, Offer]] = field(default_factory=dict)  # flow, version
+    ref: Any = None  # the reference to the node's actor
+    link: Any = None  # the reference to the router's `NodeLink` for the node
+    # by flow, then by version
+    offers: dict[str, dict[str | None, Offer]] = field(default_factory=dict)
 
 
 @dataclass(eq=False, slots=True)
 class Service:
     """What callers ask for: a flow's name, perhaps of one node's service, and a version or any."""
 
-    name: str  # as callers have it
+    name: str  # the name that callers use
     flow: str
     node_service: str | None
     version: str | None
     balancer: Balancer
-    # What calls may be made again, hedges included. All names and versions of a flow share it.
+    # The budget for retries and hedges. All names and versions of a flow share it.
     retries: RetryLedger
-    # By instance, each with its newest version last.
+    # The offers of each instance with their parameters, the newest version last.
     offers: dict[str, list[tuple[Offer, Parameters | None]]] = field(default_factory=dict)
-    is_offered: bool = False  # there are offers
-    # What follows from the offers, counted, as each call asks for it.
+    is_offered: bool = False  # True while `offers` is not empty
+    # The next three fields count properties of the offers, so that no call has to scan them.
     inputs: Counter[Parameters | None] = field(default_factory=Counter)
-    once: int = 0  # offers of flows that must not run again
+    at_most_once_offers: int = 0  # offers of flows that must not run again
     durable: int = 0  # offers of flows that run as jobs
     statistics: FlowStatistics = field(default_factory=FlowStatistics)
-    _half: LatencyQuantile = field(default_factory=lambda: LatencyQuantile(0.5))
-    _most: LatencyQuantile = field(default_factory=lambda: LatencyQuantile(0.95))
+    _median: LatencyQuantile = field(default_factory=lambda: LatencyQuantile(0.5))
+    _p95: LatencyQuantile = field(default_factory=lambda: LatencyQuantile(0.95))
 
     @property
-    def half_s(self) -> float:
+    def median_s(self) -> float:
         """The time within which half of the calls get a reply, or 0 if it is not known yet."""
-        return self._half.value_s(0.0)
+        return self._median.value_s(0.0)
 
     @property
-    def most_s(self) -> float:
-        """The time within which nearly all calls get a reply."""
-        return self._most.value_s(_UNKNOWN_S)
+    def p95_s(self) -> float:
+        """The time within which 95% of the calls get a reply."""
+        return self._p95.value_s(_UNKNOWN_S)
 
     def count(self, code: Code, took_s: float) -> None:
         """Count a call that got a reply."""
         self.statistics.count(code, took_s)
-        self._half.observe(took_s)
-        self._most.observe(took_s)
+        self._median.observe(took_s)
+        self._p95.observe(took_s)
 
     @property
     def at_most_once(self) -> bool:
         """True if the flow must not run again after the loss of a node."""
-        return self.once > 0
+        return self.at_most_once_offers > 0
 
     def put(self, instance: str, offers: Sequence[Offer]) -> None:
         """Add or replace the versions that an instance offers."""
@@ -168,13 +129,13 @@ class Service:
         self.is_offered = True
         for offer, parameters in self.offers[instance]:
             self.inputs[parameters] += 1
-            self.once += offer.at_most_once
+            self.at_most_once_offers += offer.at_most_once
             self.durable += bool(offer.durable)
 
     def discard(self, instance: str) -> None:
         """Forget what an instance offers."""
         for offer, parameters in self.offers.pop(instance, ()):
-            self.once -= offer.at_most_once
+            self.at_most_once_offers -= offer.at_most_once
             self.durable -= bool(offer.durable)
             self.inputs[parameters] -= 1
             if not self.inputs[parameters]:
@@ -196,10 +157,12 @@ class Service:
 
     def best_offers(self, data: Any, rejected: Sequence[Offer | str] = ()) -> dict[str, Offer]:
         """Return the offers that match an input best, by instance. `rejected` has the offers and
-        instances to leave out. A version that would ignore the input does not replace those.
+        instances to leave out. If any version uses the input, even a rejected one, versions that
+        would ignore the input are left out too.
         """
         matches = {parameters: match_of(parameters, data) for parameters in self.inputs}
-        least = 2 if max(matches.values(), default=0) > 1 else 1
+        is_input_taken = max(matches.values(), default=0) >= TAKES_INPUT
+        least = TAKES_INPUT if is_input_taken else 1
         ranked: dict[int, dict[str, Offer]] = {0: {}}
         for instance, offers in self.offers.items():
             for offer, parameters in offers:
@@ -225,7 +188,7 @@ class ServiceTable:
         self.is_awaited = True  # until discovery has reported its first result
         self.out_of_reach: dict[str, str] = {}  # why nodes have not replied yet, by address
         self.is_fixed = False  # the nodes are a fixed list, and none has withdrawn a flow
-        self._missed: dict[str, float] = {}  # by name: see `missing_s`
+        self._missed: dict[str, float] = {}  # when each unknown service was first called
         self._nodes_of: dict[str, dict[KnownNode, None]] = {}  # by flow
         self._services: dict[str | tuple[str, str], Service] = {}  # by what `_key` returns
         self._by_flow: dict[str, list[Service]] = {}
@@ -241,10 +204,13 @@ class ServiceTable:
             self.drop(other, now)
         if node.instance and node.instance != change.instance:
             self.drop(node, now)
-        node.service, node.instance, node.ready = change.service, change.instance, change.ready
+        node.service = change.service
+        node.instance = change.instance
+        node.ready = change.ready
         self.nodes[node.instance] = node
         changed = set(node.offers) if change.complete else {flow for flow, _ in change.removed}
-        if change.removed or (change.complete and node.offers):
+        replaces_offers = change.complete and bool(node.offers)
+        if change.removed or replaces_offers:
             self._note_withdrawal()
         if change.complete:
             node.offers.clear()
@@ -258,7 +224,7 @@ class ServiceTable:
         return None
 
     def drop(self, node: KnownNode, now: float) -> None:
-        """Forget a node that discovery has no more."""
+        """Forget a node that discovery no longer reports."""
         flows = set(node.offers)
         self._note_withdrawal()
         node.offers.clear()
@@ -284,13 +250,17 @@ class ServiceTable:
 
     def _services_of(self, node: KnownNode) -> Iterable[Service]:
         if len(node.offers) > len(self._services):
-            return [s for s in self._services.values() if node.instance in s.offers]
-        return [
-            service
-            for flow in node.offers
-            for service in self._by_flow.get(flow, ())
-            if node.instance in service.offers
-        ]
+            return [
+                service for service in self._services.values() if node.instance in service.offers
+            ]
+        services: list[Service] = []
+        for flow in node.offers:
+            services += [
+                service
+                for service in self._by_flow.get(flow, ())
+                if node.instance in service.offers
+            ]
+        return services
 
     def _refresh(self, node: KnownNode, flows: Iterable[str], now: float) -> None:
         """Bring the services of some flows up to date with one node."""
@@ -300,12 +270,16 @@ class ServiceTable:
                 self._nodes_of.get(flow, {}).pop(node, None)
             for service in self._by_flow.get(flow, ()):
                 self._place(service, node, now)
-            if not self._nodes_of.get(flow, True):
+            if flow in self._nodes_of and not self._nodes_of[flow]:
+                # The flow's last node has left.
                 del self._nodes_of[flow]
                 for service in self._by_flow.pop(flow, ()):
                     del self._services[_key(service.name, service.version)]
 
     def _place(self, service: Service, node: KnownNode, now: float) -> None:
+        """Add a node to a service and its balancer, or remove it, according to the node's
+        offers.
+        """
         offered = node.offers.get(service.flow, {}).values()
         offers = [offer for offer in offered if service.fits(node, offer)]
         if offers and node.ready:
@@ -322,10 +296,13 @@ class ServiceTable:
         """Return a service by the name that callers use: that of a flow, or `node/flow`. None if
         no node offers it.
         """
-        known = self._services.get(name if version is None else (name, version))
-        if known is None:
-            known = self._made(name, version, now)
-        return known if known is not None and known.is_offered else None
+        key = name if version is None else (name, version)  # `_key`, inlined as every call needs it
+        service = self._services.get(key)
+        if service is None:
+            service = self._create_service(name, version, now)
+        if service is None or not service.is_offered:
+            return None
+        return service
 
     def missing_s(self, name: str, now: float) -> float:
         """Note a call of a service that no node offers. Returns the time since the first such call,
@@ -340,23 +317,23 @@ class ServiceTable:
             self._missed.clear()
         return now - self._missed.setdefault(name, now)
 
-    def _made(self, name: str, version: str | None, now: float) -> Service | None:
+    def _create_service(self, name: str, version: str | None, now: float) -> Service | None:
         """Make a service at its first call. Names that nobody offers leave nothing behind."""
-        node_service, flow = self._parsed(name)
+        node_service, flow = self._split_name(name)
         if flow not in self._nodes_of:
             return None
-        others = self._by_flow.get(flow)
-        retries = others[0].retries if others else RetryLedger(self._budget)
-        made = Service(name, flow, node_service, version, self._make_balancer(), retries)
+        siblings = self._by_flow.get(flow)
+        retries = siblings[0].retries if siblings else RetryLedger(self._budget)
+        service = Service(name, flow, node_service, version, self._make_balancer(), retries)
         for node in self._nodes_of[flow]:
-            self._place(made, node, now)
-        if not made.offers:
+            self._place(service, node, now)
+        if not service.offers:
             return None
-        self._services[_key(name, version)] = made
-        self._by_flow.setdefault(flow, []).append(made)
-        return made
+        self._services[_key(name, version)] = service
+        self._by_flow.setdefault(flow, []).append(service)
+        return service
 
-    def _parsed(self, name: str) -> tuple[str | None, str]:
+    def _split_name(self, name: str) -> tuple[str | None, str]:
         """Return the service of a node, or None, and the name of the flow."""
         if name in self._nodes_of:
             return None, name
@@ -369,14 +346,15 @@ class ServiceTable:
 
     def versions(self, name: str) -> list[str | None]:
         """Return the versions of a service that nodes offer. None stands for flows without one."""
-        flow = self._parsed(name)[1]
-        nodes = self._nodes_of.get(flow, ())
-        found = {version for node in nodes for version in node.offers[flow]}
-        return sorted(found, key=lambda version: version or "")
+        _, flow = self._split_name(name)
+        versions: set[str | None] = set()
+        for node in self._nodes_of.get(flow, ()):
+            versions.update(node.offers[flow])
+        return sorted(versions, key=lambda version: version or "")
 
     def ending(self, name: str, version: str | None) -> list[str]:
         """Return the addresses of nodes that offer a service, but take no more calls."""
-        node_service, flow = self._parsed(name)
+        node_service, flow = self._split_name(name)
         return [
             node.url
             for node in self._nodes_of.get(flow, ())

@@ -1,7 +1,8 @@
 """Reads the items of a flow that is a generator on another node.
 
-The node sends no more items than there is space for here. Once an item has been read, the call is
-not retried elsewhere: the reader would get the first items twice.
+The node sends no more items than there is space for here. As items are read, the router returns
+*credit* for as many more with `ReadOn`; the node's side is in `stream_sender.py`. Once an item has
+been read, the call is not retried elsewhere: the reader would get the first items twice.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ from holon_actors.mesh.messages import Answered, ConfirmItems, Item, LastItem, R
 from holon_actors.serving import Code
 
 _AHEAD = 64  # items that a node may send before they are read
-_AHEAD_BYTES = 32 * 2**20  # and their size, which one item may exceed
+_AHEAD_BYTES = 32 * 2**20  # the limit on the size of those items; a single item may exceed it
 
 
 class _Inbox:
@@ -38,10 +39,9 @@ class _Inbox:
         self.changed = asyncio.Event()
         self.received = 0
         self.has_gap = False  # an item is missing, as it could not be decoded
-        self.to_confirm: deque[int] = (
-            deque()
-        )  # numbers of read items at which the node needs credit
-        self.error: BaseException | None = None  # of the reader
+        # The counts of read items at which the node has asked for credit.
+        self.to_confirm: deque[int] = deque()
+        self.error: BaseException | None = None  # the error that has stopped the reader's actor
 
     def close(self, error: BaseException | None) -> None:
         """Note that the reader has terminated."""
@@ -89,7 +89,9 @@ class _Attempt:
 
     async def items(self) -> AsyncGenerator[Any, None]:
         """Yield the items. Afterwards `end` and `reply` show how the stream has ended."""
-        caller, loop, inbox = self._caller, self._caller.system.loop, self._inbox
+        caller = self._caller
+        loop = caller.system.loop
+        inbox = self._inbox
         node = caller.table.nodes.get(self._pick.endpoint.instance)
         if node is None or not node.connected:
             self.end = AttemptResult("not begun", "the link is down", HealthOutcome.UNREACHABLE)
@@ -116,12 +118,12 @@ class _Attempt:
                     )
                     return
                 elif inbox.has_gap:
-                    text = f"service {self._state.service!r}, at {node.url}: item {self.read}"
+                    text = f"service {self._state.name!r}, at {node.url}: item {self.read}"
                     raise CodecError(
                         f"{text} cannot be serialized, or a node of an older release dropped it; "
                         "see the logs of the router and the node for the cause"
                     )
-                elif not asking.done():  # the ask has the timeout
+                elif not asking.done():  # This wait needs no timeout, because the ask has one.
                     inbox.changed.clear()
                     await inbox.changed.wait()
                 elif self._is_complete(asking) or not await self._wait_for_late_items():
@@ -133,7 +135,8 @@ class _Attempt:
 
     def _take_credit(self) -> int:
         """Return the number of read items to report to the node now, or 0."""
-        credit, to_confirm = self.read - self._confirmed, self._inbox.to_confirm
+        credit = self.read - self._confirmed
+        to_confirm = self._inbox.to_confirm
         is_due = credit >= _AHEAD // 2
         while to_confirm and to_confirm[0] <= self.read:
             is_due |= to_confirm.popleft() > self._confirmed
@@ -145,14 +148,17 @@ class _Attempt:
     def _is_complete(self, asking: asyncio.Task[tuple[Answered | None, AttemptResult]]) -> bool:
         """True if all items have arrived: the reply may come before the last ones."""
         self.reply, self.end = asking.result()
-        return self.reply is None or self.read >= (self.reply.value or 0)
+        if self.reply is None:
+            return True
+        items_sent = self.reply.value or 0
+        return self.read >= items_sent
 
     async def _wait_for_late_items(self) -> bool:
         """Wait for news after the reply. Returns False if the stream times out first."""
-        deadline = self._state.deadline
+        deadline = None if self._state.deadline == math.inf else self._state.deadline
         self._inbox.changed.clear()
         try:
-            async with asyncio.timeout_at(None if deadline == math.inf else deadline):
+            async with asyncio.timeout_at(deadline):
                 await self._inbox.changed.wait()
         except TimeoutError:
             self.end = AttemptResult(
@@ -188,12 +194,12 @@ async def stream(
             finally:
                 now = caller.system.loop.time()
                 latency_s = (first_at or now) - pick.sent_at
-                outcome, pause_s = attempt.end.outcome, attempt.end.retry_after or 0.0
-                if (
-                    outcome is HealthOutcome.CANCELLED and attempt.read
-                ):  # the reader has what it needs
+                outcome = attempt.end.outcome
+                pause_s = attempt.end.retry_after or 0.0
+                # A reader that stops after some items has got what it needed.
+                if outcome is HealthOutcome.CANCELLED and attempt.read:
                     outcome = HealthOutcome.SUCCEEDED
-                state.found.balancer.report(pick, outcome, now, latency_s, pause_s=pause_s)
+                state.service.balancer.report(pick, outcome, now, latency_s, pause_s=pause_s)
             await caller.check_retry(state, pick, attempt.end)
     except Exception as error:
         state.correct(error)
@@ -206,12 +212,12 @@ def _has_ended(attempt: _Attempt, state: CallState, pick: Pick) -> bool:
     if end.kind == "answered":
         assert attempt.reply is not None
         if attempt.reply.code != Code.OK.value:
-            result_of(attempt.reply)  # raises
+            result_of(attempt.reply)  # This raises the flow's error.
         return True
     if not attempt.read:
         return False
     urls = [*state.urls, pick.endpoint.address]
     kind = CallTimeout if end.kind == "timed out" else NoHealthyEndpoint
-    error = kind(state.service, f"interrupted after {attempt.read} items: {end.reason}", urls)
+    error = kind(state.name, f"interrupted after {attempt.read} items: {end.reason}", urls)
     note_may_have_run(error, "it has yielded items")
     raise error

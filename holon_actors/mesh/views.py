@@ -1,9 +1,14 @@
-"""The mesh as JSON, and results of calls that were passed on."""
+"""Describes nodes and services as JSON, for the command line and the dashboard.
+
+`answer_of` has a related job: it presents the outcome of a call that a node has forwarded as if the
+node had served the call itself.
+"""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Iterable, Mapping
+from itertools import chain
 from typing import Any
 
 from holon_actors.flows.errors import is_in_flow
@@ -35,8 +40,14 @@ async def answer_of(awaitable: Awaitable[Any]) -> Answer:
     try:
         return Answer(Code.OK, await awaitable)
     except Exception as error:  # noqa: BLE001  # whatever the flow has raised
-        own = (code for kind, code in _CODES if isinstance(error, kind) and not is_in_flow(error))
-        return Answer(next(own, None) or code_of_error(error), error=error)
+        return Answer(_code_of(error), error=error)
+
+
+def _code_of(error: Exception) -> Code:
+    for kind, code in _CODES:
+        if isinstance(error, kind) and not is_in_flow(error):
+            return code
+    return code_of_error(error)
 
 
 def measured(statistics: FlowStatistics) -> dict[str, Any]:
@@ -61,29 +72,32 @@ def described_flow(served: ServedFlow, statistics: Mapping[str, FlowStatistics])
     }
 
 
-async def with_schemas(found: dict[str, Any], catalog: Iterable[ServedFlow]) -> dict[str, Any]:
+async def with_schemas(
+    description: dict[str, Any], catalog: Iterable[ServedFlow]
+) -> dict[str, Any]:
     """Return a node's description with the schemas of its own flows. These are made in a thread, as
     they take a millisecond each.
     """
     flows = list(catalog)
-    made = await asyncio.to_thread(lambda: [served.described() for served in flows])
-    schemas = {(each["name"], each["version"]): each for each in made}
-    flows_with = [
-        {**schemas.get((each["name"], each["version"]), {}), **each} for each in found["flows"]
-    ]
-    return {**found, "flows": flows_with}
+    details = await asyncio.to_thread(lambda: [served.described() for served in flows])
+    details_by_key = {(detail["name"], detail["version"]): detail for detail in details}
+    merged = []
+    for flow in description["flows"]:
+        flow_details = details_by_key.get((flow["name"], flow["version"]), {})
+        merged.append({**flow_details, **flow})
+    return {**description, "flows": merged}
 
 
 def described(table: ServiceTable, now: float) -> list[dict[str, Any]]:
     """Return each flow that nodes offer, with its endpoints."""
-    found = []
+    descriptions = []
     for flow in table.flows:
-        table.service(flow, None, now)  # also if nobody has called it yet
+        table.service(flow, None, now)  # This creates the service if nobody has called it yet.
         services = table.callable_as(flow)
         endpoints = _endpoints(table, flow, services)
         if not endpoints:
             continue  # the nodes that have it take no calls
-        found.append(
+        descriptions.append(
             {
                 "name": flow,
                 "versions": table.versions(flow),
@@ -92,26 +106,28 @@ def described(table: ServiceTable, now: float) -> list[dict[str, Any]]:
                 "endpoints": endpoints,
             }
         )
-    return found
+    return descriptions
 
 
 def _endpoints(table: ServiceTable, flow: str, services: Iterable[Service]) -> list[dict[str, Any]]:
-    """Return each endpoint of a flow. It has a breaker for each name and version that callers use:
-    one that is not closed is shown.
+    """Return each endpoint of a flow. An endpoint has a breaker for each name and version that
+    callers use. If any of them is not closed, that one is shown.
     """
-    found: dict[str, dict[str, Any]] = {}
-    for view in (view for service in services for view in service.balancer.endpoints()):
+    endpoints: dict[str, dict[str, Any]] = {}
+    views = chain.from_iterable(service.balancer.endpoints() for service in services)
+    for view in views:
         health = "ok" if view.breaker == "closed" else view.reason
         node = table.nodes[view.endpoint.instance]
         offers = node.offers.get(flow, {}).values()
-        endpoint = found.setdefault(
+        tags = set(chain.from_iterable(offer.tags for offer in offers))
+        endpoint = endpoints.setdefault(
             view.endpoint.instance,
             {
                 "instance": view.endpoint.instance,
                 "node": node.service,
                 "address": view.endpoint.address,
                 "versions": [offer.version for offer in offers],
-                "tags": sorted({tag for offer in offers for tag in offer.tags}),
+                "tags": sorted(tags),
                 "health": health,
                 "breaker": view.breaker,
                 "in_flight": 0,
@@ -120,4 +136,4 @@ def _endpoints(table: ServiceTable, flow: str, services: Iterable[Service]) -> l
         endpoint["in_flight"] += view.in_flight
         if endpoint["breaker"] == "closed":
             endpoint.update(health=health, breaker=view.breaker)
-    return list(found.values())
+    return list(endpoints.values())

@@ -193,7 +193,7 @@ def test_an_item_that_cannot_be_sent_ends_the_stream_with_the_cause() -> None:
 def test_a_long_stream_of_which_no_item_arrives_fails_before_its_timeout(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("holon_actors.mesh.node_actor.tell_copy", lambda *_: 1)
+    monkeypatch.setattr("holon_actors.mesh.stream_sender.tell_copy", lambda *_: 1)
 
     async def scenario(mesh: Mesh) -> None:
         with pytest.raises(CodecError, match="item 0"):

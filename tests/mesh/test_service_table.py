@@ -11,8 +11,9 @@ import pytest
 
 from holon_actors import FlowInputError
 from holon_actors.mesh.balancing import Balancer
+from holon_actors.mesh.latency_quantile import LatencyQuantile
 from holon_actors.mesh.messages import Offer, Offers
-from holon_actors.mesh.service_table import KnownNode, LatencyQuantile, ServiceTable
+from holon_actors.mesh.service_table import KnownNode, ServiceTable
 from tests.support.soak import runs
 
 

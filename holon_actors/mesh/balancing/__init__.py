@@ -1,4 +1,9 @@
-"""Load balancing: pure code that takes the clock and the randomness as arguments."""
+"""Load balancing: pure code that takes the clock and the randomness as arguments.
+
+An *endpoint* is one server of a service. `Balancer` picks an endpoint for each call, and is told
+how the call ended. It keeps each endpoint as a *member* (`member.py`) of a *pool* (`pool.py`), and
+maps keys to members with a hash ring (`hash_ring.py`).
+"""
 
 from holon_actors.mesh.balancing.balancer import Balancer, Pick
 from holon_actors.mesh.balancing.endpoint import Endpoint, HealthOutcome

@@ -1,10 +1,16 @@
 """Chooses an endpoint for each call to a service, and learns from how the calls end.
 
-All endpoints of a service are in pools by priority and zone. The first pool is used of which at
-least half is usable. If there is none, too few would get all calls and fail next: then every
-endpoint is used, healthy or not. Keys stay with the usable ones.
+The endpoints of a service are *members* of pools, one pool for each priority and zone. Calls go to
+the first pool in which at least half of the members are usable. If there is no such pool, the few
+usable members would get all calls and fail next. So every endpoint is then used, healthy or not,
+except that calls with a hash key stay with the usable ones.
 
-An endpoint that fails is ejected (`member.py`). After that one call finds out whether it is back.
+A member that fails is *ejected*: it gets no calls for a while (`breaker.py`). After that it is
+*due* for a *probe*, a single trial call that shows whether it is back. A member is also ejected as
+an *outlier* if far fewer of its calls succeed than those of the others.
+
+A call with a hash key goes to the key's *owner* on a hash ring, as far as the owner's load allows.
+A call with an idempotency key is *pinned* to the member that had the key last.
 """
 
 from __future__ import annotations
@@ -17,9 +23,10 @@ from heapq import heappop, heappush
 from itertools import count
 from math import inf, sqrt
 
+from holon_actors.mesh.balancing.breaker import BreakerState
 from holon_actors.mesh.balancing.endpoint import Endpoint, HealthOutcome
 from holon_actors.mesh.balancing.hash_ring import PoolRing, fraction_of
-from holon_actors.mesh.balancing.member import BreakerState, PoolMember
+from holon_actors.mesh.balancing.member import PoolMember
 from holon_actors.mesh.balancing.pool import (
     STRATEGIES,
     Pool,
@@ -32,10 +39,12 @@ from holon_actors.util.random_source import UniformSource
 
 _REDRAWS_MAX = 4
 _PINNED_MAX = 10_000  # idempotency keys whose endpoint is remembered
-_WEIGHT = 0.1  # of the last call in the usual latency
+_WEIGHT = 0.1  # the weight of the latest call in the moving average `_usual_s`
 
-_DEVIATIONS = 1.9
-_CHANCE = 4.0  # standard errors: one healthy endpoint in thirty thousand is that far off
+_DEVIATIONS = 1.9  # An outlier is this many standard deviations below the mean success rate.
+# An outlier is also this many standard errors below the mean. Only one healthy endpoint in thirty
+# thousand is that far off by chance.
+_CHANCE = 4.0
 
 
 @dataclass(slots=True, eq=False, repr=False)
@@ -69,8 +78,8 @@ class Balancer:
     `_pool` is the first pool with enough usable members.
     """
 
-    # A router may have thousands of balancers. What a choice takes is mostly the time in which the
-    # memory brings what it looks at, so that is little.
+    # A router may have thousands of balancers, and a choice mostly waits for memory. Slots keep a
+    # balancer small.
     __slots__ = (
         "_choose",
         "_compare_at",
@@ -105,13 +114,14 @@ class Balancer:
         self._pool: Pool | None = None  # None: no pool has enough usable members
         self._rings: dict[tuple[int, ...], PoolRing] = {}  # see `_ring`
         self._pinned: OrderedDict[int, str] = OrderedDict()  # instances, by the hash of a key
-        self._ejected: list[tuple[float, int, PoolMember]] = []  # a heap by the end of the rest
-        self._due: deque[PoolMember] = deque()  # one call each may find out whether they are back
+        # A heap of the ejected members, by the time at which the ejection ends.
+        self._ejected: list[tuple[float, int, PoolMember]] = []
+        self._due: deque[PoolMember] = deque()  # the members that are due for a probe
         self._due_at = inf  # when the first ejection ends; -inf while there are due members
         self._numbers = count()
-        self._usual_s = 0.0  # that calls take which succeed
+        self._usual_s = 0.0  # the average latency of calls that succeed
         self._started_at: float | None = None
-        self._compare_at = 0.0
+        self._compare_at = 0.0  # when to look for outliers next
 
     # --- what discovery reports ---
 
@@ -122,17 +132,18 @@ class Balancer:
         if self._started_at is None:
             self._started_at = now
             self._compare_at = now + self._settings.eject_interval
-        # All are new at the start, so none is given less than the others.
+        # At the start all endpoints are new, so none of them gets a slow start.
         new = now > self._started_at
         for instance in removed:
             self._remove(instance)
         for endpoint in added:
-            known = self._members.get(endpoint.instance)
-            if known is None:
+            member = self._members.get(endpoint.instance)
+            if member is None:
                 self._add(endpoint, now, new=new)
-            elif known.endpoint != endpoint:
+            elif member.endpoint != endpoint:
                 self._remove(endpoint.instance)
-                self._add(endpoint, known.since, new=now < known.warm_at)  # no second slow start
+                # The changed endpoint continues its slow start, and does not begin another.
+                self._add(endpoint, member.since, new=now < member.warm_at)
         self._choose_pool()
 
     def lose(self, instance: str, now: float) -> None:
@@ -140,14 +151,14 @@ class Balancer:
         member = self._members.get(instance)
         if member is not None and member.place >= 0:
             member.breaker.on_outcome(HealthOutcome.UNREACHABLE, now, False, now, self._rng)
-            self._follow(member, changed=True)
+            self._apply_breaker_state(member, changed=True)
 
     def find(self, instance: str) -> None:
         """Use an endpoint again whose link is back up, unless it is ejected for another reason."""
         member = self._members.get(instance)
         if member is not None and member.breaker.reason == HealthOutcome.UNREACHABLE.value:
             member.breaker.close()
-            self._follow(member, changed=member.place < 0)
+            self._apply_breaker_state(member, changed=member.place < 0)
 
     def _add(self, endpoint: Endpoint, since: float, *, new: bool) -> None:
         pool = self._pool_of(endpoint)
@@ -173,13 +184,13 @@ class Balancer:
             self._pools.remove(pool)
 
     def _pool_of(self, endpoint: Endpoint) -> Pool:
-        far = bool(self._settings.zone and endpoint.zone not in ("", self._settings.zone))
-        rank = (endpoint.priority, int(far))
+        is_other_zone = bool(self._settings.zone and endpoint.zone not in ("", self._settings.zone))
+        rank = (endpoint.priority, int(is_other_zone))
         for pool in self._pools:
             if pool.rank == rank:
                 return pool
         pool = Pool(rank)
-        insort(self._pools, pool, key=lambda each: each.rank)
+        insort(self._pools, pool, key=lambda other: other.rank)
         return pool
 
     # --- calls ---
@@ -206,9 +217,11 @@ class Balancer:
                 return probe
         pool = self._pool
         if pool is None:
-            if hash_key is not None and (usable := self.pick_except(now, hash_key, tried)):
-                return usable
-            member = self._any(now, hash_key, tried)
+            if hash_key is not None:
+                usable = self.pick_except(now, hash_key, tried)
+                if usable is not None:
+                    return usable
+            member = self._any_member(now, hash_key, tried)
             if member is None:
                 return None
         elif hash_key is not None:
@@ -228,18 +241,15 @@ class Balancer:
         """
         self._wake(now)
         member = self._members.get(self._pinned.pop(hash(key), ""))
-        has_failed = (
-            member is not None and member.breaker.state == "open" and not _is_healthy(member)
-        )
-        if member is None or member.endpoint.instance in tried or (has_failed and may_probe):
-            place = key if hash_key is None else hash_key
-            healthy = (
-                each
-                for each in self._owners(place, tried)
-                if _is_healthy(each)
-                or (each.breaker.state == "due" and (may_probe or each.breaker.is_alive))
-            )
-            member = next(healthy, None) or self._any(now, place, tried)
+        if member is not None and may_probe:
+            has_failed = member.breaker.state == "open" and not _is_healthy(member)
+            if has_failed:
+                member = None
+        if member is None or member.endpoint.instance in tried:
+            ring_key = key if hash_key is None else hash_key
+            member = self._healthy_owner(ring_key, tried, may_probe=may_probe)
+            if member is None:
+                member = self._any_member(now, ring_key, tried)
             if member is None:
                 return None
         self._pinned[hash(key)] = member.endpoint.instance
@@ -250,6 +260,18 @@ class Balancer:
             self._due.remove(member)
             member.breaker.start_probe()
         return self._picked(member, now, is_probe=is_probe)
+
+    def _healthy_owner(
+        self, key: str, tried: Collection[str], *, may_probe: bool
+    ) -> PoolMember | None:
+        """Return the first untried member for a key that is healthy or may be probed, or None."""
+        for member in self._owners(key, tried):
+            if _is_healthy(member):
+                return member
+            may_take_call = may_probe or member.breaker.is_alive
+            if member.breaker.state == "due" and may_take_call:
+                return member
+        return None
 
     def pinned_to(self, key: str) -> str | None:
         """Return the instance that had an idempotency key last."""
@@ -262,7 +284,7 @@ class Balancer:
         lower priority or is in another zone. Returns None if there is none.
         """
         for pool in self._pools:
-            if any(each.endpoint.instance not in avoided for each in pool.usable):
+            if any(candidate.endpoint.instance not in avoided for candidate in pool.usable):
                 if hash_key is None:
                     member = self._untried(pool, now, avoided)
                 else:
@@ -305,7 +327,8 @@ class Balancer:
         """
         if is_alive:
             pick.member.breaker.is_alive = True
-        self.report(pick, HealthOutcome.IGNORED if is_alive else HealthOutcome.FAILED, now)
+        outcome = HealthOutcome.IGNORED if is_alive else HealthOutcome.FAILED
+        self.report(pick, outcome, now)
 
     def report(
         self,
@@ -336,9 +359,9 @@ class Balancer:
             breaker.on_outcome(
                 outcome, pick.sent_at, pick.is_probe, now, self._rng, pause_s=pause_s
             )
-            self._follow(member, before != breaker.state)
+            self._apply_breaker_state(member, before != breaker.state)
         if now >= self._compare_at:
-            self._compare(now)
+            self._eject_outliers(now)
 
     @staticmethod
     def _picked(member: PoolMember, now: float, *, is_probe: bool) -> Pick:
@@ -349,26 +372,32 @@ class Balancer:
     def _learn(
         self, member: PoolMember, outcome: HealthOutcome, latency_s: float, now: float
     ) -> None:
+        """Update a member's latency and success rate with the outcome of a call."""
         has_result = outcome is HealthOutcome.SUCCEEDED
         if has_result:
             member.calls += 1
-            self._usual_s += _WEIGHT * (latency_s - self._usual_s) if self._usual_s else latency_s
-        elif outcome in (HealthOutcome.CANCELLED, HealthOutcome.REJECTED):  # no reason to eject it
+            if self._usual_s:
+                self._usual_s += _WEIGHT * (latency_s - self._usual_s)
+            else:
+                self._usual_s = latency_s
+        elif outcome in (HealthOutcome.CANCELLED, HealthOutcome.REJECTED):
+            # The endpoint is not at fault, so the call does not count for its success rate.
             latency_s = max(latency_s, self._usual_s)
         else:
             # An endpoint that fails at once would look like the fastest.
-            erred = outcome is HealthOutcome.ERRED
-            latency_s = max(latency_s, self._usual_s if erred else self._settings.refusal_cost)
+            is_flow_error = outcome is HealthOutcome.ERRED
+            least_s = self._usual_s if is_flow_error else self._settings.refusal_cost
+            latency_s = max(latency_s, least_s)
             member.calls += 1
             member.failed += outcome is not HealthOutcome.REFUSED
         member.observe(latency_s, now, has_result=has_result)
 
-    def _follow(self, member: PoolMember, changed: bool) -> None:
-        """Do what the breaker's new state asks for."""
+    def _apply_breaker_state(self, member: PoolMember, changed: bool) -> None:
+        """Move a member to the usable, due or ejected ones, as the state of its breaker says."""
         state = member.breaker.state
         if state == "closed":
             if changed:
-                member.forget_latency()  # what failed calls counted as
+                member.forget_latency()  # The latency still holds the penalties for failed calls.
             member.pool.use(member)
         elif changed:
             member.pool.leave_out(member)
@@ -385,6 +414,7 @@ class Balancer:
         self._due_at = -inf
 
     def _wake(self, now: float) -> None:
+        """Make the members due whose ejection has ended."""
         while self._ejected and self._ejected[0][0] <= now:
             until, _, member = heappop(self._ejected)
             breaker = member.breaker
@@ -393,13 +423,14 @@ class Balancer:
                 self._put_due(member)
 
     def _next_due(self, tried: Collection[str], *, may_probe: bool) -> PoolMember | None:
-        """Take a member from those that a single call may go to."""
+        """Remove and return a due member that this call may probe, or None."""
         member: PoolMember | None = None
         for _ in range(len(self._due)):
             member = self._due.popleft()
             if member.removed or member.breaker.state != "due":
-                continue  # it has come back by itself
-            if member.endpoint.instance not in tried and (may_probe or member.breaker.is_alive):
+                continue  # The member is gone, or has recovered without a probe.
+            may_take_call = may_probe or member.breaker.is_alive
+            if may_take_call and member.endpoint.instance not in tried:
                 break
             self._due.append(member)
         else:
@@ -423,10 +454,12 @@ class Balancer:
             member = self._choose(pool, now, self._rng)
             if member.endpoint.instance not in tried:
                 return member
-        others = [each for each in pool.usable if each.endpoint.instance not in tried]
-        return draw_by_share(others, now, self._rng) if others else member
+        untried = [
+            candidate for candidate in pool.usable if candidate.endpoint.instance not in tried
+        ]
+        return draw_by_share(untried, now, self._rng) if untried else member
 
-    def _any(self, now: float, key: str | None, tried: Collection[str]) -> PoolMember | None:
+    def _any_member(self, now: float, key: str | None, tried: Collection[str]) -> PoolMember | None:
         """Return an endpoint, healthy or not."""
         if not self._members:
             return None
@@ -434,15 +467,18 @@ class Balancer:
             tried = ()
         if key is not None:
             return next(self._owners(key, tried))
-        members = [each for name, each in self._members.items() if name not in tried]
+        members = [member for name, member in self._members.items() if name not in tried]
         return draw_by_share(members, now, self._rng)
 
     def _ring(self, rank: tuple[int, ...]) -> PoolRing:
-        """Return the ring of the pools whose rank starts like that."""
+        """Return the hash ring over all pools whose rank starts with `rank`. It is built on first
+        use.
+        """
         if rank not in self._rings:
-            self._rings[rank] = PoolRing(
-                each for each in self._members.values() if each.pool.rank[: len(rank)] == rank
-            )
+            members = [
+                member for member in self._members.values() if member.pool.rank[: len(rank)] == rank
+            ]
+            self._rings[rank] = PoolRing(members)
         return self._rings[rank]
 
     def _owners(self, key: str, tried: Collection[str]) -> Iterator[PoolMember]:
@@ -457,16 +493,25 @@ class Balancer:
         member takes over its keys one by one.
         """
         is_even = pool.is_even(now)
-        shares = len(pool.usable) if is_even else sum(each.share(now) for each in pool.usable)
-        most = self._settings.load_factor * (pool.in_flight + 1) / (shares or 1.0)
-        own = None
-        for member in self._ring(pool.rank).walk_all(key, () if is_even else _cold(pool, now, key)):
-            if member.place >= 0 and member.endpoint.instance not in tried:
-                own = own or member
-                has_capacity = member.in_flight < (most if is_even else most * member.share(now))
-                if has_capacity and member.may_relieve(own):
-                    return member
-        return own or min(pool.usable, key=lambda member: member.in_flight)
+        total_share: float
+        too_new: Collection[PoolMember]
+        if is_even:
+            total_share = len(pool.usable)
+            too_new = ()
+        else:
+            total_share = sum(member.share(now) for member in pool.usable)
+            too_new = _cold(pool, now, key)
+        calls_per_share = self._settings.load_factor * (pool.in_flight + 1) / (total_share or 1.0)
+        owner = None
+        for member in self._ring(pool.rank).walk_all(key, too_new):
+            if member.place < 0 or member.endpoint.instance in tried:
+                continue
+            if owner is None:
+                owner = member
+            share = 1.0 if is_even else member.share(now)
+            if member.in_flight < calls_per_share * share and member.may_relieve(owner):
+                return member
+        return owner or min(pool.usable, key=lambda member: member.in_flight)
 
     def _due_without(self, key: str) -> Iterator[str]:
         """Yield the due instances that a key does not belong to, so its calls are no trial calls
@@ -486,7 +531,7 @@ class Balancer:
 
     # --- outliers ---
 
-    def _compare(self, now: float) -> None:
+    def _eject_outliers(self, now: float) -> None:
         settings = self._settings
         self._compare_at = now + settings.eject_interval
         members = self._members.values()
@@ -496,7 +541,7 @@ class Balancer:
         for member in outliers:
             member.ejections += 1
             member.breaker.eject(settings.eject_time * member.ejections, "outlier", now, self._rng)
-            self._follow(member, changed=True)
+            self._apply_breaker_state(member, changed=True)
         for member in judged:
             if member.place >= 0 and member.ejections:
                 member.ejections -= 1
@@ -529,8 +574,10 @@ def find_outliers(members: Collection[PoolMember], settings: BalancerSettings) -
     worst = _worst(rates) if len(rates) >= settings.eject_endpoints_min else []
     for member in members:
         member.calls = member.failed = 0
-    out = sum(member.breaker.reason == "outlier" and member.place < 0 for member in members)
-    allowed = max(1, int(len(members) * settings.eject_share_max)) - out
+    already_ejected = sum(
+        member.breaker.reason == "outlier" and member.place < 0 for member in members
+    )
+    allowed = max(1, int(len(members) * settings.eject_share_max)) - already_ejected
     return worst[: max(0, allowed)]
 
 

@@ -31,5 +31,5 @@ class HealthOutcome(enum.Enum):
     UNREACHABLE = "unreachable"  # the call never got there
     REFUSED = "refused"  # the server is overloaded, and has not started the call
     REJECTED = "rejected"  # the server does not accept the input, which may be the caller's fault
-    CANCELLED = "cancelled"  # by the caller: the call would have taken longer than it did
-    IGNORED = "ignored"  # it shows nothing, for example because the call was not sent
+    CANCELLED = "cancelled"  # the caller gave up, so the call's real latency is longer
+    IGNORED = "ignored"  # the call shows nothing, for example because it was not sent

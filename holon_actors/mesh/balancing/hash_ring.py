@@ -12,14 +12,16 @@ from bisect import bisect, bisect_left, insort
 from collections.abc import Container, Iterable, Iterator
 from functools import lru_cache
 from hashlib import blake2b
-from math import log
+from math import ceil, log
 
 from holon_actors.mesh.balancing.member import PoolMember
 
-_POINTS = 160  # of an endpoint with weight 1: the fullest gets some 8 % more than the average
+# The points of an endpoint with weight 1. With so many, the fullest endpoint gets some 8% more keys
+# than the average.
+_POINTS = 160
 _POINTS_MAX = 16 * _POINTS
-_DIGEST = 64
-_WALKS = 8
+_DIGEST = 64  # the bytes of one hash, which gives eight points
+_WALKS = 8  # the places on the ring that are tried for one key
 
 
 class PoolRing:
@@ -52,14 +54,18 @@ class PoolRing:
                 del self._hashes[bisect_left(self._hashes, point)]
 
     def walk(self, key: str, without: Container[PoolMember] = ()) -> Iterator[PoolMember]:
-        """Yield members for a key: its own, and then others, as other parts of the ring have them.
-        A member may come twice. The points of `without`, which must not be all, do not count.
+        """Yield members for a key: first its owner, then those at other places on the ring. A
+        member may come twice. The members in `without` are skipped, so it must not contain all
+        members.
         """
         hashes = self._hashes
         for walk in range(_WALKS):
-            point = _point(f"{key}\0{walk}" if walk else key)
-            place = bisect(hashes, point)
-            while (member := self._owners[hashes[place % len(hashes)]]) in without:
+            salted_key = f"{key}\0{walk}" if walk else key
+            place = bisect(hashes, _point(salted_key))
+            while True:
+                member = self._owners[hashes[place % len(hashes)]]
+                if member not in without:
+                    break
                 place += 1
             yield member
 
@@ -68,14 +74,16 @@ class PoolRing:
         yield from self.walk(key, without)
         yield from sorted(
             self._members,
-            key=lambda each: each.weight / log(fraction_of(f"{key}\0{each.endpoint.instance}")),
+            key=lambda member: (
+                member.weight / log(fraction_of(f"{key}\0{member.endpoint.instance}"))
+            ),
         )
 
     def _build(self) -> None:
         self._scale: float = _scale_of(self._members)
-        self._owners: dict[int, PoolMember] = {
-            point: member for member in self._members for point in self._points(member)
-        }
+        self._owners: dict[int, PoolMember] = {}
+        for member in self._members:
+            self._owners |= dict.fromkeys(self._points(member), member)
         self._hashes: list[int] = sorted(self._owners)
 
     def _points(self, member: PoolMember) -> tuple[int, ...]:
@@ -103,11 +111,12 @@ def _point(key: str) -> int:
 @lru_cache(maxsize=10_000)  # a node has the same points for each of its services
 def _points_of(instance: str, count: int) -> tuple[int, ...]:
     name = _bytes(instance)
+    digest_count = ceil(count * 8 / _DIGEST)
     digests = b"".join(
         blake2b(name, digest_size=_DIGEST, salt=number.to_bytes(8)).digest()
-        for number in range(-(-count * 8 // _DIGEST))
+        for number in range(digest_count)
     )
-    return tuple(int.from_bytes(digests[at : at + 8]) for at in range(0, count * 8, 8))
+    return tuple(int.from_bytes(digests[start : start + 8]) for start in range(0, count * 8, 8))
 
 
 def _bytes(text: str) -> bytes:

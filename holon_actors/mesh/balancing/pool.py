@@ -1,4 +1,12 @@
-"""The endpoints of one priority and zone, and the strategies that choose among them."""
+"""The endpoints of one priority and zone, and the strategies that choose among them.
+
+A *strategy* is a function that chooses a usable member of a pool for the next call. "least-loaded"
+and "peak-ewma" draw two members at random and take the better one. A pool is *even* if all its
+usable members have the same share, which allows cheaper draws.
+
+The strategies count only the calls that this caller has in flight. What endpoints report of their
+load would be old when it arrives, and would send all callers to the same endpoint.
+"""
 
 from __future__ import annotations
 
@@ -26,9 +34,9 @@ class Pool:
     __slots__ = ("_warm_at", "_weights", "in_flight", "rank", "size", "usable")
 
     def __init__(self, rank: tuple[int, int]) -> None:
-        self.rank = rank  # pools with a lower one are used first
+        self.rank = rank  # Pools with a lower rank are used first.
         self.usable: list[PoolMember] = []
-        self.size = 0  # with those that are not usable
+        self.size = 0  # the number of members, usable or not
         self.in_flight = 0
         self._weights: dict[float, int] = {}  # the number of usable members with each weight
         self._warm_at = 0.0  # from then on no member is new
@@ -50,8 +58,9 @@ class Pool:
                 self.usable[place] = last
                 last.place = place
             member.place = -1
-            if others := self._weights.pop(member.weight) - 1:
-                self._weights[member.weight] = others
+            remaining = self._weights.pop(member.weight) - 1
+            if remaining:
+                self._weights[member.weight] = remaining
 
     def is_even(self, now: float) -> bool:
         """True if all members have the same share."""
@@ -76,6 +85,7 @@ class Pool:
         count = len(usable)
         if count == 1:
             return usable[0], usable[0]
+        # One random number gives both places. The second one skips over the first.
         place, other = divmod(int(rng.random() * count * (count - 1)), count - 1)
         return usable[place], usable[other + (other >= place)]
 
@@ -88,17 +98,16 @@ def draw_by_share(members: list[PoolMember], now: float, rng: UniformSource) -> 
     return members[bisect(sums, rng.random() * sums[-1], hi=len(sums) - 1)]
 
 
-# Strategies: functions that choose a usable endpoint of a pool for the next call.
-#
-# In-flight calls are those of this caller. What others report of their load is old when it arrives,
-# and sends everybody to the same endpoint.
+# --- strategies ---
 
 
 Choose = Callable[[Pool, float, UniformSource], PoolMember]
 
-_WAITED_FOR = 1e100  # more than any logarithm
+# The cost of a member that has yet to answer its first call; larger than any real cost.
+_WAITED_FOR = 1e100
 _SLOWER = 2.0  # a smaller factor between two latencies may be chance
-_KEPT_MIN = 0.1  # of its calls, by a slow endpoint: they show when it has recovered
+# A slow endpoint keeps at least this share of its calls, which show when it has recovered.
+_KEPT_MIN = 0.1
 
 
 def _round_robin() -> Choose:
@@ -122,7 +131,8 @@ def _least_loaded(pool: Pool, now: float, rng: UniformSource) -> PoolMember:
         return first
     if second.in_flight != first.in_flight:
         return second if second.in_flight < first.in_flight else first
-    # A caller with few calls at a time sees nothing but ties: who was slow lately loses them.
+    # A caller with few calls at a time sees only ties. The member that was slower lately loses
+    # them.
     return second if second.slowness < first.slowness else first
 
 
@@ -139,30 +149,31 @@ def _weighted(pool: Pool, now: float, rng: UniformSource) -> PoolMember:
     """Draw a member by its share. It loses the call to a second one only if it is clearly more
     loaded or slower. The draws are independent, so no member gets more than twice its share.
     """
-    first, second = pool.draw(now, rng), pool.draw(now, rng)
+    first = pool.draw(now, rng)
+    second = pool.draw(now, rng)
     share = first.share(now)
     if not second.may_relieve(first) or not share:
         return first
-    part = share / (share + second.share(now))
-    expected = part * (first.in_flight + second.in_flight)
-    if first.in_flight > expected + 1 + sqrt(expected * (1 - part)):
+    fair_part = share / (share + second.share(now))
+    expected = fair_part * (first.in_flight + second.in_flight)
+    if first.in_flight > expected + 1 + sqrt(expected * (1 - fair_part)):
         return second
     if UNKNOWN in (first.pace, second.pace):
         return first
-    kept = max(_KEPT_MIN, _SLOWER * exp(second.pace - first.pace))
-    return first if rng.random() < kept else second
+    keep_chance = max(_KEPT_MIN, _SLOWER * exp(second.pace - first.pace))
+    return first if rng.random() < keep_chance else second
 
 
 def _cost(member: PoolMember) -> float:
     """Return the logarithm of what one more call would take behind those in flight."""
     in_flight = member.in_flight
     if member.slowness == UNKNOWN:
-        # One call may find out. Others wait for its reply.
+        # One call may go there to measure the latency. Others go elsewhere until it has replied.
         return _WAITED_FOR * in_flight if in_flight else UNKNOWN
     return member.slowness + log(in_flight + 1)
 
 
-# One function for all balancers, but for the strategy that keeps count.
+# Each value makes a strategy. Only round-robin has state, and needs a new one for each balancer.
 STRATEGIES: Final[dict[StrategyName, Callable[[], Choose]]] = {
     "round-robin": _round_robin,
     "random": lambda: Pool.draw,

@@ -13,21 +13,21 @@ from holon_actors.util.wire_names import wire_named
 class BalancerSettings:
     """Limits of one balancer. Times are in seconds. Raises `ConfigError` if one is out of range."""
 
-    failures_max: int = 5  # in a row; then the endpoint is ejected
-    rest: float = 1.0  # the first time; it doubles with each probe that fails
-    rest_max: float = 30.0  # longer: fewer calls to dead endpoints, and a later return
-    refusal_rest: float = 0.1  # the first time, for an endpoint that is overloaded
-    refusal_cost: float = 1.0  # the latency that a rejected or failed call counts as, at least
-    latency_window: float = 10.0  # longer: a slow reply is remembered longer
-    slow_start: float = 10.0  # until an endpoint that is new among others gets its full share
+    failures_max: int = 5  # failures in a row after which an endpoint is ejected
+    rest: float = 1.0  # the length of the first ejection; it doubles with each failed probe
+    rest_max: float = 30.0  # the longest ejection; higher: fewer probes, but a later return
+    refusal_rest: float = 0.1  # the length of the first ejection of an overloaded endpoint
+    refusal_cost: float = 1.0  # the least latency that a refused or failed call counts as
+    latency_window: float = 10.0  # how long a slow reply is remembered
+    slow_start: float = 10.0  # the time until an added endpoint gets its full share
     panic_share: float = 0.5  # with a smaller share of usable endpoints, all of them are used
     load_factor: float = 1.25  # how far above the average a key may load its endpoint
-    zone: str = ""  # that of the caller: endpoints in it are preferred
-    eject_interval: float = 10.0  # between two comparisons of success rates
-    eject_calls_min: int = 100  # in an interval; endpoints with fewer are not compared
-    eject_endpoints_min: int = 5  # fewer are not compared
-    eject_share_max: float = 0.1  # of all endpoints; one may always go
-    eject_time: float = 30.0  # the first time; it grows by as much each time
+    zone: str = ""  # the caller's zone, whose endpoints are preferred
+    eject_interval: float = 10.0  # the time between two comparisons of success rates
+    eject_calls_min: int = 100  # endpoints with fewer calls in an interval are not compared
+    eject_endpoints_min: int = 5  # with fewer endpoints, success rates are not compared
+    eject_share_max: float = 0.1  # the largest share of ejected outliers; one is always allowed
+    eject_time: float = 30.0  # the first ejection of an outlier; each further one adds as much
 
     def __post_init__(self) -> None:
         for name in _POSITIVE:

@@ -1,4 +1,9 @@
-"""The seam to whatever knows where the nodes are."""
+"""The interface between the mesh and whatever knows where the nodes are.
+
+A router watches a `Discovery` for changes of the set of nodes, and a node announces itself to one.
+The other modules of this package implement it for a fixed list, DNS, Consul, etcd, multicast DNS
+and a cluster of actor systems.
+"""
 
 from __future__ import annotations
 

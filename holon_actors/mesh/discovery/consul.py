@@ -1,4 +1,9 @@
-"""Nodes in the catalogue of Consul, with a health check that each node keeps up itself."""
+"""Discovery through the catalog of Consul.
+
+A node registers with its local agent, with a health check that expires unless the node renews it. A
+watcher lists the healthy nodes with *blocking queries*: it sends the index of the last response,
+and Consul holds the request until something has changed.
+"""
 
 from __future__ import annotations
 
@@ -18,9 +23,10 @@ from holon_actors.mesh.discovery.node_facts import facts_of, node_of, tcp_parts
 from holon_actors.runtime.rate_limit import RateLimit, TokenBucket
 
 TTL_S = 15.0
-KEPT_PER_TTL = 3
-FORGOTTEN_AFTER = "10m"  # Consul keeps the entry of a dead node so long, without showing it
-WAIT_S = 60  # for a change; Consul adds up to a sixteenth
+RENEWALS_PER_TTL = 3
+# Consul keeps the entry of a dead node for this long, but no longer lists it as healthy.
+FORGOTTEN_AFTER = "10m"
+WAIT_S = 60  # How long a blocking query waits for a change. Consul adds up to a sixteenth.
 TIMEOUT_S = 10.0
 # If the nodes change without pause, Consul is asked every few seconds, and not all the time.
 QUESTIONS = RateLimit(1, interval=5.0, burst=2)
@@ -62,7 +68,9 @@ class ConsulDiscovery(Announcer):
         super().__init__(http_client.HTTP_ERRORS, "Consul")
         self._client = http_client.HttpClient(url, "ConsulDiscovery", ssl)
         self._check_status = http_client.check_status
-        self._headers = self._client.basic_auth | ({"X-Consul-Token": token} if token else {})
+        self._headers = self._client.basic_auth
+        if token:
+            self._headers["X-Consul-Token"] = token
         self._service = service
         self._ttl_s = ttl
 
@@ -76,15 +84,17 @@ class ConsulDiscovery(Announcer):
         path = f"/v1/health/service/{quote(self._service, safe='')}"
         clock = asyncio.get_running_loop().time
         questions = TokenBucket(QUESTIONS, clock())
-        index, was_filtered = 0, False
+        index = 0
+        was_filtered = False
         async with self._client.session(self._headers) as session:
             while True:
                 await asyncio.sleep(questions.wait_s(clock()))
                 questions.take(clock())
                 query = {"passing": "true"}
+                silence_s = TIMEOUT_S
                 if index:
                     query |= {"index": str(index), "wait": f"{WAIT_S}s"}
-                silence_s = TIMEOUT_S + (WAIT_S * 17 / 16 if index else 0)
+                    silence_s += WAIT_S * 17 / 16
                 entries, headers = await session.json("GET", path, silence_s, params=query)
                 is_filtered = headers.get("X-Consul-Results-Filtered-By-ACLs") == "true"
                 if is_filtered and not was_filtered:
@@ -125,8 +135,9 @@ class ConsulDiscovery(Announcer):
         check = quote(f"service:{entry['ID']}", safe="")
         while True:
             yield
-            await asyncio.sleep(self._ttl_s / KEPT_PER_TTL)
-            if not await self._put(f"check/pass/{check}", unknown=(404, 500)):  # 500 if it is old
+            await asyncio.sleep(self._ttl_s / RENEWALS_PER_TTL)
+            # An old agent responds with 500 for an unknown check.
+            if not await self._put(f"check/pass/{check}", unknown=(404, 500)):
                 _logger.warning("Consul does not know this node's entry: registering again")
                 return
 
@@ -150,14 +161,13 @@ def next_index(last: int, returned: int) -> int:
 
 def _nodes(entries: Any) -> list[NodeAddress]:
     """Return the nodes in a response, without the entries that are not nodes."""
+    nodes = []
     try:
-        found = [
-            node_of(
-                tcp_url(service.get("Address") or host["Address"], service["Port"]),
-                service.get("Meta") or {},
-            )
-            for host, service in ((entry["Node"], entry["Service"]) for entry in entries)
-        ]
+        for entry in entries:
+            host = entry["Node"]
+            service = entry["Service"]
+            url = tcp_url(service.get("Address") or host["Address"], service["Port"])
+            nodes.append(node_of(url, service.get("Meta") or {}))
     except (AttributeError, KeyError, TypeError):
         raise SourceFailed("the response is malformed") from None
-    return [node for node in found if node is not None]
+    return [node for node in nodes if node is not None]

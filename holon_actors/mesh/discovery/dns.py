@@ -1,4 +1,8 @@
-"""Nodes that the DNS knows."""
+"""Discovery through DNS records, which someone else, such as Kubernetes, maintains.
+
+DNS sends no notifications, so a watcher polls. `dns_client.py` makes the queries, and `dns_view.py`
+decides which nodes count after a response, and when to ask again.
+"""
 
 from __future__ import annotations
 
@@ -57,7 +61,7 @@ class DnsDiscovery:
         return follow(lambda: self._read(view), self._errors, "the DNS")
 
     async def _read(self, view: DnsView) -> NodeSets:
-        rng = random.Random()  # noqa: S311  # spreads the load
+        rng = random.Random()  # noqa: S311  # only for jitter
         while True:
             response = await self._client.ask()
             view.take(response, asyncio.get_running_loop().time())

@@ -1,4 +1,8 @@
-"""Questions to the DNS, with dnspython: the only module that imports it."""
+"""Looks up the nodes of a name in DNS, with dnspython.
+
+This is the only module that imports dnspython, which is an optional dependency. An SRV record gives
+the port, weight and priority of a node, and a *target*: a host name that is looked up in turn.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +25,7 @@ from holon_actors.mesh.discovery.host_port import split_host_port, tcp_url
 
 DNS_ERRORS: tuple[type[Exception], ...] = (dns.exception.DNSException, OSError)
 DNS_PORT = 53
-ABSENT_S = 5.0  # how long it holds that there are no records
+ABSENT_S = 5.0  # the TTL that is assumed for a response without records
 SERVICE = dns.name.from_text("_holon._tcp", origin=None)
 
 
@@ -51,21 +55,22 @@ class DnsClient:
         self._resolver = _resolver(nameservers)
         self._resolver.lifetime = timeout_s
         self._resolver.timeout = timeout_s / 3  # for one of several tries
-        self._addresses: dict[Any, str] = {}  # by target, in case only its address lookup fails
+        # The last address of each target, which is used again if only the target's lookup fails.
+        self._addresses: dict[Any, str] = {}
 
     async def ask(self) -> DnsResponse:
         """Return the nodes of the name. Raises one of `DNS_ERRORS` if the DNS does not respond."""
         for name in self._names:
-            found = await self._records(name, "SRV")
-            if found is not None:
-                return await self._services(found)
+            response = await self._records(name, "SRV")
+            if response is not None:
+                return await self._services(response)
         if self._port is None:
             return DnsResponse(ttl_s=ABSENT_S)
         for kind in ("A", "AAAA"):  # only one kind, as a host may have both
-            found = await self._records(self._host, kind)
-            if found is not None:
-                urls = sorted(tcp_url(record.address, self._port) for record in found.rrset)
-                return DnsResponse(tuple(map(NodeAddress, urls)), found.rrset.ttl)
+            response = await self._records(self._host, kind)
+            if response is not None:
+                urls = sorted(tcp_url(record.address, self._port) for record in response.rrset)
+                return DnsResponse(tuple(map(NodeAddress, urls)), response.rrset.ttl)
         return DnsResponse(ttl_s=ABSENT_S)
 
     async def _records(self, name: Any, kind: Any) -> Any:
@@ -77,11 +82,15 @@ class DnsClient:
             return None
         return response if response.rrset else None
 
-    async def _services(self, found: Any) -> DnsResponse:
+    async def _services(self, srv_response: Any) -> DnsResponse:
         # The target "." means that there is no such service.
-        records = [r for r in found.rrset if r.port and r.target != dns.name.root]
+        records = [
+            record
+            for record in srv_response.rrset
+            if record.port and record.target != dns.name.root
+        ]
         targets = list(dict.fromkeys(record.target for record in records))
-        results = await asyncio.gather(*(self._address(found, target) for target in targets))
+        results = await asyncio.gather(*(self._address(srv_response, target) for target in targets))
         self._addresses = {
             target: address
             for target, (address, _) in zip(targets, results, strict=True)
@@ -96,15 +105,15 @@ class DnsClient:
             for record in sorted(records)
             if record.target in self._addresses
         )
-        ttl_s = min([found.rrset.ttl, *(ttl for _, ttl in results)])
+        ttl_s = min([srv_response.rrset.ttl, *(ttl for _, ttl in results)])
         return DnsResponse(proportional(nodes), ttl_s)
 
-    async def _address(self, found: Any, target: Any) -> tuple[str | None, float]:
+    async def _address(self, srv_response: Any, target: Any) -> tuple[str | None, float]:
         """Return the address of a target, and for how long it holds. Of several it is always the
         same one: two would be one node at two addresses.
         """
         for kind in (dns.rdatatype.A, dns.rdatatype.AAAA):
-            for rrset in found.response.additional:
+            for rrset in srv_response.response.additional:
                 if rrset.name == target and rrset.rdtype == kind:
                     return _first(rrset)
         try:
@@ -120,7 +129,7 @@ class DnsClient:
 @contextmanager
 def _cancellable() -> Iterator[None]:
     """Raise CancelledError if the task was cancelled in the block. dnspython uses
-    `asyncio.wait_for`, which before Python 3.12 loses a cancellation that comes together with an
+    `asyncio.wait_for`, which before Python 3.12 loses a cancellation that comes together with a
     response: a watcher would run for ever.
     """
     task = asyncio.current_task()

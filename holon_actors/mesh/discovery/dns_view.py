@@ -20,8 +20,8 @@ from holon_actors.mesh.discovery.base import NodeAddress
 from holon_actors.util.random_source import UniformSource
 from holon_actors.util.wire_names import wire_named
 
-JITTER = 0.1  # the share by which a pause is longer at most, so that routers do not ask together
-WEIGHT_MIN = 0.01  # for records of weight 0: a very small part of the calls, see RFC 2782
+JITTER = 0.1  # A pause is longer by up to this share, so that routers do not ask at the same time.
+WEIGHT_MIN = 0.01  # A record of weight 0 gets a very small part of the calls, as RFC 2782 asks.
 
 
 @wire_named("holon_actors.mesh.discovery.dns_view.DnsSettings")
@@ -101,12 +101,10 @@ def proportional(nodes: Iterable[NodeAddress]) -> tuple[NodeAddress, ...]:
     highest: defaultdict[int, float] = defaultdict(float)
     for node in nodes:
         highest[node.priority] = max(highest[node.priority], node.weight)
-    return tuple(
-        replace(
-            node,
-            weight=max(WEIGHT_MIN, node.weight / highest[node.priority])
-            if highest[node.priority]
-            else 1.0,
-        )
-        for node in nodes
-    )
+    scaled = []
+    for node in nodes:
+        weight = 1.0
+        if highest[node.priority]:
+            weight = max(WEIGHT_MIN, node.weight / highest[node.priority])
+        scaled.append(replace(node, weight=weight))
+    return tuple(scaled)

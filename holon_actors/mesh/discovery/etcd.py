@@ -1,6 +1,8 @@
-"""Nodes in etcd: a key for each, which goes with the node's lease.
+"""Discovery through etcd, over its JSON gateway (version 3.4 or later).
 
-etcd is asked over its JSON gateway (version 3.4 or later).
+Each node writes a key under a common prefix, and attaches it to a lease that the node keeps
+renewing. If the node dies, the lease ends and etcd deletes the key. A watcher lists the keys once,
+and then watches for changes from that revision on.
 """
 
 from __future__ import annotations
@@ -25,7 +27,7 @@ if TYPE_CHECKING:
 
 
 TTL_S = 10
-KEPT_PER_TTL = 3
+RENEWALS_PER_TTL = 3
 # A watch without news ends after this time, and all is read again: the connection may have been
 # dead.
 SILENCE_S = 60.0
@@ -73,9 +75,10 @@ class EtcdDiscovery(Announcer):
         return follow(self._read, self._errors, self._source)
 
     async def _read(self) -> NodeSets:
-        # The first key behind all that start with the prefix; no byte of UTF-8 is 255.
+        # `end` is the first key after all that start with the prefix. The addition cannot overflow,
+        # as no byte of UTF-8 is 255.
         end = self._prefix[:-1] + bytes([self._prefix[-1] + 1])
-        keys = {"key": _text(self._prefix), "range_end": _text(end)}
+        keys = {"key": _base64(self._prefix), "range_end": _base64(end)}
         async with self._client.session() as session:
             listed = await session.call("kv/range", keys)
             nodes = {entry["key"]: _node(entry) for entry in listed.get("kvs", ())}
@@ -93,8 +96,8 @@ class EtcdDiscovery(Announcer):
     async def _events(
         self, session: EtcdSession, request: dict[str, Any]
     ) -> AsyncGenerator[dict[str, Any], None]:
-        """Yield events until all has to be read again: after silence, and if etcd has discarded
-        what came before.
+        """Yield the events of a watch. Ends when the keys have to be listed again: after a long
+        silence, or if etcd has compacted the revisions that the watch needs.
         """
         async with aclosing(session.watch(request, SILENCE_S)) as results:
             async for result in results:
@@ -112,8 +115,8 @@ class EtcdDiscovery(Announcer):
         await self.withdraw(node)
         key = self._prefix + f"{service}/{instance}".encode()
         value = json.dumps({"url": node.url, **facts_of(node, service, instance)}).encode()
-        entry = {"key": _text(key), "value": _text(value)}
-        leases: list[str] = []  # the last one holds the entry
+        entry = {"key": _base64(key), "value": _base64(value)}
+        leases: list[str] = []  # `_register` puts the id of the current lease here.
 
         async def revoke() -> None:
             if leases:
@@ -132,17 +135,17 @@ class EtcdDiscovery(Announcer):
             await session.call("kv/put", leased)
             while True:
                 yield
-                await asyncio.sleep(self._ttl_s / KEPT_PER_TTL)
-                kept = await session.call("lease/keepalive", {"ID": granted["ID"]})
-                if not kept.get("TTL"):
-                    return  # it has ended: register again
-                found = await session.call("kv/range", {"key": entry["key"], "count_only": True})
-                if not int(found.get("count", 0)):
+                await asyncio.sleep(self._ttl_s / RENEWALS_PER_TTL)
+                renewal = await session.call("lease/keepalive", {"ID": granted["ID"]})
+                if not renewal.get("TTL"):
+                    return  # The lease has ended, so the caller registers the node again.
+                lookup = await session.call("kv/range", {"key": entry["key"], "count_only": True})
+                if not int(lookup.get("count", 0)):
                     _logger.warning("this node's key was deleted from etcd: writing it again")
                     await session.call("kv/put", leased)
 
 
-def _text(data: bytes) -> str:
+def _base64(data: bytes) -> str:
     return b64encode(data).decode()
 
 

@@ -1,4 +1,8 @@
-"""Requests to the JSON gateway of an etcd cluster, through whichever member responds."""
+"""Requests to the JSON gateway of an etcd cluster, through whichever member responds.
+
+A *member* is one server of the cluster. A session sends its requests to the member that responded
+last, and moves on to the next one after a failure. It logs in when a member needs a token.
+"""
 
 from __future__ import annotations
 
@@ -30,13 +34,13 @@ class EtcdClient:
 
     def __init__(self, url: str | Sequence[str], ssl: SSLContext | None, ttl_s: float) -> None:
         urls = re.split(r"\s*,\s*(?=https?://)", url) if isinstance(url, str) else list(url)
-        self.members = [HttpClient(each, "EtcdDiscovery", ssl) for each in urls]
-        logins = {(each.user, each.password) for each in self.members if each.user}
+        self.members = [HttpClient(member_url, "EtcdDiscovery", ssl) for member_url in urls]
+        logins = {(member.user, member.password) for member in self.members if member.user}
         if not urls:
             raise ConfigError("EtcdDiscovery(url): expected at least one URL")
         if len(logins) > 1:
             raise ConfigError("EtcdDiscovery(url): the URLs have different logins")
-        if len({each.scheme for each in self.members}) > 1:
+        if len({member.scheme for member in self.members}) > 1:
             raise ConfigError("EtcdDiscovery(url): use either http or https for all members")
         self.login = next(iter(logins), None)
         self.preferred = 0  # the member that responded last
@@ -48,8 +52,8 @@ class EtcdClient:
         """Return connections for an `async with` block."""
         async with AsyncExitStack() as stack:
             sessions = [
-                await stack.enter_async_context(each.session(dict(_NEEDS_LEADER)))
-                for each in self.members
+                await stack.enter_async_context(member.session(dict(_NEEDS_LEADER)))
+                for member in self.members
             ]
             yield EtcdSession(self, sessions)
 
@@ -111,13 +115,17 @@ class EtcdSession:
         self, request: dict[str, Any], silence_s: float
     ) -> AsyncGenerator[dict[str, Any], None]:
         """Yield the results of a watch at the member in use, until a silence of `silence_s`."""
-        member, body = self._members[self._current], {"create_request": request}
+        member = self._members[self._current]
+        body = {"create_request": request}
         async with asyncio.timeout(TIMEOUT_S):
             response = await member.request("POST", "/v3/watch", silence_s, json=body)
         async with response:
             check_status(response)
             rest = b""
-            while (part := await self._read(response.content, request["key"])) is not None:
+            while True:
+                part = await self._read(response.content, request["key"])
+                if part is None:
+                    return
                 *lines, rest = (rest + part).split(b"\n")
                 for line in lines:
                     yield _result(json.loads(line))
@@ -126,9 +134,10 @@ class EtcdSession:
         """Return more of a watch, or None after its silence. A member that hangs is silent too, so
         it is probed if there is another one.
         """
+        probe_s = PROBE_S if len(self._members) > 1 else None
         while True:
             try:
-                async with asyncio.timeout(PROBE_S if len(self._members) > 1 else None) as probe:
+                async with asyncio.timeout(probe_s) as probe:
                     part: bytes = await stream.readany()
             except TimeoutError:
                 if not probe.expired():

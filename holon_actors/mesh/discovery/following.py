@@ -1,4 +1,9 @@
-"""The loops of discoveries that talk to a remote source, and talk to it again after a failure."""
+"""The retry loops that discoveries share when they talk to a remote *source*, such as Consul.
+
+A source may be unreachable at any time, and that must stop neither a router nor a node. `follow`
+turns a source's sets of nodes into changes, and keeps the known nodes during an outage.
+`Announcement` keeps one node registered. Both start again after a failure, with growing pauses.
+"""
 
 from __future__ import annotations
 
@@ -50,9 +55,9 @@ async def follow(
 class Announcement:
     """A node that is registered at a remote source, from `start` to `end`.
 
-    `_register()` registers the node, yields, and goes on so that the registration stays. It is
-    treated as `read()` in `follow`. `_remove()` ends the registration. `_errors` include OSError,
-    as a time-out is one.
+    `_register()` registers the node, and yields then and after each renewal. It is called again
+    when it ends, or after a pause when it raises one of `_errors`. `_remove()` ends the
+    registration. `_errors` must include OSError, because a timeout is an OSError.
     """
 
     _register: Register
@@ -60,10 +65,12 @@ class Announcement:
     _errors: tuple[type[Exception], ...]
     _source: str
     _task: asyncio.Task[None] | None = None
-    problem: str | None = None  # from `start` on, None only while it is registered
+    problem: str | None = None  # why the node is not registered; None while it is
 
     async def start(self) -> None:
-        """Register the node. If that takes long, it goes on beside the caller."""
+        """Register the node. If that takes longer than `ANNOUNCE_S`, it continues in the
+        background.
+        """
         self.problem = f"not registered in {self._source} yet"
         loop = asyncio.get_running_loop()
         registered = loop.create_future()
@@ -72,7 +79,7 @@ class Announcement:
             [self._task, registered], timeout=ANNOUNCE_S, return_when=asyncio.FIRST_COMPLETED
         )
         if self._task.done():
-            self._task.result()  # an error that is none of `errors`
+            self._task.result()  # This raises an error that is not among `_errors`.
 
     async def _keep(self, registered: asyncio.Future[None]) -> None:
         def note(reason: str) -> None:
@@ -135,8 +142,9 @@ async def _persist(
     what follows.
     """
     clock = asyncio.get_running_loop().time
-    rng = random.Random()  # noqa: S311  # spreads the load
-    failures, failing = 0, False
+    rng = random.Random()  # noqa: S311  # only for jitter
+    failures = 0
+    failing = False
     while True:
         started = clock()
         try:
@@ -157,5 +165,7 @@ async def _persist(
 
 
 def _reason(error: Exception) -> str:
-    """Return what the log may have of an error: texts of other packages may contain a URL."""
+    """Describe an error for the log. The text of another package's error is left out, as it may
+    contain a URL with a password.
+    """
     return str(error) if isinstance(error, SourceFailed) else type(error).__name__

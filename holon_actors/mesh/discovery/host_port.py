@@ -15,8 +15,10 @@ def split_host_port(text: str, port: int) -> tuple[str, int]:
     Raises `ValueError` if it is none of these.
     """
     host, colon, digits = text.rpartition(":")
-    if not colon or (":" in host and not host.endswith("]")):
-        host, digits = text, str(port)
+    is_bare_ipv6 = ":" in host and not host.endswith("]")
+    if not colon or is_bare_ipv6:
+        host = text
+        digits = str(port)
     address = str(ip_address(host.removeprefix("[").removesuffix("]")))
     if not (digits.isascii() and digits.isdigit() and 0 < int(digits) < 65536):
         raise ValueError(f"{text!r} has no port from 1 to 65535")

@@ -1,4 +1,8 @@
-"""Requests to a registry, with aiohttp: the only module that imports it."""
+"""HTTP requests to a registry of nodes, such as Consul or etcd, with aiohttp.
+
+This is the only module of the mesh that imports aiohttp, which is an optional dependency. A URL may
+contain a password, so no error text here repeats the URL.
+"""
 
 from __future__ import annotations
 
@@ -31,19 +35,25 @@ class HttpClient:
     def __init__(self, url: str, discovery: str, ssl: SSLContext | None) -> None:
         try:
             parts = urlsplit(url)
-            valid = parts.scheme in ("http", "https") and parts.hostname and parts.port != 0
-            valid = valid and "," not in parts.netloc.rpartition("@")[2] + parts.path
+            _, _, host_port = parts.netloc.rpartition("@")
+            is_http = parts.scheme in ("http", "https")
+            has_address = bool(parts.hostname) and parts.port != 0
+            is_list = "," in host_port + parts.path
+            valid = is_http and has_address and not is_list
         except ValueError:
             valid = False
-        if not valid:  # the URL may contain a password
+        if not valid:  # The error does not repeat the URL, which may contain a password.
             raise ConfigError(f"{discovery}(url): expected a URL such as http://127.0.0.1:2379")
         if ssl is not None and parts.scheme != "https":
             raise ConfigError(f"{discovery}: certificates need a URL that starts with https://")
         self.scheme = parts.scheme
-        self.user, self.password = unquote(parts.username or ""), unquote(parts.password or "")
-        self._base = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}{parts.path.rstrip('/')}"
-        # Always a context: what a connection without one checks depends on the version of aiohttp.
-        self._ssl = ssl or (create_default_context() if parts.scheme == "https" else None)
+        self.user = unquote(parts.username or "")
+        self.password = unquote(parts.password or "")
+        self._base = f"{parts.scheme}://{host_port}{parts.path.rstrip('/')}"
+        self._ssl = ssl
+        if ssl is None and parts.scheme == "https":
+            # Without a context, what a connection checks would depend on the version of aiohttp.
+            self._ssl = create_default_context()
 
     @property
     def basic_auth(self) -> dict[str, str]:
@@ -76,7 +86,7 @@ class HttpSession:
 
     def request(self, method: str, path: str, silence_s: float = TIMEOUT_S, **options: Any) -> Any:
         """Return a response to await or to enter. `silence_s` is how long the server may send
-        nothing. Other servers are not asked, as the headers may contain a secret.
+        nothing. Redirects are not followed, as the headers may contain a secret.
         """
         connect_s = min(CONNECT_S, silence_s)
         timeout = aiohttp.ClientTimeout(total=None, connect=connect_s, sock_read=silence_s)
@@ -95,7 +105,7 @@ class HttpSession:
         """Return the body and the headers of a response. Raises one of `HTTP_ERRORS`."""
         async with self.request(method, path, silence_s, **options) as response:
             check_status(response)
-            # Some servers call it plain text.
+            # Some servers label their JSON as plain text.
             return await response.json(content_type=None), response.headers
 
 

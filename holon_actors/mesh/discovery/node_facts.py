@@ -1,4 +1,9 @@
-"""A node as the texts that a registry keeps, and back. Anybody may have written what comes back."""
+"""Converts a node to the strings that a registry keeps beside its address, and back.
+
+These strings are the node's *facts*: its name, instance, weight, priority, zone and the name in its
+key. Anybody may have written an entry of a registry, so reading checks everything and skips what is
+malformed.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Nodes that are members of a cluster of actor systems."""
+"""Discovery through a cluster of actor systems, which needs no registry.
+
+The cluster already knows its members, so each of them is reported as a possible node. A router
+finds out by itself which members really run one.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +37,9 @@ class PeerDiscovery:
                 change = told.change_to(self._members())
                 if change is not None:
                     yield change
-        await asyncio.Event().wait()  # the system has ended, and with it the news
+        # The system has ended, so no change will come. A watch must not finish, so it waits for
+        # ever.
+        await asyncio.Event().wait()
 
     def _members(self) -> list[NodeAddress]:
         return [

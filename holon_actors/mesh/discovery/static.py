@@ -1,4 +1,4 @@
-"""Nodes that are listed by hand."""
+"""Discovery from a fixed list of addresses, which never changes."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ class StaticDiscovery:
     def __init__(self, nodes: Iterable[str | NodeAddress]) -> None:
         if isinstance(nodes, str):
             nodes = [nodes]
-        made = [NodeAddress(node) if isinstance(node, str) else node for node in nodes]
-        for node in made:
+        addresses = [NodeAddress(node) if isinstance(node, str) else node for node in nodes]
+        for node in addresses:
             if not isinstance(node, NodeAddress):
                 raise ConfigError(f"StaticDiscovery([{node!r}]): expected addresses of nodes")
             checked_endpoint(node.url)
-        self.nodes = tuple({node.url: node for node in made}.values())
+        self.nodes = tuple({node.url: node for node in addresses}.values())
 
     async def watch(self) -> AsyncIterator[Change]:
         """See `Discovery`."""

@@ -1,4 +1,7 @@
-"""Computes the changes between the sets of nodes that a watcher gets."""
+"""Computes the changes between the sets of nodes that a watcher gets.
+
+Most sources list all nodes each time, but `Discovery.watch` has to yield only what has changed.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,8 @@ class ToldNodes:
         """Return the change from the last set of nodes to this one, or None if they are equal. The
         first set is always a change, even if it is empty.
         """
-        before, after = self._nodes, {node.url: node for node in nodes}
+        before = self._nodes
+        after = {node.url: node for node in nodes}
         self._nodes = after
         if before is None:
             return Change(tuple(after.values()))

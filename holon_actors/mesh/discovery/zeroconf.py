@@ -1,4 +1,8 @@
-"""Nodes that are found by multicast DNS, without any server."""
+"""Discovery through multicast DNS in the local network, without any server.
+
+Nodes respond to a watcher one by one, and nothing marks the last response. So a watcher waits a
+moment before it reports the first nodes. The protocol itself is in `zeroconf_client.py`.
+"""
 
 from __future__ import annotations
 

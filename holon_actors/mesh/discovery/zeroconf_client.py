@@ -1,4 +1,8 @@
-"""Nodes as services of multicast DNS, with python-zeroconf: the only module that imports it."""
+"""Announces and finds nodes as services of multicast DNS, with python-zeroconf.
+
+This is the only module that imports python-zeroconf, which is an optional dependency. *Browsing*
+reports only the names of services. Each new name is then *resolved* to an address and properties.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +22,7 @@ from holon_actors.mesh.discovery.node_facts import facts_of, node_of, tcp_parts
 
 # A RuntimeError means that an interface with an IPv6 address is not there.
 ZEROCONF_ERRORS: tuple[type[Exception], ...] = (OSError, Error, RuntimeError)
-RESOLVE_MS = 1500  # what comes later is a change
+RESOLVE_MS = 1500  # How long resolving a name may take. A later response arrives as a change.
 LABEL_MAX = 63  # bytes in a part of a name
 FACT_MAX = 200  # bytes in a string; with its key it has to fit 255
 
@@ -56,11 +60,11 @@ class Browsing:
         resolved = await asyncio.gather(
             *(info.async_request(self._zeroconf, RESOLVE_MS) for info in infos)
         )
-        for name, info, known in zip(names, infos, resolved, strict=True):
+        for name, info, is_resolved in zip(names, infos, resolved, strict=True):
             if name not in self._unresolved:
                 continue  # removed in the meantime
             del self._unresolved[name]
-            node = _node_of(info) if known else None
+            node = _node_of(info) if is_resolved else None
             if node is not None:
                 self._nodes[name] = node
         return tuple(self._nodes.values())
@@ -105,8 +109,8 @@ class Announced:
         """Announce the node. Raises one of `ZEROCONF_ERRORS`."""
         self._connection = AsyncZeroconf(interfaces=self._interfaces)
         try:
-            # What it returns is done once others were notified several times.
-            self._told = await self._connection.async_register_service(
+            # The call returns an awaitable, which is done once the announcement has been repeated.
+            self._broadcasts = await self._connection.async_register_service(
                 self._info, allow_name_change=True
             )
         except BaseException:
@@ -117,17 +121,18 @@ class Announced:
         """Notify others that the node is gone."""
         assert self._connection is not None
         try:
-            await self._told
+            await self._broadcasts
         finally:
             await self._connection.async_close()
 
 
 def _label(instance: str) -> str:
     """Return an instance's name as one part of a DNS name."""
-    label = "".join(char if char.isprintable() and char != "." else "-" for char in instance)
+    printable = "".join(char if char.isprintable() else "-" for char in instance)
+    label = printable.replace(".", "-")
     if len(label.encode()) <= LABEL_MAX:
         return label
-    # Names that start alike stay apart.
+    # The digest keeps long names apart that start alike.
     digest = hashlib.sha256(instance.encode()).hexdigest()[:12]
     return f"{_cut(label, LABEL_MAX - 13)}-{digest}"
 
@@ -147,7 +152,10 @@ def _addresses(host: str, interfaces: Sequence[str]) -> list[str]:
 
 
 def _node_of(info: Any) -> NodeAddress | None:
-    addresses = sorted(info.parsed_scoped_addresses(), key=lambda each: (":" in each, each))
+    # IPv4 addresses sort first.
+    addresses = sorted(
+        info.parsed_scoped_addresses(), key=lambda address: (":" in address, address)
+    )
     if not addresses or not info.port:
         return None
     return node_of(tcp_url(addresses[0], info.port), info.decoded_properties)

@@ -10,7 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from holon_actors.mesh.balancing import BalancerSettings, HealthOutcome
-from holon_actors.mesh.balancing.member import Breaker, PeakLatency
+from holon_actors.mesh.balancing.breaker import Breaker
+from holon_actors.mesh.balancing.member import PeakLatency
 from tests.mesh.balancing.kit import balancer_of, picked
 
 FAILED, IGNORED, REFUSED = HealthOutcome.FAILED, HealthOutcome.IGNORED, HealthOutcome.REFUSED

@@ -203,7 +203,7 @@ async def test_nodes_and_watchers_go_on_when_their_member_fails(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, failure: str
 ) -> None:
     monkeypatch.setattr("holon_actors.mesh.discovery.etcd.SILENCE_S", 600.0)
-    monkeypatch.setattr("holon_actors.mesh.discovery.etcd.KEPT_PER_TTL", 100)
+    monkeypatch.setattr("holon_actors.mesh.discovery.etcd.RENEWALS_PER_TTL", 100)
     monkeypatch.setattr("holon_actors.mesh.discovery.etcd_client.PROBE_S", 0.2)
     monkeypatch.setattr("holon_actors.mesh.discovery.etcd_client.TIMEOUT_S", 1.0)
     with start_cluster(tmp_path) as members:
