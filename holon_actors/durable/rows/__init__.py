@@ -1,4 +1,11 @@
-"""The rows of a store: their keys, their values, and how they change. No I/O."""
+"""The rows of a store: their keys, their values, and how they change. Nothing here does I/O.
+
+A store is one table of rows, ordered by key. Each row has a *row version* (its `stamp`), a random
+number that changes with every write. A write names one row as its *guard*, and is applied, with all
+its further puts and deletes, only if that row still has the expected version.
+
+Start with `keys` (where rows are), `layouts` (what they hold) and `job_rows` (how a job changes).
+"""
 
 from holon_actors.durable.rows import (
     entity_layouts,

@@ -1,5 +1,10 @@
 """The keys and the rows of entities, in format 1. See `keys` and `layouts` for those of jobs.
 
+An entity is an actor whose state is in the store, and is named by a type and a key. An *ask* is a
+message whose caller waits for the reply. A *send* is stored in the entity's inbox, with a *marker*
+row by which polling engines notice it. A *turn* handles one message, and commits all its effects in
+one write. The first byte of a key shows what its row is for:
+
 H TYPE KEY            the entity's row: owner and state. It guards every turn's write
 S TYPE KEY            a state that is too large to be in the entity's row
 R TYPE KEY NAME       reminders
@@ -33,9 +38,10 @@ ID_EXPIRIES = b"X"
 MARKS = b"A"
 OUTBOX = b"J"
 
-CLEARED_EVENTS_MAX = 1_000  # in one write
+CLEARED_EVENTS_MAX = 1_000  # One write deletes at most this many events of a history.
 
-_SEND_MARK_S = 3_660.0  # for which a repeated write of a message without an id is recognized
+# For this long, a repeated write of a message without an id is recognized as a duplicate.
+_SEND_MARK_S = 3_660.0
 
 
 class Name(NamedTuple):
@@ -45,7 +51,7 @@ class Name(NamedTuple):
     key: str
 
     def under(self, prefix: bytes) -> bytes:
-        """Return a prefix with this name behind it."""
+        """Return `prefix`, followed by the type and the key of this entity."""
         return prefix + keys.text(self.type) + keys.text(self.key)
 
     @property
@@ -70,7 +76,7 @@ class Name(NamedTuple):
 
     @property
     def last_deleted_event(self) -> bytes:
-        """The key of the number behind which a new history continues."""
+        """The key of the number of the last deleted event, after which a new history continues."""
         return self.under(b"N")
 
     @property
@@ -121,7 +127,7 @@ def blames_of_ask(token: bytes) -> bytes:
 
 
 def id_expiry(key: bytes, expires_at: float) -> bytes:
-    """Return the key of the row that has the row of an id deleted."""
+    """Return the key of the expiry row that gets the id's row `key` deleted at `expires_at`."""
     return ID_EXPIRIES + keys.time(expires_at) + key
 
 
@@ -132,12 +138,12 @@ def delivery(to: Name, message: Stored, unique: bytes) -> list[tuple[bytes, byte
 
 
 def id_rows(key: bytes, used: UsedId, expires_at: float) -> list[tuple[bytes, bytes]]:
-    """Return the row of an id, and the one that has it deleted."""
+    """Return the row of a used id, and the expiry row that gets it deleted."""
     return [(key, used.packed()), (id_expiry(key, expires_at), pack(used.job))]
 
 
 def mark_until(expires_at: float, unique: int) -> bytes:
-    """Return the key of a row that is deleted at a time."""
+    """Return the key of a *mark*: a temporary row that is deleted at `expires_at`."""
     return MARKS + keys.time(expires_at) + keys.number(unique)
 
 
@@ -156,7 +162,8 @@ def send_write(
     else:
         key = to.id_key(message_id)
         expires_at = message.sent_at + retention_s
-        rows.append(id_rows(key, used, expires_at)[1])
+        _, expiry_row = id_rows(key, used, expires_at)
+        rows.append(expiry_row)
         message.id = [*SendId(message_id, used.digest, used.job, expires_at)]
         message.wire_digest = used.wire_digest
     rows += delivery(to, message, keys.number(row_version))
@@ -169,25 +176,28 @@ class EntityHead(Layout):
 
     type: str
     key: str
-    owner: str | None = None  # counts only while that engine has a lease
+    owner: str | None = None  # The owner counts only while that engine has a lease.
     activation: int = 0
-    version: int = 0  # of the state; 0 if it has none
+    version: int = 0  # The version of the state, or 0 if there is no state.
     state: bytes = b""  # empty if the state has a row of its own
     events: int = 0
-    sent_at: float = 0.0  # of its last message, as later ones must have later times
-    wake_at: float | None = None  # its first reminder, or the retry of `failure`
+    # The time of the last message that the entity sent. Later messages must have later times.
+    sent_at: float = 0.0
+    wake_at: float | None = None  # The time of the first reminder, or of the retry of `failure`.
     # The message or reminder that has failed, and comes before all others: the key of its row, the
     # attempts so far, the time of the next one, and the error.
     failure: list[Any] | None = None
-    crashes: int = 0  # in a row, if the owner crashes before it gets past its stored work
+    # How many owners in a row have crashed before they got past the entity's stored work.
+    crashes: int = 0
     blamed: list[Any] | None = None  # the key of a message or reminder, and its number of crashes
-    wanted: list[Any] | None = None  # of the next owner, see `placement.Wanted`
+    wanted: list[Any] | None = None  # What is required of the next owner: see `placement.Wanted`.
 
     @property
     def is_empty(self) -> bool:
         """True if the row holds nothing but the entity's owner."""
         has_notes = self.failure or self.crashes or self.wanted
-        return not (self.version or self.events or has_notes) and self.wake_at is None
+        has_content = self.version or self.events or has_notes
+        return not has_content and self.wake_at is None
 
 
 class SendId(NamedTuple):
@@ -205,11 +215,11 @@ class Stored(Layout):
 
     data: bytes
     sent_at: float
-    sender: list[str] | None = None  # type and key
+    sender: list[str] | None = None  # The type and the key of the sending entity.
     # For a `JobUpdate`: id, status and error. `data` then has the job's result, or is empty.
     update: list[Any] | None = None
     id: list[Any] | None = None  # a `SendId`
-    version: int = 0  # of the entity's class, in the code of the sender
+    version: int = 0  # The version of the entity's class in the code of the sender.
     trace: list[str] | None = None  # traceparent, tracestate and baggage
     wire_digest: bytes = b""  # see `UsedId`
 
@@ -222,7 +232,7 @@ class Reminder(Layout):
     data: bytes
     due: float
     every_s: float | None
-    trace: list[str] | None = None  # of the turn that has set it
+    trace: list[str] | None = None  # The trace of the turn that set the reminder.
 
 
 @dataclass(slots=True)
@@ -231,9 +241,10 @@ class UsedId(Layout):
 
     digest: bytes
     reply: bytes | None  # None for a `send`
-    job: str | None = None  # it is retained as long as this job is
+    job: str | None = None  # The id is retained as long as this job is.
     is_applied: bool = False  # the message of a `send` has been handled
-    wire_digest: bytes = b""  # with the wire names of all classes; 0.3.0 has only `digest`
+    # A digest in which the wire names of all classes count. Holon 0.3.0 stores only `digest`.
+    wire_digest: bytes = b""
 
     def is_for(self, digest: bytes, wire_digest: bytes) -> bool:
         """Return whether the id was used for the message with these digests."""
@@ -244,7 +255,7 @@ class UsedId(Layout):
 
 @dataclass(slots=True)
 class Submitted(Layout):
-    """A job in the outbox."""
+    """A job in the outbox. `head` is its packed `Head`, and `given` its packed `JobInput`."""
 
     head: bytes
     given: bytes

@@ -1,7 +1,17 @@
 """Turns changes of a job into writes.
 
-The rows by which a job is found (queue, timer, owner, list, expiry) follow from its `Head`. Code
-changes that, and `JobRows.write` adds the puts and deletes that keep those rows right.
+A job's state is one row, its *head*. Engines and callers find jobs through *index rows*: an entry
+in a queue, a timer, the owner's list of jobs, the lists by status, and an expiry. All of these
+follow from the head. So code only changes the `Head`, and `JobRows.write` compares the index rows
+before and after, and adds the puts and deletes that keep them right. The head guards that write, so
+an engine that has lost the job can change nothing.
+
+To reach a job without writing its head, others put a row into its *inbox*: an event, a request to
+cancel or terminate it, or the outcome of a child. The same write puts an *inbox marker* among the
+timers, where the next poll of an engine finds it.
+
+A job's *nonce* is random bytes that tell it from other jobs with the same id. See `key_queues` for
+*backlogs* and *places*, and `life_cycle` for when a job has *started*.
 """
 
 from __future__ import annotations
@@ -20,27 +30,28 @@ from holon_actors.jobs import FINISHED, JobCancelled, JobStatus, JobTimeout
 from holon_actors.storage.store import ABSENT, Row, Write
 from holon_actors.trace_context import TraceContext
 
-CLOCKS_DIFFER_S = 1.0  # the store's time, as two engines estimate it
+CLOCKS_DIFFER_S = 1.0  # Two engines' estimates of the store's time may differ by this much.
 INBOX_MARKERS = keys.TIMERS + keys.time(0)
-_EVENT_MARK_S = 3600.0  # for which a repeated write of an event without a key is recognized
-_INLINE_MAX = 512  # bytes; larger results are not read for a list of steps
+# For this long, a repeated write of an event without a key is recognized as a duplicate.
+_EVENT_MARK_S = 3600.0
+# A result of more bytes gets a row of its own, so that listing the steps does not read it.
+_INLINE_MAX = 512
 # An input row of up to this many bytes is copied into the job's row. That saves the job a commit, a
 # read and a `Program`. It has room for a value of 4 kB, with a context and a trace.
 _SMALL_INPUT_MAX = 5_120
-_WAIT_LIST_MAX_S = 3_600.0  # after which a job leaves a limit's list, which 0.2.0 does not read
+# A job leaves the wait list of a limit after this time, because Holon 0.2.0 reads no such list.
+_WAIT_LIST_MAX_S = 3_600.0
 # The value of a request. An engine of 0.2.0 reads all messages but the cancellation as outcomes.
 _REQUEST = Outcome(is_error=False, data=b"", at=0.0).packed()
 
 
-# The span of a job in its trace, as the job's row stores it.
-#
-# A span lasts from the submission until the job finishes or pauses, on any number of engines. It is
-# recorded once, by the engine that makes that write. If a client makes it, the span is left "due"
-# for the next engine that polls. A job that continues after that gets a further span.
-
-
 class JobSpan(NamedTuple):
-    """The current span of a job."""
+    """The current span of a job in its trace, as the job's row stores it.
+
+    A span lasts from the submission until the job finishes or pauses, on any number of engines. It
+    is recorded once, by the engine that makes that write. If a client makes the write, the span is
+    left "due" for the next engine that polls. A job that continues after that gets a further span.
+    """
 
     trace_id: str
     span_id: str
@@ -95,6 +106,7 @@ def child_nonce(parent: Head, child_id: str) -> bytes:
 
 
 def _index_rows(head: Head) -> dict[bytes, bytes]:
+    """Return all index rows that a job with this head must have, by key."""
     name = keys.text(head.id)
     reference = pack(head.id, head.nonce)
     rows = {}
@@ -120,13 +132,15 @@ def _index_rows(head: Head) -> dict[bytes, bytes]:
             rows[keys.paused_in(head.tree) + head.nonce] = reference
     else:
         rows.update(_waiting_rows(head))
-        if (due := _due_at(head)) is not None:
+        due = _due_at(head)
+        if due is not None:
             # A little later, so that the rounding of the key cannot make it early.
             rows[keys.TIMERS + keys.time(max(due, 0) + keys.TICK_S) + name] = reference
     return rows
 
 
 def _due_at(head: Head) -> float | None:
+    """Return when a job without an owner has to be woken: for its timer or for its deadline."""
     if head.deadline is None or head.stopping:
         return head.wake_at
     return head.deadline if head.wake_at is None else min(head.wake_at, head.deadline)
@@ -140,10 +154,11 @@ def _waiting_rows(head: Head) -> dict[bytes, bytes]:
     by_age = priority + keys.time(head.created_at) + name
     if head.held_by is not None:
         rank = head.held_rank
-        wait_list = keys.wait_list(
-            head.flow, version, head.held_by + ("" if rank is None else ", by key")
-        )
-        key = wait_list + (by_age if rank is None else priority + keys.number(rank) + name)
+        if rank is None:
+            key = keys.wait_list(head.flow, version, head.held_by) + by_age
+        else:
+            wait_list = keys.wait_list(head.flow, version, head.held_by + ", by key")
+            key = wait_list + priority + keys.number(rank) + name
         job = head.id, head.nonce, head.flow, version, head.held_by, head.priority, rank
         return {key: pack(*job, life_cycle.is_starting(head))}
     if head.ready_at is None:
@@ -158,7 +173,8 @@ def _waiting_rows(head: Head) -> dict[bytes, bytes]:
     rows[ready] = pack(head.id, head.nonce, head.ready_at)
     if life_cycle.is_in_progress(head):
         rows[keys.in_progress(head.flow) + version + by_age] = rows[ready]
-    if head.key is not None and not head.stopping:  # it waits only for the turn of its queue
+    # The job needs no place, but it still waits in the backlog for the turn of its key.
+    if head.key is not None and not head.stopping:
         del rows[ready]
         rows.update([backlog_row(head, head.key, version, ready)])
     return rows
@@ -176,19 +192,25 @@ class JobRows:
 
     def __init__(self, head: Head, row_version: int = ABSENT) -> None:
         self.head = head
-        self.row_version = row_version  # of the job's row after the last write
-        self.is_changed = False  # there is something to write, apart from the job's row
-        self.has_sent_message = False  # the last write has a message for another job
-        self.has_waited = False  # for a limit, so the queue of its key learns of its start
-        self._is_start = False  # the next write
+        self.row_version = row_version  # The version of the job's head after the last write.
+        self.is_changed = False  # True if there is more to write than the head.
+        # True if the last write has put a marker, which a poll should see soon.
+        self.has_sent_message = False
+        # True if the job has waited for a limit. The queue of its key must then be told of its
+        # start.
+        self.has_waited = False
+        self._is_start = False  # True if the next write starts the job.
         self._prefix = keys.job(head.id)
+        # The index rows as of the last write, and the fields of the head that they follow from.
         self._indexed = {} if row_version == ABSENT else _index_rows(head)
         self._indexed_state = None if row_version == ABSENT else self._state()
         self._rows: dict[bytes, bytes | None] = {}
         self._records: dict[int, JobRecord] = {}
+        # The packed id and nonce of each job for which the next write puts an inbox marker.
         self._recipients: dict[bytes, None] = {}
         self._clears: Sequence[tuple[bytes, bytes]] = ()
-        self._has_due_span = False  # the next write has to announce that
+        # True if the next write has to put a marker, so that an engine records the job's span.
+        self._has_due_span = False
 
     @classmethod
     def of(cls, row: Row) -> JobRows:
@@ -215,8 +237,10 @@ class JobRows:
     def save_result(self, record: JobRecord, data: bytes) -> None:
         """Write a record with a new result, or with none."""
         is_large = len(data) > _INLINE_MAX
-        if is_large or record.is_large:
-            self.put(self._prefix + b"v" + keys.number(record.seq), data if is_large else None)
+        if is_large:
+            self.put(self._prefix + b"v" + keys.number(record.seq), data)
+        elif record.is_large:
+            self.put(self._prefix + b"v" + keys.number(record.seq), None)
         record.data = data
         record.inline = b"" if is_large else data
         record.is_large = is_large
@@ -251,10 +275,11 @@ class JobRows:
         if self._has_due_span:
             self._has_due_span = False
             self._recipients[pack(self.head.id, self.head.nonce)] = None
-        for at, reference in enumerate(self._recipients):
-            rows[INBOX_MARKERS + keys.number(row_version) + keys.number(at)] = reference
+        for index, reference in enumerate(self._recipients):
+            rows[INBOX_MARKERS + keys.number(row_version) + keys.number(index)] = reference
         self.has_sent_message = bool(self._recipients)
-        if (state := self._state()) != self._indexed_state:
+        state = self._state()
+        if state != self._indexed_state:
             before = self._indexed
             self._indexed = _index_rows(self.head)
             self._indexed_state = state
@@ -263,7 +288,7 @@ class JobRows:
                     rows[key] = None
             for key, new in self._indexed.items():
                 if before.get(key) != new:
-                    rows[key] = new  # faster than `update` for a few rows
+                    rows[key] = new  # This loop is faster than `update` for a few rows.
             if self.head.key is not None:
                 self._update_key_queue(self.head.key, before, rows, row_version)
         if self._is_start and self.has_waited and self.head.key is not None:
@@ -291,14 +316,18 @@ class JobRows:
         """Add the changes that concern the queue of the job's key to the `rows` of a write."""
         head = self.head
         place = keys.places(head.flow, key) + head.nonce
-        was_due, is_due = _backlog_row_in(before), _backlog_row_in(self._indexed)
-        if was_due is not None and was_due != is_due:
-            # An admission may have moved it without telling the job.
-            rows.setdefault(DueJob(b"", *unpack(was_due[1])[:7]).ready_key, None)
+        old_backlog_row = _backlog_row_in(before)
+        has_moved = old_backlog_row != _backlog_row_in(self._indexed)
+        if old_backlog_row is not None and has_moved:
+            # An admission may have moved the job among the ready ones without writing its head.
+            _, old_value = old_backlog_row
+            due_job = DueJob(b"", *unpack(old_value)[:7])
+            rows.setdefault(due_job.ready_key, None)
             if not head.has_place:
                 rows[place] = None
         has_left_place = place in before and not head.has_place
-        if has_left_place or (was_due != is_due and (head.owner is None or head.needs_place)):
+        is_waiting = head.owner is None or head.needs_place
+        if has_left_place or (has_moved and is_waiting):
             rows.update([key_marker_for(head.flow, key, version)])
             self.has_sent_message = True
 
@@ -311,6 +340,7 @@ class JobRows:
         )
 
     def _state(self) -> tuple[object, ...]:
+        """Return the fields of the head whose change may change the index rows."""
         head = self.head
         times = (head.ready_at, head.wake_at, head.deadline, head.expires_at, head.stopped_at)
         queue = (head.version, head.any_version, head.priority, head.held_by, head.tags)
@@ -339,8 +369,8 @@ class JobRows:
             self.is_changed = self._is_start = True
 
     def reset(self, now: float, *, is_postponed: bool = False) -> None:
-        """Queue a job without effects as if its code had never run. An owner loses it. One that
-        waits for a limit in the store keeps its position, unless it `is_postponed`.
+        """Queue a job without effects as if its code had never run, and take it from its owner. A
+        job in the wait list of a limit keeps its position there, unless it `is_postponed`.
         """
         head = self.head
         if life_cycle.is_starting(head) and (is_postponed or head.held_by is None):
@@ -367,7 +397,9 @@ class JobRows:
         """
         head = self.head
         action = life_cycle.wake(head, now, cancel=cancel, has_message=has_message)
-        has_no_children = records is not None and not any(each.has_open_child for each in records)
+        has_no_children = records is not None and not any(
+            record.has_open_child for record in records
+        )
         if action == "stop" and life_cycle.has_no_effects(head):
             self._dismiss_owner()
             self.reset(now)
@@ -384,7 +416,8 @@ class JobRows:
         head.ready_at = now if head.ready_at is None else head.ready_at
         if head.status == "failed":
             life_cycle.move(head, "resume")
-        elif head.stopping and life_cycle.is_starting(head):  # an engine has to stop it
+        # Only an engine can stop this job, so it is queued as one that has started.
+        elif head.stopping and life_cycle.is_starting(head):
             self.start(now)
         elif life_cycle.move(head, "requeue"):
             head.has_place = False
@@ -393,8 +426,8 @@ class JobRows:
         self._forget_stop()
 
     def hold(self, limit: str, wake_at: float | None, now: float) -> None:
-        """Release the job until an engine has a slot of a limit for it, or until a time or a
-        message.
+        """Release the job into the wait list of a limit. It returns when an engine has a slot of
+        that limit for it, at `wake_at`, or when a message arrives.
         """
         head = self.head
         head.status = "queued"
@@ -428,13 +461,16 @@ class JobRows:
         assert status in FINISHED
         head = self.head
         outcome = Outcome(status != "done", data, now, in_cleanup)
-        self._stop(status, error_text(data) if outcome.is_error else "", now)
+        result = b"" if outcome.is_error else data
+        error = error_text(data) if outcome.is_error else ""
+        self._stop(status, error, now)
         head.expires_at = now + retention_s
         head.has_place = False
         self.put(self._prefix + b"o", outcome.packed())
-        self._notify(b"" if outcome.is_error else data, head.error or None, now)
+        self._notify(result, head.error or None, now)
         if head.parent is not None:
-            self.send(head.parent[0], head.parent[1], head.nonce, outcome.packed())
+            parent_id, parent_nonce = head.parent
+            self.send(parent_id, parent_nonce, head.nonce, outcome.packed())
         return outcome
 
     def finish_stopped(
@@ -464,6 +500,7 @@ class JobRows:
         return self.finish("cancelled", error, now, retention_s)
 
     def _dismiss_owner(self) -> None:
+        """Tell the job's owner, if it has one, to drop the job from its memory."""
         head = self.head
         head.last_owner = head.owner
         if head.owner is not None:
@@ -474,7 +511,7 @@ class JobRows:
         self._recipients[pack(job_id, nonce)] = None
 
     def cancel_unfinished(self, records: Iterable[JobRecord], now: float) -> None:
-        """Mark those of these records as cancelled that have no result."""
+        """Mark each record that has no result as cancelled."""
         for record in records:
             if record.has_result or record.status == "cancelled":
                 continue
@@ -487,7 +524,10 @@ class JobRows:
         """Note that the caller records the job's span after the next write. Returns False if none
         is due.
         """
-        if self.head.span is None or (span := JobSpan.of(self.head.span)).phase != "due":
+        if self.head.span is None:
+            return False
+        span = JobSpan.of(self.head.span)
+        if span.phase != "due":
             return False
         self.head.span = [*span._replace(phase="recorded")]
         self._has_due_span = False
@@ -506,31 +546,35 @@ class JobRows:
 
     def _stop(self, status: JobStatus, error: str, now: float) -> None:
         head = self.head
-        self.start(now)  # its code may have got here without a call
+        # The job's code may have finished or paused without any call that would have started it.
+        self.start(now)
         head.status = status
         head.error = error
         head.stopped_at = now
         head.owner = head.ready_at = head.wake_at = head.pause_reason = head.held_by = None
         head.is_forced = False
         head.small_input = None
-        if head.span is not None and (span := JobSpan.of(head.span)).sampled:
-            head.span = [*span.opened(now)._replace(phase="due")]
-            self._has_due_span = True
+        if head.span is not None:
+            span = JobSpan.of(head.span)
+            if span.sampled:
+                head.span = [*span.opened(now)._replace(phase="due")]
+                self._has_due_span = True
 
     def _forget_stop(self) -> None:
+        """Clear what the head says about an earlier failure, pause or wait for a limit."""
         head = self.head
         head.error = ""
         head.stopped_at = head.expires_at = head.pause_reason = head.step = head.step_seq = None
         head.failed_seqs = head.replaced_seqs = head.held_by = None
 
 
-def expiry_of(key: bytes, at: float) -> tuple[bytes, bytes]:
-    """Return the row that has the row `key` deleted at a time."""
-    return keys.EXPIRIES + keys.time(at) + b"r" + key, pack()
+def expiry_of(key: bytes, expires_at: float) -> tuple[bytes, bytes]:
+    """Return the expiry row that gets the row `key` deleted at a time."""
+    return keys.EXPIRIES + keys.time(expires_at) + b"r" + key, pack()
 
 
 def marker_for(head: Head, row_version: int) -> tuple[bytes, bytes]:
-    """Return the row which announces that a write has put another one into a job's inbox."""
+    """Return the inbox marker which announces that a job's inbox has a new row."""
     return INBOX_MARKERS + keys.number(row_version), pack(head.id, head.nonce)
 
 
@@ -544,7 +588,10 @@ def event_write(
 ) -> Write:
     """Return the write of an event for a job. A second one with its `key` is not applied."""
     unique = keys.number(row_version)
-    mark = keys.event_key(head.id, head.nonce, event.name, key) + (unique if key is None else b"")
+    # The mark guards the write, so the event is stored only once.
+    mark = keys.event_key(head.id, head.nonce, event.name, key)
+    if key is None:
+        mark += unique
     event_key = keys.events(head.id, head.nonce, event.name) + keys.time(event.sent_at) + unique
     puts = [(event_key, event.packed()), marker_for(head, row_version)]
     if key is not None:

@@ -26,13 +26,17 @@ from holon_actors.durable.rows.layouts import Head, Layout, pack, unpack
 from holon_actors.flows.durations import Rate
 from holon_actors.storage.store import ABSENT, Range, Row, Write
 
-# What the rows of a section start with. Those of the last one start with a priority.
+# The first byte of a row in each section of a backlog. The rows of new jobs start with their
+# priority instead, whose first byte is at least `_NEW`.
 _CONTINUING = b"\x01"
 _SHARING = b"\x02"
-_NEW = b"\x03"  # or more
+_NEW = b"\x03"
 
-_STARTING_MAX = 128  # of one queue, as each visit reads them
-_CHECK_MIN_S, _CHECK_MAX_S = 0.1, 600.0  # until a queue looks for starts that left no marker
+# A queue has at most this many starting jobs, because each visit of the queue reads their rows.
+_STARTING_MAX = 128
+# Bounds for the time after which a queue looks for starts that have left no marker.
+_CHECK_MIN_S = 0.1
+_CHECK_MAX_S = 600.0
 
 
 class KeyLimits(NamedTuple):
@@ -40,12 +44,13 @@ class KeyLimits(NamedTuple):
 
     places: int | None = None
     rate: Rate | None = None
-    # The size of a global limit that each job needs. If more were starting, engines would race.
+    # The size of a global limit that each job needs. At most this many jobs are starting at once,
+    # or engines would race for that limit.
     window: int | None = None
 
     @property
     def stored(self) -> list[float | None]:
-        """Its form in a `QueueState`."""
+        """The limits as `QueueState.limits` stores them."""
         return [self.places, self.window, *(self.rate or ())]
 
 
@@ -57,19 +62,21 @@ class QueueState(Layout):
 
     next_row: bytes | None = None  # the key of its turn, or of the marker for a later time
     held_by: str | None = None  # "key_concurrency", "key_rate" or "window"
+    # When the queue last admitted a job.
     served_at: float = 0.0
     paced_until: float = 0.0  # when its starts so far would be over at an even pace
-    # An engine of 0.3.0 drops the following.
-    paced_at: float | None = None  # the last start
-    distance_s: float | None = None  # of the rate at that start
-    limits: list[float | None] | None = None  # from which `next_row` and `held_by` follow
-    starting: Sequence[Sequence[Any]] = ()  # each a `_Starting`
+    # An engine of 0.3.0 drops the fields from here on.
+    paced_at: float | None = None  # The time of the last start.
+    distance_s: float | None = None  # The rate's time between two starts, as of the last start.
+    # The limits from which `next_row` and `held_by` were computed.
+    limits: list[float | None] | None = None
+    starting: Sequence[Sequence[Any]] = ()  # Each entry has the fields of a `_Starting`.
 
     def paced_by(self, rate: Rate) -> float:
         """Return `paced_until` for a rate that may have changed. At most one burst counts."""
-        at = self.paced_at or self.served_at
+        last_start = self.paced_at or self.served_at
         scale = rate.distance_s / (self.distance_s or rate.distance_s)
-        return at + min((self.paced_until - at) * scale, rate.seconds)
+        return last_start + min((self.paced_until - last_start) * scale, rate.seconds)
 
     def count_start(self, rate: Rate, now: float) -> None:
         """Use up one start of a rate."""
@@ -79,7 +86,7 @@ class QueueState(Layout):
 
     @property
     def waits_for_rate(self) -> bool:
-        """True if it has jobs that only the rate holds back."""
+        """True if the queue has jobs that only the rate holds back."""
         is_timed = self.next_row is not None and self.next_row.startswith(keys.TIMED_KEY_MARKERS)
         return self.held_by == "key_rate" or (self.held_by == "key_concurrency" and is_timed)
 
@@ -94,10 +101,12 @@ class DueJob(NamedTuple):
     version: bytes
     priority: int
     due_at: float
-    ready_key: bytes  # of its row among the jobs that are ready to run
+    ready_key: bytes  # The key that the job's row gets among the jobs that are ready to run.
 
 
 class _Starting(NamedTuple):
+    """A job that was admitted, and is not known to have started yet."""
+
     id: str
     nonce: bytes
     priority: int
@@ -122,38 +131,42 @@ class KeyTurn(NamedTuple):
 
 
 class KeyQueue:
-    """A queue as one snapshot shows it, and the changes that follow from that."""
+    """A queue as one snapshot shows it, and the changes that follow from that.
+
+    Read its `ranges`, and pass the rows to the constructor. Then call `note_starts` and `admit`,
+    and commit the `writes`.
+    """
 
     def __init__(self, flow: str, key: str, rows: Sequence[Sequence[Row]], now: float) -> None:
-        own, sections, places = rows[0], rows[1:4], rows[4:]
+        state_rows, continuing, sharing, new, *places = rows
         self.flow = flow
         self.key = key
         self.admitted: list[DueJob] = []
         self.turn: KeyTurn | None = None
-        self._row_version = own[0].stamp if own else ABSENT
-        self._state = QueueState.of(own[0].value) if own else QueueState()
+        self._row_version = state_rows[0].stamp if state_rows else ABSENT
+        self._state = QueueState.of(state_rows[0].value) if state_rows else QueueState()
         self._next_row_before = self._state.next_row
-        self._continuing, self._sharing, self._new = (
-            deque(DueJob(row.key, *unpack(row.value)[:7]) for row in each) for each in sections
-        )
+        self._continuing = _due_jobs(continuing)
+        self._sharing = _due_jobs(sharing)
+        self._new = _due_jobs(new)
         self._placed: list[DueJob] = []  # the admitted jobs that get a place
         self._places = sum(map(len, places))
-        self._starting = [_Starting(*each[:5]) for each in self._state.starting]
+        self._starting = [_Starting(*values[:5]) for values in self._state.starting]
         self._now = now
 
     @staticmethod
     def ranges(flow: str, key: str, jobs: int, limits: KeyLimits) -> list[Range]:
-        """Return what to read in order to admit so many jobs."""
+        """Return the ranges to read in order to admit up to `jobs` jobs."""
         backlog = keys.backlog(flow, key)
-        wanted = [
+        ranges = [
             keys.only(keys.key_queue(flow, key)),
             Range(backlog + _CONTINUING, backlog + _SHARING, jobs + 1),
             Range(backlog + _SHARING, backlog + _NEW, jobs + 1),
             Range(backlog + _NEW, keys.after(backlog), jobs + 1),
         ]
         if limits.places:
-            wanted.append(keys.under(keys.places(flow, key), limits.places))
-        return wanted
+            ranges.append(keys.under(keys.places(flow, key), limits.places))
+        return ranges
 
     @property
     def starting(self) -> list[tuple[bytes, bytes]]:
@@ -163,7 +176,11 @@ class KeyQueue:
     def note_starts(
         self, heads: Mapping[bytes, Head], ready: set[bytes], rate: Rate | None
     ) -> None:
-        """Take the rows of `starting` that exist: the jobs by nonce, and the keys of the others."""
+        """Find out which starting jobs have started, and count their real start times for the rate.
+
+        The caller has read the keys in `starting`. `heads` has the jobs that exist, by nonce, and
+        `ready` has the keys of the rows that still exist among the ready jobs.
+        """
         before, self._starting = self._starting, []
         times = []
         for job in before:
@@ -171,25 +188,35 @@ class KeyQueue:
             if head and life_cycle.is_starting(head, is_admitted=job.ready_key in ready):
                 self._starting.append(job)
                 times.append(self._now)
-            elif head is None or head.has_started:  # else it has gone back, or was stopped
-                times.append(max(job.admitted_at, (head.last_start_at if head else None) or 0.0))
+            elif head is None:
+                times.append(job.admitted_at)
+            elif head.has_started:  # Otherwise the job is back in the backlog, or was stopped.
+                times.append(max(job.admitted_at, head.last_start_at or 0.0))
         state = self._state
-        if rate is not None and state.distance_s:  # of the admission: a lower rate would cap them
+        # The starts are counted again with the distance that applied at their admission. With a
+        # rate that was lowered since, they would be capped.
+        if rate is not None and state.distance_s:
             state.paced_until -= len(before) * state.distance_s
-            for at in sorted(times):
-                state.paced_at = min(at, self._now)
+            for started_at in sorted(times):
+                state.paced_at = min(started_at, self._now)
                 state.paced_until = max(state.paced_until, state.paced_at) + state.distance_s
 
     def admit(self, jobs: int, version: bytes, limits: KeyLimits, due_before: float) -> None:
-        """Admit up to so many of the first jobs, if they have a version and one priority. The
-        backlog may still lack jobs that were not `due_before`.
+        """Admit up to `jobs` of the first jobs, as long as they have `version` and one priority.
+
+        A new job is admitted only if it was due before `due_before`. From that time on, the backlog
+        may still lack jobs that come before it.
         """
         state = self._state
         state.paced_at = state.paced_at or state.served_at
-        # Without a row, the guard could hold although the queue has been used in the meantime.
-        for _ in range(jobs if self._row_version != ABSENT else 0):
+        # A queue without a row admits nothing yet. The guard of its write could hold although the
+        # queue has been used in the meantime.
+        attempts = 0 if self._row_version == ABSENT else jobs
+        for _ in range(attempts):
             section = self._next_section(limits)
-            if section is None or (section is self._new and section[0].due_at >= due_before):
+            if section is None:
+                break
+            if section is self._new and section[0].due_at >= due_before:
                 break
             job = section[0]
             if (job.version, job.priority) != (version, (self.admitted or section)[0].priority):
@@ -213,18 +240,18 @@ class KeyQueue:
         is_early = rate is not None and self._state.paced_by(rate) - rate.burst_s > self._now
         by_rate = "key_rate" if is_early else None
         is_full = self._places >= (limits.places or math.inf)
+        sharing_limit = by_rate or self._by_window(self._sharing, limits)
+        new_limit = "key_concurrency" if is_full else by_rate or self._by_window(self._new, limits)
         sections = (
             (self._continuing, None),
-            (self._sharing, by_rate or self._by_window(self._sharing, limits)),
-            (
-                self._new,
-                "key_concurrency" if is_full else by_rate or self._by_window(self._new, limits),
-            ),
+            (self._sharing, sharing_limit),
+            (self._new, new_limit),
         )
         return [(jobs, held_by) for jobs, held_by in sections if jobs]
 
     def _by_window(self, jobs: deque[DueJob], limits: KeyLimits) -> str | None:
-        ahead = sum(each.priority >= jobs[0].priority for each in self._starting) if jobs else 0
+        """Return "window" if too many jobs are starting ahead of the first of `jobs`, else None."""
+        ahead = sum(job.priority >= jobs[0].priority for job in self._starting) if jobs else 0
         return "window" if ahead >= min(limits.window or math.inf, _STARTING_MAX) else None
 
     def _next_section(self, limits: KeyLimits) -> deque[DueJob] | None:
@@ -232,6 +259,7 @@ class KeyQueue:
         return max(free, key=lambda jobs: jobs[0].priority, default=None)
 
     def _plan_next(self, limits: KeyLimits) -> None:
+        """Decide when the queue is looked at next: in its turn, at a time, or only for a marker."""
         state = self._state
         held_by = [limit for _, limit in self._sections(limits)]
         state.held_by = held_by[-1] if held_by else None
@@ -239,56 +267,68 @@ class KeyQueue:
         state.limits = limits.stored
         waited_s = min(self._now - state.served_at, _CHECK_MAX_S)
         paced_until = state.paced_by(limits.rate) if limits.rate else state.paced_until
-        if (section := self._next_section(limits)) is not None:
+        section = self._next_section(limits)
+        if section is not None:
             first = section[0]
-            at = max(first.due_at, state.served_at)
-            self.turn = KeyTurn(self.flow, first.version, self.key, first.priority, at)
+            turn_at = max(first.due_at, state.served_at)
+            self.turn = KeyTurn(self.flow, first.version, self.key, first.priority, turn_at)
             state.next_row = self.turn.row_key
         elif "key_rate" in held_by and limits.rate is not None:
             due = paced_until - limits.rate.burst_s
-            if len(self._starting) >= limits.rate.starts:  # time alone frees nothing
+            # The starting jobs use up the whole burst, so time alone frees nothing.
+            if len(self._starting) >= limits.rate.starts:
                 due = max(due, self._now + waited_s)
             state.next_row = keys.timed_key_marker(due, self.flow, self.key)
         elif self._starting and ("window" in held_by or not held_by):
-            due = max(self._now + max(waited_s, _CHECK_MIN_S), 0.0 if held_by else paced_until)
+            due = self._now + max(waited_s, _CHECK_MIN_S)
+            if not held_by:
+                due = max(due, paced_until)
             state.next_row = keys.timed_key_marker(due, self.flow, self.key)
         elif not held_by and paced_until > self._now:
             state.next_row = keys.timed_key_marker(paced_until, self.flow, self.key)
 
-    def writes(self, seen: Sequence[Row], row_version: int) -> list[Write]:
-        """Return the writes of the changes. They delete the markers and turns that were `seen`
-        before the snapshot. The queue's row is written even if it is unchanged, so that no decision
-        on an earlier snapshot can follow.
+    def writes(self, read_rows: Sequence[Row], row_version: int) -> list[Write]:
+        """Return the writes of the changes.
+
+        They delete `read_rows`, the markers and turns that were read before the snapshot. The
+        queue's row is written even if it is unchanged, so that no decision on an earlier snapshot
+        can follow.
         """
         state = self._state
         is_needed = state.next_row is not None or state.held_by is not None
         if self._row_version == ABSENT and not is_needed:
-            return [Write(row.key, row.stamp, row_version, None) for row in seen]
+            return [Write(row.key, row.stamp, row_version, None) for row in read_rows]
         puts = []
         if state.next_row is not None:
             value = pack(self.flow, self.key) if self.turn is None else pack(*self.turn)
             puts.append((state.next_row, value))
-        elif self._row_version == ABSENT:  # a late copy of this write would leave the row for ever
+        # A late copy of this write would create the row again. The marker gets it removed then.
+        elif self._row_version == ABSENT:
             puts.append(key_marker_for(self.flow, self.key, row_version))
-        outdated = {self._next_row_before, *(row.key for row in seen)} - {state.next_row}
+        outdated = {self._next_row_before, *(row.key for row in read_rows)} - {state.next_row}
         deletes = sorted(key for key in outdated if key is not None)
         puts += [(self.place_of(job), pack(job.id, job.nonce)) for job in self._placed]
         for job in self.admitted:
             puts.append((job.ready_key, pack(job.id, job.nonce, job.ready_at, self.flow, self.key)))
             deletes.append(job.row_key)
-        own = keys.key_queue(self.flow, self.key)
+        state_key = keys.key_queue(self.flow, self.key)
         value_or_none = state.packed() if is_needed else None
         return [
             Write(
-                own, self._row_version, row_version, value_or_none, [*dict(puts).items()], deletes
+                state_key,
+                self._row_version,
+                row_version,
+                value_or_none,
+                [*dict(puts).items()],
+                deletes,
             )
         ]
 
     @staticmethod
-    def removal(own: Sequence[Row], markers: Sequence[Row], row_version: int) -> list[Write]:
+    def removal(state_rows: Sequence[Row], markers: Sequence[Row], row_version: int) -> list[Write]:
         """Return the writes that remove the row of a queue without jobs, and its markers."""
         writes = [Write(row.key, row.stamp, row_version, None) for row in markers]
-        for row in own:
+        for row in state_rows:
             next_row = QueueState.of(row.value).next_row
             deletes = [] if next_row is None else [next_row]
             writes.append(Write(row.key, row.stamp, row_version, None, deletes=deletes))
@@ -299,13 +339,20 @@ class KeyQueue:
         return keys.places(self.flow, self.key) + job.nonce
 
 
+def _due_jobs(rows: Sequence[Row]) -> deque[DueJob]:
+    return deque(DueJob(row.key, *unpack(row.value)[:7]) for row in rows)
+
+
 def backlog_row(head: Head, key: str, version: bytes, ready_key: bytes) -> tuple[bytes, bytes]:
     """Return the row of a job that is due, in the backlog of its key."""
     if head.needs_place:
-        section, position, due_at = b"", head.due_at or 0.0, head.due_at
+        section = b""
+        position = head.due_at or 0.0
+        due_at = head.due_at
     else:
         section = _CONTINUING if life_cycle.is_in_progress(head) else _SHARING
-        position, due_at = head.created_at, head.ready_at
+        position = head.created_at
+        due_at = head.ready_at
     rank = keys.priority(head.priority) + keys.time(position) + keys.text(head.id)
     value = pack(head.id, head.nonce, head.ready_at, version, head.priority, due_at, ready_key)
     return keys.backlog(head.flow, key) + section + rank, value

@@ -1,4 +1,9 @@
-"""The keys of a store, in format 1. The first byte shows what a row is for.
+"""The keys of a store, in format 1.
+
+A store is one table, ordered by key, and is read by ranges of keys. So each queue or list is a set
+of rows with a common prefix, and the parts after the prefix are encoded to sort in the right order.
+A job's NONCE tells it from other jobs with the same id, and SEQ is the number of a record. The
+first byte shows what a row is for:
 
     j ID h | i | o | r SEQ | v SEQ    a job: its row, input, outcome, records, large results
     j ID f                            the id of the job that it is a fork of
@@ -56,7 +61,7 @@ STOPPING = b"t"
 SUSPENDED = b"vp"
 TIMED_KEY_MARKERS = b"z"
 TIMERS = b"s"
-TURNS = ""  # the name of their wait list
+TURNS = ""  # The name of the wait list that has the turns of keys: see `key_queues`.
 
 TICK_S = 2e-6  # times that differ by this have different keys, although `time` rounds them
 
@@ -71,6 +76,7 @@ def text(value: str) -> bytes:
     raw = value.encode("utf-8", "surrogatepass")
     if len(raw) >= _TEXT_MAX:
         raw = raw[: _TEXT_MAX - 32] + blake2b(raw, digest_size=16).hexdigest().encode()
+    # A zero byte ends the part, so zero bytes within the string are escaped.
     return raw.replace(b"\x01", b"\x01\x02").replace(b"\x00", b"\x01\x01") + b"\x00"
 
 
@@ -103,8 +109,8 @@ def priority_of(part: bytes) -> int:
 
 def after(prefix: bytes) -> bytes:
     """Return the first key behind all keys that start with `prefix`."""
-    kept = prefix.rstrip(b"\xff")
-    return kept[:-1] + bytes((kept[-1] + 1,))
+    stem = prefix.rstrip(b"\xff")
+    return stem[:-1] + bytes((stem[-1] + 1,))
 
 
 def under(prefix: bytes, limit: int | None = None) -> Range:
@@ -164,7 +170,8 @@ def inbox(job_id: str, nonce: bytes) -> bytes:
 
 def events(job_id: str, nonce: bytes, name: str | None = None) -> bytes:
     """Return the prefix of all events, or of those with one name. Their time follows the name."""
-    return inbox(job_id, nonce) + b"e" + (b"" if name is None else text(name))
+    prefix = inbox(job_id, nonce) + b"e"
+    return prefix if name is None else prefix + text(name)
 
 
 def event_keys(job_id: str, nonce: bytes) -> bytes:
@@ -178,7 +185,7 @@ def event_key(job_id: str, nonce: bytes, name: str, key: str | None) -> bytes:
 
 
 def children(job_id: str, nonce: bytes) -> bytes:
-    """Return the prefix of the rows that name a job's children. The nonce of one follows it."""
+    """Return the prefix of the rows that name a job's children. Each child's nonce follows it."""
     return inbox(job_id, nonce) + b"d"
 
 
@@ -222,7 +229,11 @@ def in_progress(flow: str) -> bytes:
 @lru_cache(maxsize=256)
 def version(value: str | None, *, is_any: bool) -> bytes:
     """Return the version of a queued job as a part of a key."""
-    return text("*" if is_any else "" if value is None else f"={value}")
+    if is_any:
+        return text("*")
+    if value is None:
+        return text("")
+    return text(f"={value}")
 
 
 def wait_list(flow: str, of_version: bytes, name: str) -> bytes:
@@ -236,13 +247,14 @@ def wait_list_of(key: bytes) -> bytes:
 
 
 def has_turns(prefix: bytes) -> bool:
-    """Return whether a wait list has the turns of keys."""
+    """Return whether the wait list with this prefix holds the turns of keys, and not jobs."""
     return prefix.endswith(b"\x00" + text(TURNS))
 
 
 def backlog(flow: str, key: str | None = None) -> bytes:
     """Return the prefix of the jobs that wait for the turn of their queue, of one key or of all."""
-    return BACKLOGS + text(flow) + (b"" if key is None else text(key))
+    prefix = BACKLOGS + text(flow)
+    return prefix if key is None else prefix + text(key)
 
 
 def places(flow: str, key: str) -> bytes:
@@ -259,17 +271,19 @@ def unique_job(flow: str, key: str, caller: str | None = None) -> bytes:
     """Return the key of the row that names a caller's last job with `if_queued`. Before 0.4.0, all
     callers use the row of None.
     """
-    return b"d" + text(flow) + text(key) + (b"" if caller is None else text(caller))
+    row_key = b"d" + text(flow) + text(key)
+    return row_key if caller is None else row_key + text(caller)
 
 
 def key_markers(flow: str, key: str | None) -> bytes:
     """Return the prefix of the markers of one queue, or of all of a flow."""
-    return KEY_MARKERS + text(flow) + (b"" if key is None else text(key))
+    prefix = KEY_MARKERS + text(flow)
+    return prefix if key is None else prefix + text(key)
 
 
-def timed_key_marker(at: float, flow: str, key: str) -> bytes:
+def timed_key_marker(due: float, flow: str, key: str) -> bytes:
     """Return the key of a marker for a time. It is a little later, as the key rounds the time."""
-    return TIMED_KEY_MARKERS + time(at + TICK_S) + text(flow) + text(key)
+    return TIMED_KEY_MARKERS + time(due + TICK_S) + text(flow) + text(key)
 
 
 def owned(engine: str) -> bytes:
@@ -279,16 +293,17 @@ def owned(engine: str) -> bytes:
 
 def listed(status: str, flow: str | None = None) -> bytes:
     """Return the prefix of the jobs with a status, of one flow or of all."""
-    return LISTS + text(status) + (b"" if flow is None else text(flow))
+    prefix = LISTS + text(status)
+    return prefix if flow is None else prefix + text(flow)
 
 
 def lists_of_key(key: str) -> bytes:
-    """Return what takes the place of `LISTS` for the jobs with a key."""
+    """Return the prefix of the lists of the jobs with a key. They continue as under `LISTS`."""
     return b"ak" + text(key)
 
 
 def lists_of_tag(tag: str) -> bytes:
-    """Return what takes the place of `LISTS` for the jobs with a tag."""
+    """Return the prefix of the lists of the jobs with a tag. They continue as under `LISTS`."""
     return b"at" + text(tag)
 
 

@@ -1,16 +1,22 @@
-"""What the rows of a store hold, in format 1. The row of a job with a key or tags has format 2,
-so that 0.2.0 leaves it alone. That of a job which 0.3.0 cannot replay has format 3.
+"""The values of the rows that hold jobs and leases.
 
-A row is a MessagePack list: the format number, then the fields of its class in order. New fields
-go at the end and have a default, as an older engine ignores and drops them. The values of users are
-bytes within it, see `codec.values`.
+A job has a *head* (`Head`) with its state, an input, and one *record* (`JobRecord`) for each step,
+wait or child that its code has called. A *replay* runs the code again and answers its calls from
+these records. A finished job also has an `Outcome`. Each running engine has a `Lease`.
+
+A row is a MessagePack list: the format number, then the fields of its class in order. So the order
+of the fields must never change. New fields go at the end and have a default, as an older engine
+ignores and drops them. The values of users are bytes within the list: see `codec.values`.
+
+Most rows have format 1. The head of a job with a key or tags has format 2, so that Holon 0.2.0
+leaves it alone. The head of a job that 0.3.0 cannot replay has format 3.
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass, field, fields
 from operator import attrgetter
-from typing import Any, ClassVar, Literal, Self
+from typing import Any, ClassVar, Literal, Self, cast
 
 import msgpack
 
@@ -20,7 +26,8 @@ from holon_actors.storage.store import FORMAT
 
 Kind = Literal["step", "sleep", "backoff", "timeout", "event", "child", "loop", "stop"]
 
-HOLON_VERSION = "holon"  # in `Lease.capabilities`; an engine of 0.2.0 has none
+# The name of the engine's release in `Lease.capabilities`. An engine of 0.2.0 has no such entry.
+HOLON_VERSION = "holon"
 
 _KEYED_FORMAT = 2
 _NEWEST_FORMAT = 3
@@ -28,7 +35,8 @@ _DAMAGED = "the store has a damaged row: restore it from a backup"
 _DROPPED_NAMES_MAX = 32
 _PACKER_BYTES = 4_096
 
-_idle_packers: list[msgpack.Packer] = []  # making one costs more than packing a small row
+# Packers are reused, because making one costs more than packing a small row.
+_idle_packers: list[msgpack.Packer] = []
 
 
 def pack(*values: Any, format_number: int = FORMAT) -> bytes:
@@ -42,7 +50,7 @@ def _packed(items: tuple[Any, ...]) -> bytes:
     except IndexError:
         packer = msgpack.Packer(unicode_errors="surrogatepass", buf_size=_PACKER_BYTES)
     packed: bytes = packer.pack(items)
-    if len(packed) <= _PACKER_BYTES:  # or its buffer has grown
+    if len(packed) <= _PACKER_BYTES:  # A packer whose buffer has grown is not kept.
         _idle_packers.append(packer)
     return packed
 
@@ -70,13 +78,13 @@ class Layout:
     _values: ClassVar[Any] = None
 
     def __init_subclass__(cls) -> None:
-        cls._values = None  # that of a base class would leave out the fields of this one
+        cls._values = None  # The getter of a base class would leave out the fields of the subclass.
 
     def packed(self, format_number: int = FORMAT) -> bytes:
         """Return the value of the row."""
         cls: Any = type(self)
         if cls._values is None:
-            cls._values = attrgetter(*(each.name for each in fields(cls) if each.init))
+            cls._values = attrgetter(*(spec.name for spec in fields(cls) if spec.init))
         return _packed((format_number, *cls._values(self)))
 
     @classmethod
@@ -99,69 +107,81 @@ class Head(Layout):
     nonce: bytes  # distinguishes the job from others that had its id, or will have it
     flow: str
     version: str | None
-    any_version: bool  # it was submitted by name, and has not run yet
-    digests: list[bytes]  # of its input: as submitted, and as validated
+    any_version: bool  # True if the job was submitted by name, and has not run yet.
+    digests: list[bytes]  # The digests of the input: see `EncodedInput`.
     created_at: float
     priority: int = 0
     timeout_s: float | None = None
     deadline: float | None = None
-    parent: list[Any] | None = None  # id and nonce
+    parent: list[Any] | None = None  # The id and the nonce of the parent job.
     status: JobStatus = "queued"
-    owner: str | None = None  # the engine that has it in memory
-    ready_at: float | None = None  # since when it is in the queue
-    wake_at: float | None = None  # when it returns to the queue, unless a message comes first
-    has_started: bool = False  # or is only claimed; see `life_cycle`
-    has_crashed: bool = False  # its last owner has not released it
-    is_forced: bool = False  # a change of its flow is accepted
+    owner: str | None = None  # The engine that has the job in memory.
+    ready_at: float | None = None  # Since when the job is in the queue.
+    wake_at: float | None = None  # When the job returns to the queue, unless a message comes first.
+    has_started: bool = False  # Also True for a job that is only claimed: see `life_cycle`.
+    has_crashed: bool = False  # True if the last owner lost the job without releasing it.
+    # True if the job was resumed with `force`, so that a change of its flow is accepted.
+    is_forced: bool = False
     stopping: str | None = None  # "cancelled" or "timeout"
     steps_done: int = 0
     retries: int = 0  # steps that ran again because they were interrupted
-    stopped_at: float | None = None  # when it finished or paused
+    stopped_at: float | None = None  # When the job finished or paused.
     expires_at: float | None = None
-    error: str = ""  # why it has failed or paused
+    error: str = ""  # Why the job has failed or paused.
     pause_reason: str | None = None
-    step: str | None = None  # at which it has failed or paused
+    step: str | None = None  # The step at which the job has failed or paused.
     step_seq: int | None = None  # the record of that step
     caller: str | None = None
     # A job that an entity has started: where its updates go.
     subscriber: list[Any] | None = None
-    root: bytes | None = None  # the nonce of its topmost ancestor
+    root: bytes | None = None  # The nonce of the job's topmost ancestor.
     has_children: bool = False
-    may_skip_cleanup: bool = False  # it was cancelled while it was paused
-    # The records from whose failures it has not recovered, if there are more than `step_seq`, and
-    # those whose errors it was handling when its cleanup failed.
+    may_skip_cleanup: bool = False  # True if the job was cancelled while it was paused.
+    # `failed_seqs` has the records of the failures that the job has not recovered from, if there
+    # are several. `replaced_seqs` has the records whose errors it was handling when its cleanup
+    # failed.
     failed_seqs: list[int] | None = None
     replaced_seqs: list[int] | None = None
-    last_owner: str | None = None  # of a terminated job; it may still have the job in memory
-    held_by: str | None = None  # the name of the limit that it waits for in the store
-    crashes: int = 0  # of its owners, since its code last got past the point of a crash
-    code_crashes: int = 0  # those in a row while its code ran; written before the code runs
+    # The owner of a job when it was terminated. That engine may still have the job in memory.
+    last_owner: str | None = None
+    held_by: str | None = None  # The name of the limit for which the job waits in the store.
+    # How many owners have crashed since the job's code last got past the point of a crash.
+    crashes: int = 0
+    # The crashes in a row during which the job's code ran. It is raised before the code runs.
+    code_crashes: int = 0
     key: str | None = None
-    held_at: float | None = None  # when it last entered the wait list of a limit
+    held_at: float | None = None  # When the job last entered the wait list of a limit.
     held_rank: int | None = None  # see `StartOrder.rank`
-    due_at: float | None = None  # its position in the queue of its key
-    has_place: bool = False  # in that queue
-    shared_places: list[str] | None = None  # the flows of its ancestors
-    is_unique: bool = False  # it was submitted with `if_queued`
+    due_at: float | None = None  # The job's position in the queue of its key.
+    has_place: bool = False  # True while the job counts for `key_concurrency`.
+    # The flows of the job's ancestors. A job of such a flow shares the ancestor's place.
+    shared_places: list[str] | None = None
+    is_unique: bool = False  # True if the job was submitted with `if_queued`.
     span: list[Any] | None = None  # a `JobSpan`, if the job belongs to a trace
     tags: list[str] | None = None
-    starts_again: bool = False  # it has failed and was resumed, and has not started since
-    deletes_descendants: bool = False  # it is being deleted by a caller, and not for its expiry
-    started_at: float | None = None  # when its code first ran
-    small_input: bytes | None = None  # a copy of its input row until its claim, which saves a read
+    # True if the job has failed and was resumed, and has not started since.
+    starts_again: bool = False
+    deletes_descendants: bool = False  # True if a caller is deleting the job, and not its expiry.
+    started_at: float | None = None  # When the job's code first ran.
+    # A copy of a small input row, which saves a read. It is dropped at the claim.
+    small_input: bytes | None = None
+    # True between the job's claim and its start: see `life_cycle`.
     is_only_claimed: bool = False
-    last_start_at: float | None = None  # which counts for `key_rate`
-    needs_0_4: bool = False  # an engine of 0.3.0 could not replay it
-    accepted_module: str | None = None  # `force` has let the flow of this other module run it
+    last_start_at: float | None = None  # The start that counts for `key_rate`.
+    needs_0_4: bool = False  # True if an engine of 0.3.0 could not replay the job.
+    # Another module whose flow of this name may run the job, because of a `resume` with `force`.
+    accepted_module: str | None = None
     input_classes: list[str] | None = None  # see `EncodedInput`
-    paused_child: str | None = field(default=None, init=False)  # not stored: a reader looks it up
+    # This field is not stored. A reader of the job looks it up.
+    paused_child: str | None = field(default=None, init=False)
 
     def packed(self, format_number: int = FORMAT) -> bytes:
         """Return the value of the row."""
         if self.needs_0_4:
             return Layout.packed(self, _NEWEST_FORMAT)
-        is_plain = self.key is None and self.tags is None
-        return Layout.packed(self, format_number if is_plain else _KEYED_FORMAT)
+        if self.key is None and self.tags is None:
+            return Layout.packed(self, format_number)
+        return Layout.packed(self, _KEYED_FORMAT)
 
     @property
     def is_being_deleted(self) -> bool:
@@ -182,13 +202,18 @@ class Head(Layout):
 
     @property
     def queue(self) -> tuple[str, str] | None:
-        """What the job shares its turns with: those of its flow and key, or all without a key."""
+        """The flow and the key, by which jobs take turns. All jobs without a key share None."""
         return None if self.key is None else (self.flow, self.key)
 
     @property
     def tree(self) -> bytes:
-        """What the job has in common with its ancestors and descendants."""
-        return self.root or (self.parent[1] if self.parent else self.nonce)
+        """The nonce of the topmost job among this job and its ancestors."""
+        if self.root:
+            return self.root
+        if not self.parent:
+            return self.nonce
+        _, parent_nonce = self.parent
+        return cast("bytes", parent_nonce)
 
 
 @dataclass(slots=True)
@@ -198,7 +223,7 @@ class JobInput(Layout):
     value: bytes
     context: bytes | None = None
     trace: list[str] | None = None  # traceparent, tracestate and baggage
-    module: str | None = None  # of its flow, unless it was submitted by name
+    module: str | None = None  # The module of the job's flow, or None if it was submitted by name.
 
 
 @dataclass(slots=True, eq=False)
@@ -210,10 +235,10 @@ class JobRecord(Layout):
     seq: int
     kind: Kind
     name: str
-    digest: bytes  # of its input
-    loop: int  # the record of the loop whose current iteration it belongs to, or 0
+    digest: bytes  # The digest of the call's input.
+    loop: int  # The number of the record of the loop whose current iteration has this record, or 0.
     scope: str  # the branch or item of a combinator
-    number: int  # of the calls with the same name and input in its scope
+    number: int  # Counts the calls with the same name and input in the scope.
     key: str  # the idempotency key
     has_effects: bool
     at_most_once: bool
@@ -223,32 +248,46 @@ class JobRecord(Layout):
     crashes: int = 0
     may_have_run: bool = False  # an attempt has started, and its outcome is not known
     finished_at: float | None = None
-    order: int | None = None  # when the code received the result; None if it has not
-    is_inserted: bool = False  # it received the result before some with an earlier `order`
-    is_exempt: bool = False  # the code need not request it again
+    # The number at which the code received the result, or None if it has not.
+    order: int | None = None
+    # True if the code received this result before some results with an earlier `order`.
+    is_inserted: bool = False
+    is_exempt: bool = False  # True if a replay need not make this call again.
     due: float | None = None
     child: str | None = None  # the id of the child job
     error: str = ""
     is_large: bool = False  # `inline` is empty, and the result has a row of its own
-    inline: bytes = b""  # the result, or the error; for a sleep its length, from its start on
-    is_cleanup: bool = False  # it was called in a handler or under `flows.shield`
-    is_stopping: bool = False  # it is cancelled, and what follows has to wait for its outcome
-    failed_in_cleanup: bool = False  # a child job, see `Outcome`
-    resume_with_force: bool | None = None  # not None: its child is resumed when it is called again
-    # The engine that gave the code this result deferred cancellations, which 0.2.0 does not.
+    # The result or the error, unless it is large. A sleep has its length here from its start on.
+    inline: bytes = b""
+    # True if the call was made in an `except` or `finally` block, or under `flows.shield`.
+    is_cleanup: bool = False
+    # True if the call is cancelled, and later calls have to wait for its outcome.
+    is_stopping: bool = False
+    failed_in_cleanup: bool = False  # True for a child job whose cleanup has failed.
+    # Unless this is None, the child is resumed with this `force` when the code calls it again.
+    resume_with_force: bool | None = None
+    # True if the engine that delivered this result deferred cancellations during cleanup. Holon
+    # 0.2.0 did not, and a replay has to behave as the first run did.
     protects_cleanup: bool = False
-    size: int = 0  # of a large result in bytes; 0 if an engine of 0.2.0 has written the record
-    dropped_attempts: int = 0  # later ones with its key, whose records a `retry` has deleted
-    last_number: int = 0  # of the job's sequence, when it replaced the records of such attempts
-    # Of the backoff of a `retry`. By key, the starts in deleted records that no other one counts.
+    size: int = 0  # The bytes of a large result, or 0 if an engine of 0.2.0 has written the record.
+    # The later attempts with the same key whose records a `retry` has deleted.
+    dropped_attempts: int = 0
+    # The last number of the job's sequence when this backoff replaced the records of such attempts.
+    last_number: int = 0
+    # Only for the backoff of a `retry`: the starts in deleted records that no other record counts,
+    # by idempotency key.
     dropped_starts: dict[str, int] | None = None
-    exhaustion: list[Any] | None = None  # an `Exhaustion`, if that has led to the job's failure
+    # An `Exhaustion`, if the job has failed because this backoff's `retry` had no attempt left.
+    exhaustion: list[Any] | None = None
     uncounted: int = 0  # the failures before a `resume`, which use up none of the attempts
-    has_receipt: bool = False  # it is a step with `transaction=`
-    event_name: str = ""  # of the event that a wait has taken
-    event_row: list[Any] | None = None  # its time and the end of its key, unless it is unread again
-    is_idempotent_loop: bool = False  # the records of its finished iterations were `may_repeat`
-    dropped_names: list[str] | None = None  # of the first steps in those iterations
+    has_receipt: bool = False  # True for a step with `transaction=`.
+    event_name: str = ""  # The name of the event that a wait has taken.
+    # The time of that event and the end of its key, or None once it is back in the inbox.
+    event_row: list[Any] | None = None
+    # True for a loop if all records of its finished iterations had `may_repeat`.
+    is_idempotent_loop: bool = False
+    # The names of the first steps in the finished iterations of a loop.
+    dropped_names: list[str] | None = None
     rerun_at: float | None = None  # the start of its last attempt, unless that is the first
     data: bytes = field(default=b"", init=False)  # the result, wherever it is stored
 
@@ -285,7 +324,7 @@ class JobRecord(Layout):
 
     @property
     def may_repeat(self) -> bool:
-        """True if it is known to stand for no step with `idempotent=False`."""
+        """True if the record is known to stand for no step with `idempotent=False`."""
         if self.kind == "loop" and self.has_effects:
             return self.is_idempotent_loop
         return not self.at_most_once
@@ -314,21 +353,25 @@ class Outcome(Layout):
     is_error: bool
     data: bytes
     at: float
-    in_cleanup: bool = False  # the error is that of its cleanup
+    in_cleanup: bool = False  # True if the error was raised by the job's cleanup.
 
 
 @dataclass(slots=True)
 class Lease(Layout):
-    """An engine that is running, or has died."""
+    """The row by which an engine shows that it is alive. Others take over its jobs after
+    `until`.
+    """
 
     engine: str
     started_at: float
     until: float
     lease_s: float
-    process: list[Any] | None  # see `claiming.leases`
-    flows: list[list[Any]]  # name and version of those that it may run, in order of registration
+    process: list[Any] | None  # The engine's process: see `claiming.leases.this_process`.
+    # The name and the version of each flow that the engine may run, in order of registration.
+    flows: list[list[Any]]
     labels: list[str]
-    missing_labels: list[list[Any]]  # each flow that it may not run, with the labels that it lacks
+    # Each flow that the engine may not run, with the labels that it lacks.
+    missing_labels: list[list[Any]]
     # What other parts announce, by their name: the entities that it hosts, and its schedules.
     capabilities: dict[str, Any] = field(default_factory=dict)
 

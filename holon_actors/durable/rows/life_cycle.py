@@ -1,4 +1,4 @@
-"""The life cycle of a job, which suspension, `if_queued`, rates, order and stopping all ask.
+"""Decides whether a job has started. Suspension, `if_queued`, rates and stopping depend on that.
 
 A job has *started* once one of its steps has, or it has recorded a wait, a child or output. A claim
 is no start, and neither is the wait for a limit. Until its start a job has had no effect, so it can
@@ -22,15 +22,15 @@ Event = Literal["claim", "requeue", "start", "stop", "resume"]
 # leads to "finished", which the job's status shows.
 TRANSITIONS: dict[State, dict[Event, State]] = {
     "new": {"claim": "claimed"},
-    # It waits for a limit, in an engine or in the store, or its code is about to make a call.
+    # A claimed job waits for a limit, in an engine or in the store, or is about to make a call.
     "claimed": {"start": "started", "requeue": "new", "stop": "new"},
-    "started": {},  # also while it waits, is paused, or runs its cleanup
-    # It has to start again, but unlike a new job it may have something to clean up.
+    "started": {},  # A job stays "started" while it waits, is paused, or runs its cleanup.
+    # A resumed job has to start again, but unlike a new job it may have something to clean up.
     "resumed": {"start": "started", "stop": "started"},
     "finished": {"resume": "resumed"},
 }
 
-BOOKKEEPING = ("timeout", "loop")  # the kinds of records that are no start
+BOOKKEEPING = ("timeout", "loop")  # Records of these kinds do not start a job.
 
 
 def state_of(head: Head) -> State:
@@ -39,7 +39,9 @@ def state_of(head: Head) -> State:
         return "finished"
     if not head.has_started:
         return "new"
-    return "claimed" if head.is_only_claimed else "resumed" if head.starts_again else "started"
+    if head.is_only_claimed:
+        return "claimed"
+    return "resumed" if head.starts_again else "started"
 
 
 def move(head: Head, event: Event) -> bool:
@@ -47,7 +49,8 @@ def move(head: Head, event: Event) -> bool:
     state = TRANSITIONS[state_of(head)].get(event)
     if state is None:
         return False
-    if state != "resumed":  # one that has timed out before its start is new again
+    # A resumed job keeps `has_started`, so it is new again if it had timed out before its start.
+    if state != "resumed":
         head.has_started = state != "new"
     head.is_only_claimed = state == "claimed"
     head.starts_again = state == "resumed"
@@ -85,18 +88,24 @@ def is_late(head: Head, now: float) -> bool:
 
 def takes_submits(head: Head, now: float) -> bool:
     """Return whether a submit with `if_queued` gets this job instead of a new one."""
-    return head.is_unique and has_no_effects(head) and not (head.stopping or is_late(head, now))
+    if not (head.is_unique and has_no_effects(head)):
+        return False
+    return not head.stopping and not is_late(head, now)
 
 
 def waits_for_place(head: Head) -> bool:
     """Return whether a job needs a place in the queue of its key. To be stopped, it needs none."""
-    return head.needs_place and not (head.stopping and is_in_progress(head))
+    if not head.needs_place:
+        return False
+    return not (head.stopping and is_in_progress(head))
 
 
 def wake(
     head: Head, now: float, *, cancel: bool, has_message: bool
 ) -> Literal["stop", "queue", "stay"]:
-    """Note a cancellation or a timeout of a job that no engine runs, and return what follows."""
+    """Note a cancellation or a timeout of a job that no engine runs. Return whether the job has to
+    be stopped, goes into the queue, or stays as it is.
+    """
     if head.status == "paused":
         if head.stopping or not cancel:
             return "stay"
@@ -107,6 +116,8 @@ def wake(
     if head.stopping:
         return "stop"
     is_due = head.wake_at is not None and head.wake_at <= now
-    # One without effects waits for no message, and keeps its position.
-    is_waiting = head.status == "waiting" or (head.held_by is not None and not has_no_effects(head))
-    return "queue" if is_due or (has_message and is_waiting) else "stay"
+    # A job without effects waits for no message, and keeps its position in a wait list.
+    is_held_after_start = head.held_by is not None and not has_no_effects(head)
+    is_waiting = head.status == "waiting" or is_held_after_start
+    is_woken = has_message and is_waiting
+    return "queue" if is_due or is_woken else "stay"

@@ -1,5 +1,8 @@
 """The rows with the output and the progress of a job, and the values that wait to be written.
 
+A job's *output* is the values that it passes to `flows.emit`, each with an id. Its *progress* is
+the last value that it has passed to `flows.set_progress`. Their rows are:
+
     j ID hs         `OutputState`
     j ID s LAST     a chunk: adjacent values of the output, under the id of the last one
     j ID p          the progress
@@ -20,10 +23,13 @@ from holon_actors.durable.rows import keys
 from holon_actors.durable.rows.layouts import Layout, pack, unpack
 from holon_actors.storage.store import Range, Row
 
-BACKLOG_BYTES = 8 << 20  # beyond which steps wait for the store, if they can
-_WRITE_BYTES = 12 << 20  # more than that, so that such steps do not delay the writes of records
+# While more bytes than this are unwritten, steps that can wait for the store do so.
+BACKLOG_BYTES = 8 << 20
+# The most that a write with records takes. It is above `BACKLOG_BYTES`, so that steps which wait
+# for the store do not delay the writes of records.
+_WRITE_BYTES = 12 << 20
 _CHUNK_BYTES = 64 << 10  # a chunk ends with the value that reaches it
-_OVERHEAD_BYTES = 64  # of a value in memory
+_OVERHEAD_BYTES = 64  # What a value takes in memory, besides its data.
 
 
 class Source(NamedTuple):
@@ -78,10 +84,11 @@ def chunks_after(job_id: str, after: int, limit: int) -> Range:
 
 def outputs_in(chunk: Row) -> list[StoredOutput]:
     """Return the values of a chunk."""
-    runs = unpack(chunk.value)
-    values = [(data, step, attempt) for step, attempt, run in runs for data in run]
+    values = []
+    for step, attempt, run in unpack(chunk.value):
+        values += [(data, step, attempt) for data in run]
     first = int.from_bytes(chunk.key[-8:], "big") - len(values) + 1
-    return [StoredOutput(at, *value) for at, value in enumerate(values, first)]
+    return [StoredOutput(output_id, *value) for output_id, value in enumerate(values, first)]
 
 
 class OutputBuffer:
@@ -89,19 +96,21 @@ class OutputBuffer:
 
     Rules for the writes of the job:
 
-    - One with records has all values, so none is stored later than the result of its step, and a
+    - A write with records has all values, so none is stored later than its step's result, and a
       replay that skips a finished iteration loses none.
     - If that would be too large, writes with only the values of steps come first. Those of the
       durable function stay, as they must not be stored before the results that they follow from.
     """
 
     def __init__(self, job_id: str, state: OutputState) -> None:
-        self.count = state.count  # of the job's values, with those that wait
+        # `count` and `size` cover all values of the job, including the unwritten ones.
+        self.count = state.count
         self.size = state.size
-        self.step_bytes = 0  # of the waiting values of steps
+        self.step_bytes = 0  # The size of the unwritten values that steps have emitted.
         self._job_id = job_id
         self.state = state  # as of the last write
-        self._position = state.order, state.calls  # of the function's last call
+        # The position of the durable function's last call: see `JobOutput`.
+        self._position = state.order, state.calls
         self._values: deque[tuple[Source, bytes]] = deque()
         self._progress: bytes | None = None
 
@@ -141,15 +150,15 @@ class OutputBuffer:
             return []
         rest_bytes = self.step_bytes - BACKLOG_BYTES
         taken: list[tuple[Source, bytes]] = []
-        kept: list[tuple[Source, bytes]] = []
+        of_function: list[tuple[Source, bytes]] = []
         while self.step_bytes > rest_bytes:
             source, data = value = self._values.popleft()
             if source.step is None:
-                kept.append(value)
+                of_function.append(value)
             else:
                 taken.append(value)
                 self.step_bytes -= len(data) + _OVERHEAD_BYTES
-        self._values.extendleft(reversed(kept))
+        self._values.extendleft(reversed(of_function))
         return self._rows_of(taken)
 
     def take_all(self) -> list[tuple[bytes, bytes]]:

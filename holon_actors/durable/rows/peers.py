@@ -1,4 +1,9 @@
-"""Decides from the leases in a store which engine runs which version of a flow."""
+"""Answers questions about the *peers*: the live engines of a store, as their leases describe them.
+
+Each lease lists the flows and versions of its engine. All engines read the same leases, so without
+talking to each other they agree on which of them runs which version of a flow, and which of them
+does the work that only one has to do.
+"""
 
 from __future__ import annotations
 
@@ -12,27 +17,32 @@ from holon_actors.storage.store import Row
 class Peers:
     """The engines whose leases have not expired, in the order in which they started."""
 
-    RETENTION = "retention"  # in `Lease.capabilities`, in seconds; an engine of 0.3.0 has none
-    FALLBACKS = "fallbacks"  # likewise: the flows that it runs while no engine has them registered
-    FULL = "full"  # likewise: it had no free slot at its last renewal
-    DRAINING = "draining"  # likewise: it is shutting down, and takes no further job
+    # The names of entries in `Lease.capabilities`. An engine of 0.3.0 has none of them.
+    RETENTION = "retention"  # The engine's retention, in seconds.
+    FALLBACKS = "fallbacks"  # The flows that the engine runs while no engine has them registered.
+    FULL = "full"  # The engine had no free slot at its last renewal.
+    DRAINING = "draining"  # The engine is shutting down, and takes no further job.
 
     def __init__(self, leases: Iterable[Lease] = ()) -> None:
         self.leases = sorted(leases, key=lambda lease: (lease.started_at, lease.engine))
         # By flow: the versions that some engine has, with the one registered last at the end.
         self._versions: dict[str, list[str | None]] = {}
-        self._engines: dict[str | None, list[str]] = {None: [e.engine for e in self.leases]}
+        # The engines by flow. The entry for None has all engines.
+        self._engines: dict[str | None, list[str]] = {None: [lease.engine for lease in self.leases]}
         for lease in self.leases:
             for name, _ in lease.flows:
                 self._engines.setdefault(name, []).append(lease.engine)
-        for lease in sorted(self.leases, key=lambda each: self.DRAINING not in each.capabilities):
+        # Engines that are shutting down come first, so that the version of another one counts as
+        # last.
+        for lease in sorted(self.leases, key=lambda lease: self.DRAINING not in lease.capabilities):
             for name, version in lease.flows:
                 self._versions.setdefault(name, []).append(version)
 
     @classmethod
     def of(cls, rows: Sequence[Row], now: float) -> Peers:
         """Return the engines that are alive according to the rows of all leases."""
-        return cls(lease for row in rows if (lease := Lease.of(row.value)).until > now)
+        leases = (Lease.of(row.value) for row in rows)
+        return cls(lease for lease in leases if lease.until > now)
 
     def has(self, flow: str) -> bool:
         """Return whether some engine has a flow registered."""
@@ -45,50 +55,64 @@ class Peers:
 
     def retention_s(self, flow: str, default: float) -> float:
         """Return the longest retention among the engines that may run a flow."""
-        hosts = (each for each in self.leases if any(name == flow for name, _ in each.flows))
-        return max((e.capabilities.get(self.RETENTION, default) for e in hosts), default=default)
+        hosts = (lease for lease in self.leases if any(name == flow for name, _ in lease.flows))
+        retentions = (host.capabilities.get(self.RETENTION, default) for host in hosts)
+        return max(retentions, default=default)
 
     def position_among(self, engine: str, flows: Container[str]) -> tuple[int, int]:
-        """Return the index of an engine among those with any of some flows, and their number."""
-        others = [
-            lease.engine
-            for lease in self.leases
-            if lease.engine != engine and any(name in flows for name, _ in lease.flows)
-        ]
-        return sum(each < engine for each in others), len(others) + 1
+        """Return the index of `engine` among the engines with any of `flows`, and their number."""
+        other_engines = []
+        for lease in self.leases:
+            has_flow = any(name in flows for name, _ in lease.flows)
+            if has_flow and lease.engine != engine:
+                other_engines.append(lease.engine)
+        return sum(other < engine for other in other_engines), len(other_engines) + 1
 
     def equals_of(self, engine: str) -> list[Lease]:
-        """Return the leases of the engines that run the same jobs as one, with its own."""
-        own = [(each.flows, each.labels) for each in self.leases if each.engine == engine]
-        return [each for each in self.leases if (each.flows, each.labels) in own]
+        """Return the leases of all engines with the same flows and labels as `engine`, itself
+        included.
+        """
+        abilities = [(lease.flows, lease.labels) for lease in self.leases if lease.engine == engine]
+        return [lease for lease in self.leases if (lease.flows, lease.labels) in abilities]
 
     def newer_than(self, engine: str, flow: str | None = None) -> int:
-        """Return how many engines, or those with a flow, have started after one of them. The newest
-        does the work that needs only one engine, and the others follow in this order if it is late.
+        """Return how many engines have started after `engine`. With `flow`, only its engines count.
+
+        The newest engine does the work that needs only one engine, and the others follow in this
+        order if it is late.
         """
         engines = self._engines.get(flow, [])
-        return len({*engines[engines.index(engine) :]}) - 1 if engine in engines else 0
+        if engine not in engines:
+            return 0
+        # An engine is listed once for each of its versions of the flow.
+        from_this_one = set(engines[engines.index(engine) :])
+        return len(from_this_one) - 1
 
     def is_better_elsewhere(self, engine: str, flow: str, version: str | None) -> bool:
         """Return whether an engine is full, while another one with a version of a flow is not."""
-        full = {each.engine for each in self.leases if self.FULL in each.capabilities}
-        hosts = (each.engine for each in self.leases if [flow, version] in each.flows)
+        full = {lease.engine for lease in self.leases if self.FULL in lease.capabilities}
+        hosts = (lease.engine for lease in self.leases if [flow, version] in lease.flows)
         return engine in full and not full.issuperset(hosts)
 
     def has_only(self, flow: str, version: str | None) -> bool:
         """Return whether no engine has another version of a flow."""
-        known = self._versions.get(flow, ())
-        return known.count(version) == len(known)
+        versions = self._versions.get(flow, ())
+        return versions.count(version) == len(versions)
 
-    def version_for(self, flow: str, wanted: bytes, own: Sequence[str | None]) -> int | None:
-        """Return the index in `own` of the version on which a job runs, or None if the job is for
-        another engine. `wanted` is the job's version, as in a key.
+    def version_for(
+        self, flow: str, job_version: bytes, own_versions: Sequence[str | None]
+    ) -> int | None:
+        """Return the index in `own_versions` of the version on which a job runs, or None if the job
+        is for another engine. `job_version` is encoded as in a key.
         """
-        known = self._versions.get(flow) or own
-        for version in (*own, *known):
-            if keys.version(version, is_any=False) == wanted:
-                return own.index(version) if version in own else None
-        return own.index(known[-1]) if known and known[-1] in own else None
+        versions = self._versions.get(flow) or own_versions
+        for version in (*own_versions, *versions):
+            if keys.version(version, is_any=False) == job_version:
+                return own_versions.index(version) if version in own_versions else None
+        # No engine has the job's version, so the job runs on the version that was registered last.
+        if versions and versions[-1] in own_versions:
+            return own_versions.index(versions[-1])
+        return None
 
     def why_queued(self, head: Head) -> str:
         """Return why no engine can claim a job, or an empty string."""

@@ -1,4 +1,18 @@
-"""Decides what `resume` repeats in a failed or paused job, and whether that needs `force`."""
+"""Decides what `resume` repeats in a failed or paused job, and whether that needs `force`.
+
+A resumed job is replayed from its records, so it would fail again in the same way. `Resumption`
+therefore resets the records of the calls that have to run again:
+
+- The *causes* are the records of the failures that the job's code has not recovered from.
+- The *affected* records are the calls that the failure has cancelled, or whose errors the code
+  never received.
+
+Records of what ran after the failure become *exempt*: the replay need not make those calls again,
+as the code may now take another path.
+
+`force` is needed if a step with `idempotent=False` could run twice, or if a step ran after the
+failure and may have undone earlier steps.
+"""
 
 from __future__ import annotations
 
@@ -16,9 +30,11 @@ _TIME_LIMITS = ("timeout", "stop")
 class Exhaustion(NamedTuple):
     """How a `retry` has used up its attempts. Its last backoff stores this."""
 
-    cause: int  # the record whose failure it has raised; the backoff itself if no call has failed
-    uncounted: int  # see `JobRecord.uncounted`, for a `resume`
-    order: int | None  # of the last result that the code had received
+    # The number of the record whose error the `retry` has raised. If no call has failed, it is the
+    # number of the backoff itself.
+    cause: int
+    uncounted: int  # What `JobRecord.uncounted` becomes in a `resume`.
+    order: int | None  # The `order` of the last result that the code had received.
     at: float | None  # the time of that result
 
     def as_cause(self, backoff: JobRecord) -> JobRecord:
@@ -49,31 +65,41 @@ class Resumption:
         numbers: Sequence[int | None] = head.failed_seqs or [head.step_seq]
         self._causes = [by_seq[seq] for seq in numbers if seq in by_seq]
         self._exhausted = {
-            each: Exhaustion(*each.exhaustion[:4]) for each in records if each.exhaustion
+            record: Exhaustion(*record.exhaustion[:4]) for record in records if record.exhaustion
         }
         self._causes += [
             exhaustion.as_cause(backoff)
             for backoff, exhaustion in self._exhausted.items()
             if exhaustion.cause == backoff.seq
         ]
+        # These are the failures that the code was handling when its cleanup failed too.
         replaced = [by_seq[seq] for seq in head.replaced_seqs or () if seq in by_seq]
-        self._keeps_stopping = self._decide_on_stop(replaced if force else [])
-        self._causes += [each for each in replaced if self._may_repeat_replaced(each)]
+        forced = replaced if force else []
+        self._keeps_stopping = self._decide_on_stop(forced)
+        self._causes += [record for record in replaced if self._may_repeat_replaced(record)]
         self._affected = self._find_affected()
         self._repeated = dict.fromkeys(self._causes)
-        self._repeated.update((each, None) for each in self._affected if each.status == "failed")
+        self._repeated.update(
+            (record, None) for record in self._affected if record.status == "failed"
+        )
         if not force:
-            self._check()
+            self._check_without_force()
 
     def _decide_on_stop(self, replaced: list[JobRecord]) -> bool:
-        """Return whether the job remains cancelled. A timeout remains only for failed cleanup."""
+        """Return whether the job continues to stop after the `resume`.
+
+        A cancelled job always does. A job that has timed out does so only if nothing but its
+        cleanup has failed. Otherwise the record of its stop becomes a cause, so that it is reset.
+        """
         head = self.job.head
         if head.stopping != "timeout" or head.status == "paused":
             return head.stopping is not None
-        stop = next((each for each in self._records if each.kind == "stop"), None)
+        stop = next((record for record in self._records if record.kind == "stop"), None)
         if stop is None or stop in self._causes:
             return False
-        if all(each.is_cleanup or each.failed_in_cleanup for each in (*self._causes, *replaced)):
+        if all(
+            record.is_cleanup or record.failed_in_cleanup for record in (*self._causes, *replaced)
+        ):
             return True
         self._causes.append(stop)
         return False
@@ -82,45 +108,56 @@ class Resumption:
         """Return whether to repeat a failure that the code was handling when its cleanup failed."""
         if self._keeps_stopping and not record.is_cleanup:
             return False
-        return self._force or (
-            record.is_cleanup and not self._unknown([record]) and not self._later_effects(record)
+        if self._force:
+            return True
+        return (
+            record.is_cleanup
+            and not self._unsafe_to_repeat([record])
+            and not self._later_effects(record)
         )
 
     def _find_affected(self) -> list[JobRecord]:
         """Return the calls that the failure has cancelled, or whose results it has left unused."""
-        deadline = self.job.head.deadline
-        times = [deadline if each.kind == "stop" else each.finished_at for each in self._causes]
-        if not times:
+        if not self._causes:
             return []
-        since = min(each or 0.0 for each in times) - CLOCKS_DIFFER_S
-        return [
-            each
-            for each in self._records
-            if each.order is None and each.status in ("cancelled", "failed")
-            if (each.finished_at or 0.0) >= since
-            if each.is_cleanup or each.failed_in_cleanup or not self._keeps_stopping
-        ]
+        since = min(map(self._failed_at, self._causes)) - CLOCKS_DIFFER_S
+        affected = []
+        for record in self._records:
+            is_unused = record.order is None and record.status in ("cancelled", "failed")
+            is_recent = (record.finished_at or 0.0) >= since
+            is_needed = record.is_cleanup or record.failed_in_cleanup or not self._keeps_stopping
+            if is_unused and is_recent and is_needed:
+                affected.append(record)
+        return affected
+
+    def _failed_at(self, cause: JobRecord) -> float:
+        if cause.kind == "stop":
+            return self.job.head.deadline or 0.0
+        return cause.finished_at or 0.0
 
     # --- force ---
 
-    def _check(self) -> None:
+    def _check_without_force(self) -> None:
+        """Raise `ConfigError` if the job may be resumed only with `force`."""
         job = f"job {self.job.head.id!r}"
         advice = "resume it with force to run"
-        if unknown := self._unknown(list(self._repeated)):
+        unsafe = self._unsafe_to_repeat(list(self._repeated))
+        if unsafe:
             raise only_with_force(
-                f"{job}: step {unknown[0].name!r} has idempotent=False and may have taken effect;"
+                f"{job}: step {unsafe[0].name!r} has idempotent=False and may have taken effect;"
                 f" {advice} it again"
             )
-        for each in self._affected:
-            is_replaced = each.status == "cancelled" or each.failed_in_cleanup
-            if each.child and is_replaced:
-                self.check_replacement(each, "was cancelled")
+        for record in self._affected:
+            is_replaced = record.status == "cancelled" or record.failed_in_cleanup
+            if record.child and is_replaced:
+                self.check_replacement(record, "was cancelled")
         if not self._causes:
             return
-        # Other branches continue after a failure, so for the further ones only cleanup counts.
+        # Other branches continue after a failure. So any step after the first cause counts, but
+        # after the other causes only cleanup does.
         later = self._later_effects(self._causes[0])
-        earliest = min(self._causes, key=lambda each: each.order or float("inf"))
-        later += [each for each in self._later_effects(earliest) if each.is_cleanup]
+        earliest = min(self._causes, key=lambda record: record.order or float("inf"))
+        later += [record for record in self._later_effects(earliest) if record.is_cleanup]
         if later:
             raise only_with_force(
                 f"{job}: step {later[0].name!r} ran after the failure, and may have undone earlier"
@@ -137,43 +174,54 @@ class Resumption:
             )
 
     def _later_effects(self, cause: JobRecord) -> list[JobRecord]:
-        """Return what has started after a failure, except for other failures of its kind."""
-        repeated = {each.key for each in self._causes if cause.is_cleanup or not each.is_cleanup}
+        """Return the calls with side effects that started after a failure, except for other
+        causes.
+        """
+        repeated = {
+            record.key for record in self._causes if cause.is_cleanup or not record.is_cleanup
+        }
         return [
-            each for each in self._later([cause]) if each.has_effects and each.key not in repeated
+            record
+            for record in self._later([cause])
+            if record.has_effects and record.key not in repeated
         ]
 
     def _later(self, causes: Sequence[JobRecord]) -> list[JobRecord]:
         """Return what has started after the code received one of these failures."""
-        first = min((each.order for each in causes if each.order is not None), default=None)
-        return [each for each in self._records if first is not None and each.seq > first]
+        first = min((record.order for record in causes if record.order is not None), default=None)
+        return [record for record in self._records if first is not None and record.seq > first]
 
-    def _unknown(self, repeated: list[JobRecord]) -> list[JobRecord]:
-        """Return the steps that would run for a second time, although they may not."""
-        if any(each.kind in (*_TIME_LIMITS, "sleep") for each in repeated):
-            repeated = [*repeated, *(each for each in self._records if each.status == "cancelled")]
-        return [each for each in repeated if each.at_most_once and each.may_have_run]
+    def _unsafe_to_repeat(self, repeated: list[JobRecord]) -> list[JobRecord]:
+        """Return the steps with `idempotent=False` that may have run, and would run again."""
+        if any(record.kind in (*_TIME_LIMITS, "sleep") for record in repeated):
+            repeated = [
+                *repeated,
+                *(record for record in self._records if record.status == "cancelled"),
+            ]
+        return [record for record in repeated if record.at_most_once and record.may_have_run]
 
     # --- children ---
 
     @property
     def failed_children(self) -> dict[JobRecord, bool]:
-        """The records of the child jobs whose failures are repeated, and whether at once. One that
-        has started after another failure is resumed only when the code gets there again. So are
-        those of a job with a key, which has to get its place back first.
+        """The records of the failed child jobs that are repeated, each with whether that is at
+        once.
+
+        A child that has started after another failure is resumed only when the code gets there
+        again. So are the children of a job with a key, which has to get its place back first.
         """
         later = set(self._later(self._causes))
-        failed = (each for each in self._repeated if each.child and each.status == "failed")
+        failed = (record for record in self._repeated if record.child and record.status == "failed")
         has_no_place = self.job.head.key is not None
         return {
-            each: each not in later and (each.failed_in_cleanup or not has_no_place)
-            for each in failed
+            record: record not in later and (record.failed_in_cleanup or not has_no_place)
+            for record in failed
         }
 
     @staticmethod
     def resumes_child(record: JobRecord, child: Head) -> bool:
-        """Return whether one of those is resumed too. One that was cancelled is replaced, after it
-        has repeated cleanup that has failed.
+        """Return whether a child in `failed_children` is resumed too. A cancelled child is replaced
+        instead, but first it repeats any cleanup that has failed.
         """
         is_wanted = child.stopping != "cancelled" or record.failed_in_cleanup
         return child.status in ("failed", "paused") and is_wanted
@@ -185,7 +233,7 @@ class Resumption:
         job = self.job
         head = job.head
         exempt = self._later(self._causes) + self._affected
-        for record in self._unknown(list(self._repeated)):
+        for record in self._unsafe_to_repeat(list(self._repeated)):
             record.may_have_run = False
             job.save(record)
         for record in exempt:
@@ -199,7 +247,7 @@ class Resumption:
         self._renew_retries()
         for record, child in children.items():
             if child is None or (child.stopping == "cancelled" and child.status != "done"):
-                record.status = "cancelled"  # so that a new child replaces it
+                record.status = "cancelled"  # A new child replaces that of a cancelled record.
                 record.finished_at = now
                 record.is_stopping = child is not None and _will_report(record, child)
             record.failed_in_cleanup = False
@@ -219,7 +267,8 @@ class Resumption:
         job.enqueue(now)
 
     def _renew_retries(self) -> None:
-        causes = {each.seq for each in self._causes}
+        """Give each `retry` whose exhaustion has failed the job all its attempts again."""
+        causes = {record.seq for record in self._causes}
         for backoff, exhaustion in self._exhausted.items():
             if exhaustion.cause in causes:
                 backoff.uncounted = exhaustion.uncounted
@@ -227,6 +276,7 @@ class Resumption:
             self.job.save(backoff)
 
     def _reset(self, record: JobRecord) -> None:
+        """Make the replay carry out the call of a record again."""
         if record.kind in _TIME_LIMITS:
             self.job.discard(record)
         elif record.status != "done" or record.kind == "sleep":
@@ -240,14 +290,18 @@ class Resumption:
 
 def share_places(child: Head, places: Sequence[str]) -> None:
     """Let a child that has no place share those of the ancestors that wait for it."""
+    if child.key is None or not child.parent:
+        return
     is_waiting = child.status == "queued" and child.owner is None and child.needs_place
-    if child.key is not None and child.parent and (child.status == "failed" or is_waiting):
+    if child.status == "failed" or is_waiting:
         child.shared_places = sorted(set(places))
 
 
 def _will_report(record: JobRecord, child: Head) -> bool:
     """Return whether a cancelled child has not finished, or is resumed."""
-    return child.status != "cancelled" and (child.status != "failed" or record.failed_in_cleanup)
+    if child.status == "failed":
+        return record.failed_in_cleanup
+    return child.status != "cancelled"
 
 
 def only_with_force(message: str) -> ConfigError:

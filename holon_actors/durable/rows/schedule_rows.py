@@ -5,6 +5,9 @@
     y i NAME              its input
 
 The schedule's row guards every write of the others, and of its jobs.
+
+Schedules that engines declare in their code have only a `ScheduleRow`, under `schedule_key`. A
+*reservation* is a row under `r` that holds no schedule: see `reservation`.
 """
 
 from __future__ import annotations
@@ -28,9 +31,6 @@ DUE = b"yd"
 _RESERVED_S = 60.0
 
 
-# The rows of schedules, in format 1.
-
-
 @dataclass(slots=True)
 class ScheduleRow(Layout):
     """A schedule. This row guards the writes that create its jobs, and outlives them. Times are in
@@ -42,7 +42,7 @@ class ScheduleRow(Layout):
     cron: str | None
     every: int | None
     tz: str
-    decided: int  # no time up to this one gets a further job
+    decided: int  # Times up to this one have been decided on, and get no further job.
     last: int | None = None  # the time of its last job
     missed: int = 0
 
@@ -64,8 +64,8 @@ def schedule_key(name: str) -> bytes:
 
 def declared_by(lease: Lease, name: str) -> Times | None:
     """Return the times with which an engine declares a schedule, if it does."""
-    found = lease.capabilities.get(SCHEDULING, {}).get(name)
-    return None if found is None else Times(*found[:3])
+    declared = lease.capabilities.get(SCHEDULING, {}).get(name)
+    return None if declared is None else Times(*declared[:3])
 
 
 @dataclass(slots=True)
@@ -80,7 +80,7 @@ class StoredSchedule(ScheduleRow):
     input_hash: bytes | None = None  # None if the input is the scheduled time
     input_size: int = 0
     check_at: int | None = None  # the time of its row under `DUE`; None if no time is left
-    module: str | None = None  # of its flow, unless that was given by name
+    module: str | None = None  # The module of the flow, or None if the flow was given by name.
 
     def is_defined_as(self, other: StoredSchedule) -> bool:
         """Return whether two schedules differ only in how far they have come."""
@@ -97,7 +97,9 @@ class StoredSchedule(ScheduleRow):
         """Return whether a time or a check is due. Raises `KeyError` if this machine lacks the time
         zone.
         """
-        _ = self.times.zone  # also an interval needs it, for the input
+        # This raises for an unknown zone. Even an interval needs the zone, for the input of its
+        # jobs.
+        _ = self.times.zone
         times = (self.times.next_after(self.decided), self.check_at)
         return any(time is not None and time <= now for time in times)
 
@@ -128,12 +130,13 @@ def firing_since(peers: Peers) -> dict[str, int]:
     """Return the flows whose stored schedules a running engine fires, each with the start of the
     oldest such engine. Those of 0.2.0 fire none.
     """
-    return {
-        flow: time_of(lease.started_at)
-        for lease in reversed(peers.leases)
-        if HOLON_VERSION in lease.capabilities
-        for flow in (*(e[0] for e in lease.flows), *lease.capabilities.get(peers.FALLBACKS, ()))
-    }
+    started_at: dict[str, int] = {}
+    for lease in reversed(peers.leases):  # Older engines come last, and overwrite newer ones.
+        if HOLON_VERSION in lease.capabilities:
+            registered = [name for name, _ in lease.flows]
+            for flow in (*registered, *lease.capabilities.get(peers.FALLBACKS, ())):
+                started_at[flow] = time_of(lease.started_at)
+    return started_at
 
 
 def schedule_in(row: Row | None) -> StoredSchedule | None:
@@ -145,9 +148,13 @@ def schedule_in(row: Row | None) -> StoredSchedule | None:
 
 def last_in(row: Row | None) -> int | None:
     """Return the time of the last job that a row under `STORED` knows of."""
-    if (schedule := schedule_in(row)) is not None:
+    if row is None:
+        return None
+    schedule = schedule_in(row)
+    if schedule is not None:
         return schedule.last
-    return None if row is None else next(iter(unpack(row.value)[2:]), None)
+    # A reservation has None, the key of its expiry, and then the time of the last job.
+    return next(iter(unpack(row.value)[2:]), None)
 
 
 def _dependent_keys(row: Row | None) -> list[bytes]:
@@ -155,11 +162,14 @@ def _dependent_keys(row: Row | None) -> list[bytes]:
     if row is None:
         return []
     schedule = schedule_in(row)
-    return [unpack(row.value)[1]] if schedule is None else schedule.due_keys
+    if schedule is not None:
+        return schedule.due_keys
+    _, expiry_key, *_ = unpack(row.value)
+    return [expiry_key]
 
 
 def reservation(
-    name: str, found: Row | None, now: int, row_version: int, last: int | None
+    name: str, current: Row | None, now: int, row_version: int, last: int | None
 ) -> Write:
     """Return the first of the two writes that create a schedule. A single one would expect that
     there is no row, so a late copy of it could bring back a schedule that has been deleted since.
@@ -170,13 +180,13 @@ def reservation(
     key = stored_key(name)
     age_s = 0.0 if last is None else (now - last) / SECOND
     expiry = expiry_of(key, now / SECOND + max(_RESERVED_S, age_s / 10))
-    expected = ABSENT if found is None else found.stamp
-    outdated = [each for each in _dependent_keys(found) if each != expiry[0]]
+    expected = ABSENT if current is None else current.stamp
+    outdated = [old_key for old_key in _dependent_keys(current) if old_key != expiry[0]]
     return Write(key, expected, row_version, pack(None, expiry[0], last, name), [expiry], outdated)
 
 
 def change(
-    found: Row,
+    current: Row,
     new: StoredSchedule,
     row_version: int,
     puts: Sequence[tuple[bytes, bytes]] = (),
@@ -184,12 +194,14 @@ def change(
 ) -> Write:
     """Return the write that replaces a schedule or a reservation, with further changes."""
     due_keys = new.due_keys
-    outdated = [key for key in _dependent_keys(found) if key not in due_keys]
+    outdated = [key for key in _dependent_keys(current) if key not in due_keys]
     all_puts = [*puts, *((key, pack(new.name)) for key in due_keys)]
-    return Write(found.key, found.stamp, row_version, new.packed(), all_puts, [*outdated, *deletes])
+    return Write(
+        current.key, current.stamp, row_version, new.packed(), all_puts, [*outdated, *deletes]
+    )
 
 
-def deletion(name: str, found: Row, row_version: int, deletes: Sequence[bytes] = ()) -> Write:
+def deletion(name: str, current: Row, row_version: int, deletes: Sequence[bytes] = ()) -> Write:
     """Return the write that deletes a schedule, and further rows."""
-    all_deletes = [*_dependent_keys(found), input_key(name), *deletes]
-    return Write(found.key, found.stamp, row_version, None, (), all_deletes)
+    all_deletes = [*_dependent_keys(current), input_key(name), *deletes]
+    return Write(current.key, current.stamp, row_version, None, (), all_deletes)

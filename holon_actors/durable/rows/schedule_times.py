@@ -1,4 +1,9 @@
-"""The times of a schedule. They are integer microseconds since 1970, so that all engines agree."""
+"""Computes the times of a schedule, and the ids of its jobs.
+
+A schedule has a cron expression or an interval. A *time* is an integer number of microseconds since
+1970, so that all engines compute exactly the same ones. A *moment* is a time as an aware
+`datetime`. A job's id has its time, so engines that fire the same time create only one job.
+"""
 
 from __future__ import annotations
 
@@ -17,15 +22,19 @@ _TIME = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+Z")
 
 
 def moments_after(expression: str, start: datetime) -> Iterator[datetime]:
-    """Yield the moments after `start`, in its time zone. One may repeat, and from the second pass
-    of a repeated hour, some may lie in the first.
+    """Yield the moments of a cron expression after `start`, in the time zone of `start`.
+
+    A moment may be yielded twice. If `start` is in the second pass of an hour that a change of the
+    clocks repeats, some moments may lie in the first pass.
     """
     fields = expression.split()
     has_seconds = len(fields) == 6
-    if not has_seconds or fields[1].startswith("*") or fields[2].startswith("*"):
+    minute_and_hour = fields[1:3]
+    if not has_seconds or any(field.startswith("*") for field in minute_and_hour):
         yield from CronSim(expression, start)
         return
-    # `cronsim` treats only expressions without seconds as times of day.
+    # `cronsim` handles a change of the clocks for a fixed time of day only if the expression has no
+    # seconds. So this iterates over local times, and moves a skipped one past the gap.
     for local in CronSim(expression, start.replace(tzinfo=None)):
         moment = local.replace(tzinfo=start.tzinfo, fold=0)
         while _is_skipped(moment):
@@ -34,6 +43,7 @@ def moments_after(expression: str, start: datetime) -> Iterator[datetime]:
 
 
 def _is_skipped(moment: datetime) -> bool:
+    """Return whether a local time does not exist, because the clocks were set forward."""
     return moment.astimezone(UTC).astimezone(moment.tzinfo) != moment
 
 
@@ -49,7 +59,12 @@ def moment_of(time: int, zone: tzinfo = UTC) -> datetime:
 
 def job_id_of(name: str, time: int) -> str:
     """Return the id of a schedule's job. It has a fraction of a second only if the time has."""
-    digits = "microseconds" if time % 1_000 else "milliseconds" if time % SECOND else "seconds"
+    if time % 1_000:
+        digits = "microseconds"
+    elif time % SECOND:
+        digits = "milliseconds"
+    else:
+        digits = "seconds"
     return f"{name}@{moment_of(time).replace(tzinfo=None).isoformat(timespec=digits)}Z"
 
 
@@ -90,8 +105,10 @@ class Times:
             return
         for moment in moments_after(self.expression, moment_of(time, self.zone)):
             # From the second pass of a repeated hour, `cronsim` may return a time of the first.
-            if (found := round(moment.timestamp()) * SECOND) > time:
-                yield (time := found)
+            next_time = round(moment.timestamp()) * SECOND
+            if next_time > time:
+                time = next_time
+                yield time
 
     def next_after(self, time: int) -> int | None:
         """Return the first time that is later than `time`, if there is one."""
@@ -103,7 +120,9 @@ class Times:
         """
         if self.every is not None:
             number = max(until // self.every - after // self.every, 0)
-            return number, until // self.every * self.every if number else after
+            if not number:
+                return 0, after
+            return number, until // self.every * self.every
         number = 0
         last = after
         for time in self.after(after):
@@ -111,8 +130,12 @@ class Times:
                 break
             number = number + 1
             last = time
-        while (time_after := self.next_after(last)) is not None and time_after <= until:
-            later = self.next_after((time_after + until) // 2)  # a bisection
+        # If counting has stopped at the limit, a bisection finds the last time.
+        while True:
+            time_after = self.next_after(last)
+            if time_after is None or time_after > until:
+                break
+            later = self.next_after((time_after + until) // 2)
             if later is not None and later <= until:
                 last = later
             else:

@@ -1,4 +1,7 @@
-"""The calls that an application has made in its own transactions, in format 1.
+"""The rows of *staged calls*: calls that an application has made with `connection=`, in format 1.
+
+Such a call only inserts a row within the application's own transaction, so it takes effect only if
+that commits. An engine applies it afterwards. The rows are:
 
     i TIME BATCH NUMBER       a staged call: a submit, an event or a message to an entity
     v b TIME BATCH NUMBER     its content if that is large; the row above is then empty
@@ -23,12 +26,15 @@ CALLS = b"i"
 IN_USE = b"vt"
 
 _CONTENTS = b"vb"
-_INLINE_MAX = 16 << 10  # bytes, so that a page of calls is small
+# A call of more bytes has its content in a second row, so that a page of calls is small.
+_INLINE_MAX = 16 << 10
 
 
 @dataclass(slots=True)
 class StagedSubmit(Layout):
-    """A job without its times."""
+    """A job whose times are not set yet. `head` and `given` are its packed `Head` and
+    `JobInput`.
+    """
 
     head: bytes
     given: bytes
@@ -73,10 +79,12 @@ _NAMES = {kind: name for name, kind in _KINDS.items()}
 
 
 def rows_of(calls: Sequence[StagedCall], batch: bytes) -> list[list[tuple[bytes, bytes, bytes]]]:
-    """Return the rows of each call: what precedes and follows the time in a key, and the value."""
+    """Return the rows of each call. The time in their keys is not known yet, so a row is the part
+    of its key before the time, the part after it, and its value.
+    """
     groups = []
-    for at, call in enumerate(calls):
-        suffix = batch + keys.number(at)
+    for index, call in enumerate(calls):
+        suffix = batch + keys.number(index)
         value = pack(_NAMES[type(call)], call.packed())
         if len(value) <= _INLINE_MAX:
             groups.append([(CALLS, suffix, value)])

@@ -1,5 +1,8 @@
-"""Whom a commit has to wake, and how often a writer may notify. Notifications have format 1: the
-low four signals are the topics, and the high four the same topics as *busy*.
+"""Decides whom a commit has to wake, and how often a writer may notify.
+
+Engines and callers find changes by polling. A notification only makes them poll sooner. It says
+which *topics* a commit has touched: jobs, results, output or entities. In format 1 it has eight
+bits, the *signals*: the low four are the topics, and the high four the same topics as *busy*.
 
 A writer that has used up its rate announces that it is busy, and then sends nothing for `BUSY_S`.
 Its listeners poll quickly for that time. So no writer needs a timer, or has to outlive its commit.
@@ -22,7 +25,7 @@ BUSY_S = 0.2
 
 _TOPICS = (JOBS, RESULTS, OUTPUT, ENTITIES)
 _BUSY_SHIFT = 4
-_GAP_S = 0.02  # between the notifications of one writer and topic, on average
+_GAP_S = 0.02  # The average time between two notifications of one writer for one topic.
 _BURST_S = 10 * _GAP_S
 
 _FOR_ENGINES = (
@@ -41,14 +44,16 @@ _BY_FIRST_BYTE = {
 }
 _PAUSED = keys.listed("paused")
 _OUTPUT_STATE = b"\x00hs"
-_SETTINGS = (keys.LEASES, keys.SUSPENDED, staged_rows.IN_USE)  # when they come or go
+# Engines are woken when a row under one of these prefixes is created or deleted.
+_SETTINGS = (keys.LEASES, keys.SUSPENDED, staged_rows.IN_USE)
 
 
 def topics_of(applied: Iterable[Write]) -> int:
     """Return the topics of some writes."""
     topics = 0
     for write in applied:
-        if (write.expected == ABSENT or write.value is None) and write.key.startswith(_SETTINGS):
+        creates_or_deletes = write.expected == ABSENT or write.value is None
+        if creates_or_deletes and write.key.startswith(_SETTINGS):
             topics |= JOBS
         for key, _ in write.puts:
             if key[0] in _BY_FIRST_BYTE:
@@ -72,7 +77,7 @@ class Pace:
         self._until = -math.inf  # when the events so far would be over at an even pace
 
     def is_exceeded_by_event(self, now: float) -> bool:
-        """Count an event."""
+        """Count an event, and return whether events have been too frequent lately."""
         is_exceeded = self._until > now + _BURST_S
         self._until = min(max(self._until, now) + _GAP_S, now + 2 * _BURST_S)
         return is_exceeded
@@ -94,7 +99,9 @@ class Throttle:
             is_exceeded = self._paces[topic].is_exceeded_by_event(now)
             if 0 <= now - self._busy_since[topic] < BUSY_S:
                 continue
-            signals |= busy(topic) if is_exceeded else topic
             if is_exceeded:
+                signals |= busy(topic)
                 self._busy_since[topic] = now
+            else:
+                signals |= topic
         return signals
