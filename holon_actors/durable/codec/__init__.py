@@ -1,4 +1,8 @@
-"""Converts values, errors and inputs to the bytes in a store, and computes their digests."""
+"""Converts values, errors and inputs to the bytes in a store, and computes their digests.
+
+A *digest* is a hash of a value, by which a replay recognizes the input of a step, and a submit the
+input of a job. Start with `values` for the bytes, and with `digests` for the hashes.
+"""
 
 from holon_actors.durable.codec import values
 from holon_actors.durable.codec.code_names import globals_named, names_in

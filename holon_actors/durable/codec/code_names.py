@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any
 
-_LAZY_IMPORT = getattr(types, "LazyImportType", None)  # of Python 3.15
+_LAZY_IMPORT = getattr(types, "LazyImportType", None)  # This type exists from Python 3.15 on.
 
 
 def names_in(code: types.CodeType) -> Iterator[str]:

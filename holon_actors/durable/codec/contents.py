@@ -57,7 +57,8 @@ from holon_actors.util.wire_names import stable_name
 _DEPTH_MAX = 128
 _BULK_MIN = 4  # A shorter list of dicts or records is faster one by one.
 _INLINE_BYTES_MAX = 256  # Longer bytes are replaced by their hash.
-_MESSAGE_CHARS_MAX = 10_000  # of an exception; fewer than a stored one keeps
+# Only this much of an exception's message counts. A stored exception keeps more.
+_MESSAGE_CHARS_MAX = 10_000
 
 # The values of these types are their own content. So is a float, unless it is NaN.
 OWN_CONTENT = frozenset({type(None), bool, int, str})

@@ -11,7 +11,7 @@ from operator import is_not
 from typing import Any
 
 _COPIED = frozenset({list, tuple, dict})
-_DEPTH_MAX = 8  # which also ends the comparison of a value that contains itself
+_DEPTH_MAX = 8  # This limit also ends the comparison of a value that contains itself.
 
 
 def is_copy(value: Any, original: Any) -> bool:

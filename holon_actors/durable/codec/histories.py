@@ -22,7 +22,7 @@ from pathlib import PurePath
 from typing import Any, NamedTuple
 from uuid import UUID
 
-ITEMS_MIN = 16  # a shorter list is reduced each time
+ITEMS_MIN = 16  # A shorter list is reduced in each call.
 # A list is recognized by the item at this index. The first ones, such as a system prompt, may be
 # new objects in each call.
 _SAMPLE_AT = 8
@@ -43,7 +43,8 @@ class ItemReader(NamedTuple):
     """How a digest reads the items of a list."""
 
     packed: Callable[[list[Any]], bytes]  # the packed contents of items, without a header
-    attributes: Callable[[Any], tuple[str, ...] | None]  # those that count, or None for no record
+    # Returns the attributes of a record that count for its digest, or None for any other value.
+    attributes: Callable[[Any], tuple[str, ...] | None]
 
 
 class Histories:
@@ -98,14 +99,14 @@ class _History:
         start = 0
         for block in blocks:
             if block.snapshot is None:
-                pieces.append(_whole(reader.packed(items[start : start + block.size])))
+                pieces.append(_piece_of(reader.packed(items[start : start + block.size])))
             else:
-                pieces.append(_whole(block.packed))
+                pieces.append(_piece_of(block.packed))
             start += block.size
-        return [*pieces, _whole(reader.packed(self._tail))]
+        return [*pieces, _piece_of(reader.packed(self._tail))]
 
 
-def _whole(data: bytes | bytearray) -> Piece:
+def _piece_of(data: bytes | bytearray) -> Piece:
     return data, len(data)
 
 

@@ -6,7 +6,7 @@ from contextlib import suppress
 
 from holon_actors.durable.codec.values import ValueTooLarge, dump, dump_for_callers
 
-OUTPUT_VALUES_MAX = 1_000_000  # of a job
+OUTPUT_VALUES_MAX = 1_000_000  # The limits for the whole output of one job.
 OUTPUT_BYTES_MAX = 256 << 20
 _VALUE_BYTES_MAX = 64 << 10
 _ADVICE = "put the data in a file or an object store, and pass its name"

@@ -148,7 +148,7 @@ class _OwnType(NamedTuple):
     stored_name: str
     to_stored: Callable[[Any], Any]
     from_stored: Callable[[Any], Any]
-    plain_from_stored: Callable[[Any], Any]  # for display
+    plain_from_stored: Callable[[Any], Any]  # Returns the form for display.
 
 
 _OWN_TYPES = (
@@ -559,7 +559,8 @@ def _input_digests(flow: Flow[Any, Any], given: Any, valid: Any) -> list[bytes]:
         if any(is_copy(form, other) for other in digested):
             continue
         digested.append(form)
-        with suppress(CodecError):  # such as for an iterator, which validation has made a list
+        # An iterator has no digest, although validation has made a list of it.
+        with suppress(CodecError):
             digest = value_digest(form)
             if digest not in digests:
                 digests.append(digest)
