@@ -1,4 +1,7 @@
-"""The durable engine of the running job, entity or served flow."""
+"""Context variables by which code in a job, an entity or a served flow finds its durable engine.
+
+They are in a module of their own, so that reading them does not import the engine.
+"""
 
 from __future__ import annotations
 

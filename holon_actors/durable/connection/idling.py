@@ -1,7 +1,9 @@
 """Lets a simulation skip the polls that would find nothing, so that it can wait for weeks.
 
-Repeated work that has found nothing returns an `Idle`. Outside of a simulation only its `delay_s`
-counts. The other side is `holon_actors.testing._run.idlers`.
+Periodic work that has found nothing returns an `Idle`, which says what could give it something to
+do. Outside of a simulation only its `delay_s` counts. A simulation instead *parks* the work: it
+wakes it when a row of the store changes or one of the named times comes, and meanwhile renews the
+engine's lease for it. The simulation's side is `holon_actors.testing._run.idlers`.
 """
 
 from __future__ import annotations
@@ -31,7 +33,7 @@ class Idle(NamedTuple):
     delay_s: float
     max_idle_s: float = math.inf
     timers: Sequence[bytes] = ()  # prefixes of keys that continue with a time
-    watches_leases: bool = False  # the expiry of a lease is such a time
+    watches_leases: bool = False  # True if the expiry of any lease wakes the work too.
     renewal: Renewal | None = None
 
 
@@ -47,8 +49,12 @@ def park(store: Store, idle: Idle, took_s: float, wake: Callable[[], None]) -> C
     caller has to wait for `delay_s` as usual.
     """
     idlers_of = getattr(asyncio.get_running_loop(), "holon_idlers_of", None)
-    idlers = idlers_of and idlers_of(store)
-    parked: Cancellable | None = idlers and idlers.park(idle, took_s, wake)
+    if idlers_of is None:
+        return None
+    idlers = idlers_of(store)
+    if idlers is None:
+        return None
+    parked: Cancellable | None = idlers.park(idle, took_s, wake)
     return parked
 
 

@@ -1,5 +1,13 @@
-"""The background work of a durable engine: its periodic tasks, what wakes them, and its asyncio
-tasks.
+"""The building blocks of a durable engine's background work.
+
+Other processes change the store at any time, so most of that work is polling.
+
+- A `PeriodicTask` describes repeated work. An actor in `supervisor` runs it.
+- A `Subscription` turns the store's notifications (see `rows.topics`) into calls on the event loop,
+  and a `Sleeper` uses one to end the wait between two polls early.
+- `Waiters` lets many callers share one polling task.
+- `BackgroundTasks` keeps an engine's asyncio tasks, so that they stop with it at the latest.
+- `SharedReads` combines many small reads into one request.
 """
 
 from __future__ import annotations
@@ -27,18 +35,20 @@ T = TypeVar("T")
 _log = logging.getLogger("holon_actors.durable")
 
 
-# Wakes the pollers of an event loop when any process has committed something for them.
+# --- waiting for changes in the store ---
 
 
 class Subscription:
-    """Calls `wake` on the event loop for the notifications of some topics, until `close`. While
-    there are many, it is called at a fixed interval instead.
+    """Calls `wake` on the event loop for each notification with one of `topic_bits`, until `close`.
+    While notifications are frequent, it calls `wake` at a fixed interval instead.
     """
 
-    def __init__(self, connection: StoreConnection, wanted: int, wake: Callable[[], None]) -> None:
+    def __init__(
+        self, connection: StoreConnection, topic_bits: int, wake: Callable[[], None]
+    ) -> None:
         self._connection = connection
-        self._signals = wanted | topics.busy(wanted) | MISSED
-        self._busy = topics.busy(wanted)
+        self._signals = topic_bits | topics.busy(topic_bits) | MISSED
+        self._busy = topics.busy(topic_bits)
         self._wake: Callable[[], None] | None = wake
         self._context = copy_context()
         self._pace = topics.Pace()
@@ -56,6 +66,7 @@ class Subscription:
             self._timer.cancel()
 
     def _receive(self, signals: int) -> None:
+        """Pass a notification to the event loop. This may run in any thread."""
         if signals & self._signals:
             with suppress(RuntimeError):  # the loop is closed
                 loop = self._connection.loop
@@ -79,10 +90,10 @@ class Subscription:
 class Sleeper:
     """The waits between the polls of a task. A wake-up during a poll ends the next wait."""
 
-    def __init__(self, connection: StoreConnection, wanted: int) -> None:
+    def __init__(self, connection: StoreConnection, topic_bits: int) -> None:
         self._connection = connection
         self._is_due = asyncio.Event()
-        self._topics = wanted
+        self._topics = topic_bits
         self._subscription: Subscription | None = None
         self._users = 0
         self.wakeups = 0
@@ -108,7 +119,9 @@ class Sleeper:
         self._is_due.set()
 
     async def sleep(self, at_least_s: float, delay_s: float, took_s: float) -> None:
-        """Wait for the next poll. See `idling.park` for `took_s`."""
+        """Wait for a wake-up or for `delay_s`, but for no less than `at_least_s`. `took_s` is the
+        duration of the last poll, which a simulation needs.
+        """
         connection = self._connection
         timer = park(connection.store, Idle(max(delay_s, at_least_s)), took_s, self.wake)
         timer = timer or connection.loop.call_later(delay_s, self.wake)
@@ -125,7 +138,8 @@ class Waiters(Generic[K, T]):
     """The callers that one task serves, by what they wait for. The first one starts the task."""
 
     def __init__(self, connection: StoreConnection, context: Context | None) -> None:
-        self.futures: dict[K, dict[asyncio.Future[T], None]] = {}  # the task may take some out
+        # The futures of the callers by key. The serving task may remove entries.
+        self.futures: dict[K, dict[asyncio.Future[T], None]] = {}
         self._loop = connection.loop
         self._context = context
         self._count = 0
@@ -156,14 +170,16 @@ class Waiters(Generic[K, T]):
 
     def resolve(self, futures: Iterable[asyncio.Future[T]], result: T | Exception) -> None:
         """Give a result or an error to those callers that still wait."""
-        for future in (each for each in futures if not each.done()):
+        for future in futures:
+            if future.done():
+                continue
             if isinstance(result, Exception):
                 future.set_exception(result)
             else:
                 future.set_result(result)
 
 
-# The asyncio tasks of an engine, which stop with it at the latest, and their shared reads.
+# --- the tasks of an engine ---
 
 
 class BackgroundTasks:
@@ -190,7 +206,10 @@ class BackgroundTasks:
 
     def _task_finished(self, task: asyncio.Task[None]) -> None:
         del self._tasks[task]
-        if not task.cancelled() and (error := task.exception()) is not None:
+        if task.cancelled():
+            return
+        error = task.exception()
+        if error is not None:
             _log.error("engine %s: internal error", self._engine_id, exc_info=error)
 
     def cancel(self) -> None:
@@ -227,17 +246,19 @@ class SharedReads:
 
     async def _serve(self) -> None:
         try:
-            while batch := self._queue[: self._reads_max]:
-                wanted = [each for ranges, _ in batch for each in ranges]
-                snapshot = await self._connection.background.read(wanted)
+            while self._queue:
+                batch = self._queue[: self._reads_max]
+                all_ranges: list[Range] = []
+                for ranges, _ in batch:
+                    all_ranges += ranges
+                snapshot = await self._connection.background.read(all_ranges)
                 del self._queue[: len(batch)]
-                at = 0
+                start = 0
                 for ranges, future in batch:
+                    end = start + len(ranges)
                     if not future.done():
-                        future.set_result(
-                            Snapshot(snapshot.now, snapshot.rows[at : at + len(ranges)])
-                        )
-                    at += len(ranges)
+                        future.set_result(Snapshot(snapshot.now, snapshot.rows[start:end]))
+                    start = end
         finally:
             self._is_reading = False
 
@@ -251,7 +272,8 @@ class PeriodicTask:
     name: str
     work: Callable[[], Awaitable[float | Idle]]
     topics: int = 0
-    on_due: Callable[[], None] | None = None  # of whatever runs the work
+    # The actor that runs the work sets this, and `trigger` calls it.
+    on_due: Callable[[], None] | None = None
     is_due: bool = False
     wait_s: Callable[[], float] = lambda: 0.0
 

@@ -1,4 +1,16 @@
-"""One event loop's use of a store: retries, group commit, and the store's clock."""
+"""One event loop's use of a store: retries, group commit, and the store's clock.
+
+`StoreConnection` retries each read and write until it succeeds, so its users need not handle an
+outage. It has one commit in flight at a time. Writes that arrive meanwhile wait in a `WriteQueue`,
+and share the next commit as a *batch*. Each write in a batch has its own guard, and is applied or
+rejected on its own.
+
+A commit that fails may still have been applied. Its retry is then rejected by its own guard, so the
+connection reads the row to see whether it has the write's row version.
+
+All times in rows are on the store's clock, so that the engines' clocks need not agree. Each read
+returns that time, and `StoreClock` estimates it between reads.
+"""
 
 from __future__ import annotations
 
@@ -31,22 +43,23 @@ from holon_actors.storage.store import (
 from holon_actors.util.backoff import backoff_s
 from holon_actors.util.loops.loop_clock import is_simulated, precise_clock
 
-_DRIFT = 1e-3  # by which two clocks may differ, in seconds per second
-_SLEW = 0.1  # the same, while a time daemon corrects one of them
+_DRIFT = 1e-3  # Two clocks may drift apart by this many seconds per second.
+# They may drift this fast while a time daemon corrects one of them, but only by `_SLEW_MAX_S`.
+_SLEW = 0.1
 _SLEW_MAX_S = 1.0
 
 BATCH_WRITES = 1_000
-_BATCH_BYTES = 4 << 20  # beyond which a batch takes only small writes
+_BATCH_BYTES = 4 << 20  # A batch of this size takes only further writes of at most `_SMALL_BYTES`.
 _SMALL_BYTES = 16 << 10
-_PASSED_MAX = 1_000  # writes that the search for one batch skips
+_PASSED_MAX = 1_000  # The search for one batch skips at most this many writes.
 
 T = TypeVar("T")
 CatchUp = Callable[[], Awaitable[bool]]
 
-POLL_S = 0.2  # between two polls for what other engines have done
-UNAVAILABLE_S = 30.0  # after which a method raises `StoreUnavailable`
-_LARGE_BATCH = 16  # writes
-_PAGE = 1_000  # rows
+POLL_S = 0.2  # The time between two polls for what other engines have done.
+UNAVAILABLE_S = 30.0  # A caller gets `StoreUnavailable` after waiting this long.
+_LARGE_BATCH = 16  # From this many writes on, a batch may be halved: see `_first_batch_size`.
+_PAGE = 1_000  # A read of many keys, or a scan, asks for this many rows at a time.
 _STALLED_S = 30.0
 _NO_COMMIT = "no commit has finished"
 
@@ -60,23 +73,24 @@ class StoreClock:
 
     def __init__(self) -> None:
         self._lower = self._upper = 0.0  # the store's time minus the local time
-        self._at: float | None = None
+        # The local time of the last observation.
+        self._observed_at: float | None = None
 
     def observe(self, started: float, finished: float, now: float) -> None:
         """Record the store's time `now`, read between the local times `started` and `finished`."""
         lower = now - finished
         upper = now - started + (finished - started) * _SLEW
-        if self._at is not None:
-            drift = abs(finished - self._at) * _DRIFT
-            tighter = (
-                max(lower, self._lower - drift),
-                min(upper, self._upper + self.margin(finished)),
-            )
-            if tighter[0] <= tighter[1]:  # else one of the clocks was set
-                lower, upper = tighter
+        if self._observed_at is not None:
+            drift = abs(finished - self._observed_at) * _DRIFT
+            tight_lower = max(lower, self._lower - drift)
+            tight_upper = min(upper, self._upper + self.margin(finished))
+            # Bounds that contradict the earlier ones mean that one of the clocks was set.
+            if tight_lower <= tight_upper:
+                lower = tight_lower
+                upper = tight_upper
         self._lower = lower
         self._upper = upper
-        self._at = finished
+        self._observed_at = finished
 
     def earliest(self, local: float) -> float:
         """Return a time that the store's clock has reached."""
@@ -87,8 +101,10 @@ class StoreClock:
         return local + self._upper
 
     def margin(self, local: float) -> float:
-        """Return by how much the store's clock may be past `latest`, if they have not."""
-        elapsed = 0.0 if self._at is None else local - self._at
+        """Return by how much the store's clock may be past `latest`, if the clocks differ in
+        speed.
+        """
+        elapsed = 0.0 if self._observed_at is None else local - self._observed_at
         return -elapsed if elapsed < 0 else max(min(elapsed * _SLEW, _SLEW_MAX_S), elapsed * _DRIFT)
 
 
@@ -103,14 +119,6 @@ class IncreasingTimes:
         return self.last
 
 
-# Chooses the writes of each commit, so that no single write holds up the others.
-#
-# - Writes that share a key are committed in their order. Others may pass each other.
-# - Small writes pass the large ones that do not fit into a batch.
-# - A failure halves the size of batches, and each success lets it grow again.
-# - A write that has failed alone goes to the end of the queue, and stays alone.
-
-
 @dataclass(slots=True, eq=False)
 class QueuedWrite:
     """A write, and the future of its result."""
@@ -119,9 +127,10 @@ class QueuedWrite:
     applied: asyncio.Future[bool]
     retries_config_errors: bool
     is_repeated: bool = False  # an earlier attempt may have been applied
-    failed_alone_at: int | None = None  # the number of successful commits at that time
-    is_delayed: bool = False  # it is left out of batches for now
-    is_reported: bool = False  # its failures are in the log
+    # If the write has failed in a batch of its own: the number of successful commits until then.
+    failed_alone_at: int | None = None
+    is_delayed: bool = False  # True while the write is left out of batches.
+    is_reported: bool = False  # True once the write's failure has been logged.
 
     def keys(self) -> list[bytes]:
         """Return the keys that the write guards, puts or deletes."""
@@ -134,7 +143,14 @@ class QueuedWrite:
 
 
 class WriteQueue:
-    """The writes that wait for a commit."""
+    """The writes that wait for a commit. It chooses each batch so that no write holds up the
+    others.
+
+    - Writes that share a key are committed in their order. Others may pass each other.
+    - Small writes pass the large ones that do not fit into a batch.
+    - A failure halves the size of batches, and each success lets it grow again.
+    - A write that has failed alone goes to the end of the queue, and stays alone.
+    """
 
     def __init__(self) -> None:
         self.waiting: list[QueuedWrite] = []
@@ -148,11 +164,12 @@ class WriteQueue:
         max_writes = min(max_writes, self._max_writes)
         batch: list[QueuedWrite] = []
         later: list[QueuedWrite] = []
-        seen: set[bytes] = set()
+        earlier_keys: set[bytes] = set()
         batch_bytes = 0
-        for at, queued in enumerate(self.waiting):
-            if batch and (len(batch) >= max_writes or len(later) >= _PASSED_MAX):
-                later += self.waiting[at:]
+        for index, queued in enumerate(self.waiting):
+            is_search_over = len(batch) >= max_writes or len(later) >= _PASSED_MAX
+            if batch and is_search_over:
+                later += self.waiting[index:]
                 break
             if queued.applied.done():
                 continue
@@ -160,14 +177,15 @@ class WriteQueue:
             size = queued.size()
             is_alone = queued.failed_alone_at is not None
             fits = not is_alone and (batch_bytes < _BATCH_BYTES or size <= _SMALL_BYTES)
-            if (fits or not batch) and not queued.is_delayed and seen.isdisjoint(touched):
+            has_room = fits or not batch
+            if has_room and not queued.is_delayed and earlier_keys.isdisjoint(touched):
                 batch.append(queued)
                 batch_bytes += size
                 if is_alone:
                     max_writes = 1
             else:
                 later.append(queued)
-            seen.update(touched)
+            earlier_keys.update(touched)
         self.waiting = later
         return batch
 
@@ -204,28 +222,31 @@ class WriteQueue:
 
     def _append_with_followers(self, first: QueuedWrite) -> None:
         """Put a write at the end, and behind it those that must not pass it."""
-        others: list[QueuedWrite] = []
+        unrelated: list[QueuedWrite] = []
         followers = [first]
         blocked = set(first.keys())
         for queued in self.waiting:
             touched = queued.keys()
             if blocked.isdisjoint(touched):
-                others.append(queued)
+                unrelated.append(queued)
             else:
                 followers.append(queued)
                 blocked.update(touched)
-        self.waiting = others + followers
+        self.waiting = unrelated + followers
 
 
 class StoreConnection:
     """Reads and writes of one event loop. They are retried until they succeed or are cancelled.
 
-    An error that retries cannot help, such as a wrong password, is raised as `ConfigError`.
-    Work that has no caller to report it to gets the view `background`, which retries it too.
-    `foreground` leads back. `catch_up` is `StagedCalls.catch_up`.
+    An error that retries cannot help, such as a wrong password, is raised as `ConfigError`. Work
+    that has no caller to report that to uses the view `background`, which retries such errors too.
+    `foreground` is the view for callers. Both views share all their state.
+
+    `catch_up` is `StagedCalls.catch_up`, which applies the calls from applications' transactions.
     """
 
-    __slots__ = ("__dict__", "__weakref__", "is_background")  # the views differ only in the last
+    # The two views share one `__dict__`, so `is_background` has to be a slot.
+    __slots__ = ("__dict__", "__weakref__", "is_background")
 
     has_other_engines = True  # False in a test, where it is useless to wait for one
 
@@ -235,15 +256,17 @@ class StoreConnection:
         self.foreground: StoreConnection = self
         self.background: StoreConnection = object.__new__(type(self))
         self.background.__dict__ = self.__dict__
-        self.is_background, self.background.is_background = False, True
+        self.is_background = False
+        self.background.is_background = True
         self.store = store
         self.loop = loop = asyncio.get_running_loop()
         self.rng = _rng_of(loop)
         self.local_time = precise_clock(loop)
         self.ordered = IncreasingTimes().next
-        self.failure: str | None = None  # of the last commit, or else of the last read
+        # Why the store is unavailable: the error of the last commit, or else of the last read.
+        self.failure: str | None = None
         self.had_outage = False
-        self.failed_commits = 0  # each of them may still be applied
+        self.failed_commits = 0  # A commit that has failed may still be applied.
         self.on_commit: Callable[[float], None] = lambda seconds: None
         self.catch_up = catch_up or _never
         self._failures: dict[str, str] = {}  # by operation
@@ -251,9 +274,10 @@ class StoreConnection:
         self._context = context or copy_context()
         self._clock = StoreClock()
         self._queue = WriteQueue()
-        self._batch: list[QueuedWrite] = []  # in flight
+        self._batch: list[QueuedWrite] = []  # The writes of the commit in flight.
         self._committer: asyncio.Task[None] | None = None
-        self._last_commit = (0.0, 0.0)  # when it started and finished
+        self._last_commit_started = 0.0
+        self._last_commit_finished = 0.0
         self._notifying = store if can_notify(store) else None
         self._throttle = topics.Throttle()
 
@@ -314,35 +338,37 @@ class StoreConnection:
 
         return await self._retried("read", attempt)
 
-    async def get(self, wanted: Sequence[bytes]) -> list[Row | None]:
+    async def get(self, row_keys: Sequence[bytes]) -> list[Row | None]:
         """Return the rows with these keys."""
-        found: list[Row | None] = []
-        for at in range(0, len(wanted), _PAGE):
-            ranges = [keys.only(key) for key in wanted[at : at + _PAGE]]
+        result: list[Row | None] = []
+        for start in range(0, len(row_keys), _PAGE):
+            ranges = [keys.only(key) for key in row_keys[start : start + _PAGE]]
             snapshot = await self.read(ranges)
-            found += [rows[0] if rows else None for rows in snapshot.rows]
-        return found
+            result += [rows[0] if rows else None for rows in snapshot.rows]
+        return result
 
-    async def get_job(self, job_id: str, *others: bytes) -> list[Row | None]:
+    async def get_job(self, job_id: str, *other_keys: bytes) -> list[Row | None]:
         """Return the row of a job and some others, for a caller. It also finds a job that an
         application has committed and that no engine has seen.
         """
-        wanted = [keys.head(job_id), *others]
-        rows = await self.get(wanted)
-        return await self.get(wanted) if rows[0] is None and await self.catch_up() else rows
+        row_keys = [keys.head(job_id), *other_keys]
+        rows = await self.get(row_keys)
+        if rows[0] is None and await self.catch_up():
+            return await self.get(row_keys)
+        return rows
 
     async def shared_table(self) -> SharedTable:
         """Return the table of a store in PostgreSQL."""
         store = self.store
         assert is_shared(store)
-        known = store.known_table
-        return known or await self._retried("table", store.shared_table)
+        table = store.known_table
+        return table or await self._retried("table", store.shared_table)
 
-    async def scan(self, wanted: Range, page: int = _PAGE) -> AsyncIterator[Sequence[Row]]:
+    async def scan(self, key_range: Range, page: int = _PAGE) -> AsyncIterator[Sequence[Row]]:
         """Yield the rows of a range in pages. Each page is a snapshot of its own."""
-        start = wanted.start
+        start = key_range.start
         while True:
-            (rows,) = (await self.read([Range(start, wanted.end, page)])).rows
+            (rows,) = (await self.read([Range(start, key_range.end, page)])).rows
             if rows:
                 yield rows
             if len(rows) < page:
@@ -382,10 +408,13 @@ class StoreConnection:
         return applied
 
     def _notify(self, applied: Iterable[Write]) -> None:
-        found = 0 if self._notifying is None else topics.topics_of(applied)
-        signals = found and self._throttle.signals_for(found, self.local_time())
-        if signals and self._notifying is not None:
-            self._notifying.notify(signals)
+        if self._notifying is None:
+            return
+        touched_topics = topics.topics_of(applied)
+        if touched_topics:
+            signals = self._throttle.signals_for(touched_topics, self.local_time())
+            if signals:
+                self._notifying.notify(signals)
 
     async def _retried(self, operation: str, attempt: Callable[[], Awaitable[T]]) -> T:
         failed = 0
@@ -407,6 +436,7 @@ class StoreConnection:
             self._committer = None if task.done() else task  # an eager task may have finished
 
     async def _commit(self) -> None:
+        """Run the commit task. If it is cancelled, so are the writes that wait for it."""
         task = asyncio.current_task()
         try:
             await self._commit_all()
@@ -433,7 +463,8 @@ class StoreConnection:
                 await self._commit_batch(batch)
             except (StoreFailure, ConfigError) as error:
                 failed += 1
-                if (cause := self._requeue(batch, error)) is not None:
+                cause = self._requeue(batch, error)
+                if cause is not None:
                     self._delay(cause, error, self.local_time() - started)
                 elif self._queue.waiting:
                     await self._back_off("commit", error, failed)
@@ -444,8 +475,9 @@ class StoreConnection:
                 self._queue.note_success()
                 self.note_success("commit")
                 self.note_success(_NO_COMMIT)
-                self._last_commit = started, self.local_time()
-                self.on_commit(self._last_commit[1] - started)
+                self._last_commit_started = started
+                self._last_commit_finished = self.local_time()
+                self.on_commit(self._last_commit_finished - started)
 
     def _delay(self, queued: QueuedWrite, error: Exception, took_s: float) -> None:
         """Leave the store to the other writes for as long as this one has taken to fail."""
@@ -482,7 +514,8 @@ class StoreConnection:
         two groups, one runs during the commit of the other. That costs a further commit, which
         pays if they take longer to run than to commit.
         """
-        (started, finished) = self._last_commit
+        started = self._last_commit_started
+        finished = self._last_commit_finished
         waiting = len(self._queue.waiting)
         has_slow_writers = 0 < finished - started < self.local_time() - finished
         is_halved = waiting >= _LARGE_BATCH and has_slow_writers
@@ -500,6 +533,7 @@ class StoreConnection:
                 queued.applied.set_result(applied)
         if not unsure:
             return
+        # An earlier attempt of these writes may have been applied. The row's version shows whether.
         snapshot = await self.store.read([keys.only(queued.write.key) for queued in unsure])
         for queued, rows in zip(unsure, snapshot.rows, strict=True):
             write = queued.write
@@ -508,6 +542,7 @@ class StoreConnection:
                 queued.applied.set_result(applied)
 
     def _requeue(self, batch: list[QueuedWrite], error: Exception) -> QueuedWrite | None:
+        """Put a failed batch back into the queue. Returns the write that seems to be the cause."""
         self.failed_commits += 1
         for queued in batch:
             is_final = isinstance(error, ConfigError) and not queued.retries_config_errors
@@ -524,12 +559,13 @@ class StoreConnection:
     def close(self) -> None:
         """Cancel the writes that are not committed yet, except those that a caller waits for."""
         while self._watched:
-            self._watched.popitem()[1].cancel()
+            _, timer = self._watched.popitem()
+            timer.cancel()
         unfinished = self._unfinished()
         for queued in unfinished:
             if queued.retries_config_errors:
                 queued.applied.cancel()
-        if self._committer is not None and all(each.applied.done() for each in unfinished):
+        if self._committer is not None and all(queued.applied.done() for queued in unfinished):
             self._committer.cancel()
             self._committer = None
             self._batch = []
@@ -575,7 +611,8 @@ class StoreConnection:
 
     def note_success(self, operation: str) -> None:
         """Note that an operation has succeeded, or that a problem of `watch` is over."""
-        if (timer := self._watched.pop(operation, None)) is not None:
+        timer = self._watched.pop(operation, None)
+        if timer is not None:
             timer.cancel()
         if self._failures and self._failures.pop(operation, None) is not None:
             self.failure = next(iter(self._failures.values()), None)
@@ -591,10 +628,14 @@ def connect(
     store: Store, context: Context | None = None, catch_up: CatchUp | None = None
 ) -> StoreConnection:
     """Return a connection for the running event loop. The store of a test has its own kind."""
-    own: Callable[[Context | None], StoreConnection] | None = getattr(
+    make_connection: Callable[[Context | None], StoreConnection] | None = getattr(
         store, "holon_connection", None
     )
-    return StoreConnection(store, context, catch_up) if own is None else own(context)
+    return (
+        StoreConnection(store, context, catch_up)
+        if make_connection is None
+        else make_connection(context)
+    )
 
 
 def _rng_of(loop: asyncio.AbstractEventLoop) -> random.Random:
@@ -605,4 +646,4 @@ def _rng_of(loop: asyncio.AbstractEventLoop) -> random.Random:
     if is_simulated(loop):
         key = "holon_store_connections"
         seed = vars(loop)[key] = vars(loop).get(key, 0) + 1
-    return random.Random(seed)  # noqa: S311  # unique, but no secret
+    return random.Random(seed)  # noqa: S311  # The numbers must be unique, but not secret.

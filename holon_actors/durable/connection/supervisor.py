@@ -36,7 +36,7 @@ class PeriodicTaskActor(Actor):
         self._connection = connection
         self._timer: Cancellable | None = None
         self._subscription: Subscription | None = None
-        self._notified: Cancellable | None = None
+        self._notification_timer: Cancellable | None = None
 
     def started(self) -> None:
         """Start after a short delay, which also paces restarts."""
@@ -47,10 +47,12 @@ class PeriodicTaskActor(Actor):
             self._subscription = Subscription(self._connection, self._task.topics, self._notify)
 
     def _notify(self) -> None:
-        if not (wait_s := self._task.wait_s()):
+        """Trigger the task for a notification, after the delay that the task asks for."""
+        wait_s = self._task.wait_s()
+        if not wait_s:
             self._task.trigger()
-        elif self._notified is None:
-            self._notified = self._connection.loop.call_later(wait_s, self._task.trigger)
+        elif self._notification_timer is None:
+            self._notification_timer = self._connection.loop.call_later(wait_s, self._task.trigger)
 
     async def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
         """Do the work, and schedule the next run."""
@@ -63,6 +65,7 @@ class PeriodicTaskActor(Actor):
         task.is_due = False
         started = connection.local_time()
         delay = await task.work()
+        # The task was triggered during its work, so the message for its next run has been sent.
         if task.is_due:
             return
         if isinstance(delay, Idle):
@@ -79,9 +82,9 @@ class PeriodicTaskActor(Actor):
         self._cancel_timers()
 
     def _cancel_timers(self) -> None:
-        for timer in filter(None, (self._timer, self._notified)):
+        for timer in filter(None, (self._timer, self._notification_timer)):
             timer.cancel()
-        self._notified = None
+        self._notification_timer = None
 
 
 class DurableSupervisor(Supervisor):
