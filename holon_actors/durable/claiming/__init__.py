@@ -1,4 +1,11 @@
-"""Decides which jobs an engine owns: its lease, takeovers, timers, the next jobs, and limits."""
+"""Decides which jobs an engine owns: its lease, takeovers, timers, the next jobs, and limits.
+
+Engines have no coordinator. Each polls the store, and *claims* a job by writing its own id into the
+job's row. It then *owns* the job until it finishes or releases it, or until its lease expires.
+
+Start with `next_jobs.Poller`, which makes one read for each poll and passes the rows to the other
+parts. `plan` and `sharing` hold the pure decisions.
+"""
 
 from holon_actors.durable.claiming.claimer import Capacity, Claimer, OwnedJob
 from holon_actors.durable.claiming.leases import Leases, is_gone

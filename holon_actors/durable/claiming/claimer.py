@@ -1,4 +1,12 @@
-"""What all parts of claiming know of their engine, and of the jobs that it has in memory."""
+"""What all parts of claiming know of their engine, and of the jobs that it has in memory.
+
+`Claimer` bundles the engine's connection, flows, leases and jobs, so that each part needs only that
+one object. `Capacity` answers whether the engine can take another job. An engine has one *slot* for
+each step that may run at once. A job uses a slot for each running step, and none while it only
+waits. A job is *blocked* while all its steps wait for limits of their own, such as a
+`max_concurrency`. It then uses no slot either, so blocked jobs are counted for each flow, or the
+engine would claim a whole queue of them.
+"""
 
 from __future__ import annotations
 
@@ -20,18 +28,19 @@ from holon_actors.storage.store import Range, Row, Snapshot, Write
 
 _SUSPENDED = keys.under(keys.SUSPENDED)
 
-_STOPPING_MAX = 1_000  # jobs whose cleanup runs or waits for a slot
-
-
-# Counts the slots that the jobs of an engine use, and so how many more jobs it can take.
+# An engine holds at most this many jobs whose cleanup runs or waits for a slot.
+_STOPPING_MAX = 1_000
 
 
 class SuspendedFlows:
-    """The suspended flows, which each poll reads. One that this engine suspends counts at once."""
+    """The suspended flows, as the last poll has read them. A suspension that this engine makes
+    itself counts at once.
+    """
 
     def __init__(self) -> None:
         self._flows: set[str] = set()
-        self._added: set[str] = set()  # since the read of the current poll started
+        # The flows that this engine has suspended since the read of the current poll started.
+        self._added: set[str] = set()
 
     def __contains__(self, flow: str) -> bool:
         return flow in self._flows
@@ -57,7 +66,8 @@ class SuspendedFlows:
         """Take the rows of `next_range`. Returns whether the flows have changed."""
         if not rows and not self._flows:
             return False
-        before, self._flows = self._flows, {*suspended_flows(rows), *self._added}
+        before = self._flows
+        self._flows = {*suspended_flows(rows), *self._added}
         return before != self._flows
 
 
@@ -65,9 +75,9 @@ class Capacity:
     """The free slots of an engine. `on_free` is called when a queued job would find one."""
 
     def __init__(self, max_concurrency: int, leases: Leases, on_free: Callable[[], None]) -> None:
-        self.has_backlog = False  # the queue has jobs for this engine
+        self.has_backlog = False  # True while the store's queue has jobs for this engine.
         self.is_draining = False
-        self.jobs_left = math.inf  # that it may still claim, for `--max-tasks`
+        self.jobs_left = math.inf  # How many more jobs the engine may claim, for `--max-tasks`.
         self.suspended = SuspendedFlows()
         self._max_concurrency = max_concurrency
         self._leases = leases
@@ -77,8 +87,11 @@ class Capacity:
         self.load: dict[tuple[int, Hashable], int] = {}  # see `plan.Load`
         self._blocked: set[str] = set()  # jobs whose steps wait for limits of their own
         self._blocked_by_flow: Counter[str] = Counter()
-        self._left_flows: set[str] = set()  # they were blocked, and half of those jobs still wait
-        self._stopping: set[str] = set()  # they count apart, so that other jobs run meanwhile
+        # The flows whose jobs are left in the store, from when too many of them are blocked until
+        # half as many are.
+        self._left_flows: set[str] = set()
+        # Jobs that are being stopped. They use no slots here, so that other jobs run meanwhile.
+        self._stopping: set[str] = set()
 
     @property
     def free_slots(self) -> int:
@@ -115,26 +128,37 @@ class Capacity:
     def note_use(self, job: Head, slots: int, *, is_blocked: bool = False) -> None:
         """Note how many slots a job uses, and whether its steps wait for limits of their own."""
         if job.stopping:
-            (self._stopping.add if slots else self._stopping.discard)(job.id)
+            if slots:
+                self._stopping.add(job.id)
+            else:
+                self._stopping.discard(job.id)
             slots = 0
         freed = self._used_by_job.pop(job.id, 0) - slots
         if freed:
             self._used -= freed
             rank = job.priority, job.queue
-            if used := self.load.pop(rank, 0) - freed:
+            used = self.load.pop(rank, 0) - freed
+            if used:
                 self.load[rank] = used
         if slots:
             self._used_by_job[job.id] = slots
         was_blocked = job.id in self._blocked
         needs_jobs = was_blocked != is_blocked and self._note_blocked(job, is_blocked=is_blocked)
-        has_room = self.has_backlog and (freed > 0 or was_blocked > is_blocked)
-        if (has_room or needs_jobs) and self.free_slots > 0:
+        has_made_room = freed > 0 or (was_blocked and not is_blocked)
+        can_take_more = needs_jobs or (self.has_backlog and has_made_room)
+        if can_take_more and self.free_slots > 0:
             self._on_free()
 
     def _note_blocked(self, job: Head, *, is_blocked: bool) -> bool:
-        """Returns whether to claim more jobs of a blocked flow, before its limit is idle."""
-        (self._blocked.add if is_blocked else self._blocked.remove)(job.id)
-        self._blocked_by_flow[job.flow] += 1 if is_blocked else -1
+        """Note that a job has become blocked, or no longer is. Returns whether to claim more jobs
+        of its flow now, before their limit falls idle.
+        """
+        if is_blocked:
+            self._blocked.add(job.id)
+            self._blocked_by_flow[job.flow] += 1
+        else:
+            self._blocked.remove(job.id)
+            self._blocked_by_flow[job.flow] -= 1
         if self.is_blocked(job.flow):
             self._left_flows.add(job.flow)
         is_half = self._blocked_by_flow[job.flow] <= self._max_concurrency // 2
@@ -191,9 +215,9 @@ class Claimer:
         rows = await self.get([keys.head(job_id) for job_id in ids])
         return [self.unreadable.job_of(row) for row in rows]
 
-    async def get(self, wanted: Sequence[bytes]) -> list[Row | None]:
+    async def get(self, row_keys: Sequence[bytes]) -> list[Row | None]:
         """Return the rows with these keys."""
-        return await self.connection.get(wanted)
+        return await self.connection.get(row_keys)
 
     async def read(self, ranges: Sequence[Range]) -> Snapshot:
         """Return the rows of these ranges."""

@@ -1,7 +1,11 @@
-"""Starts, restarts and stops the process that extends a lease while its engine is too busy.
+"""Starts, restarts and stops the *lease keeper*, a child process of an engine.
 
-The two share a few times in memory. So the engine reads the latest extension also right after its
-event loop was blocked, and neither ever waits for the other.
+A step may block the event loop or hold the GIL for longer than the lease. Other engines would then
+take over jobs that are still running. So the keeper extends the lease whenever the engine's own
+renewal is late. Its program is `lease_keeper_main`.
+
+The engine and the keeper share a few times in memory. So the engine reads the latest extension also
+right after its event loop was blocked, and neither ever waits for the other.
 """
 
 from __future__ import annotations
@@ -28,11 +32,12 @@ from holon_actors.durable.rows import Lease
 from holon_actors.interprocess.processes import import_path
 from holon_actors.interprocess.watchdog_pipe import report_to_watchdog, watchdog_pipe
 
-_CHECK_S = 2.5  # between two checks that the process runs
-_RETRY_S = 60.0  # after it has failed
-_EXIT_S = 5.0  # for which the exit of a killed process is awaited
-_ROOT = str(Path(__file__).resolve().parents[3])
-_UNTIL_AT = 1 + [each.name for each in fields(Lease)].index("until")  # behind the format number
+_CHECK_S = 2.5  # The time between two checks that the process runs.
+_RETRY_S = 60.0  # The wait before a process that has failed is started again.
+_EXIT_S = 5.0  # The longest wait for the exit of a killed process.
+_ROOT = str(Path(__file__).resolve().parents[3])  # The directory that has `holon_actors`.
+# The index of `Lease.until` in a packed lease, which starts with the format number.
+_UNTIL_AT = 1 + [field.name for field in fields(Lease)].index("until")
 
 _log = logging.getLogger("holon_actors.durable")
 
@@ -77,7 +82,8 @@ class LeaseKeeper:
             except OSError as error:
                 self._warn(str(error))
             else:
-                if process.returncode < 0:  # killed
+                # A process that was killed by a signal is started again at once.
+                if process.returncode < 0:
                     continue
                 self._warn(f"it has exited with code {process.returncode}")
             await asyncio.sleep(_RETRY_S)

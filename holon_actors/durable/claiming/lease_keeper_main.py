@@ -21,22 +21,28 @@ import sys
 import time
 from _thread import start_new_thread
 
-TYPE_CHECKING = False  # without importing `typing`
+TYPE_CHECKING = False  # This avoids the import of `typing`.
 if TYPE_CHECKING:
     from holon_actors.storage.store import Store
 
-SILENCE_MAX_S = 300.0  # after which an engine counts as hung
-OUTAGE = 0.6  # of a lease without a renewal, after which others may have missed theirs too
-_LATE = 0.3  # of a lease. The engine renews after 0.25. Invariant: _LATE + OUTAGE < 1
-_SHORT_LEASE_S = 8.0  # a shorter one may not leave the time to import the store when it is needed
+# An engine that shows no sign of life for this long counts as hung, and loses its lease.
+SILENCE_MAX_S = 300.0
+# A gap in the renewals of this share of a lease counts as an outage of the store, in which other
+# engines may have missed their renewals too.
+OUTAGE = 0.6
+# The keeper steps in after this share of a lease. The engine itself renews after 0.25. The sum of
+# `_LATE` and `OUTAGE` must stay below 1.
+_LATE = 0.3
+# With a shorter lease the store is imported at the start, as there may be no time for it later.
+_SHORT_LEASE_S = 8.0
 _RETRY_S = 0.2
 _PARENT_CHECK_S = 2.0
 
 # The indexes of the times in the shared memory, by `time.monotonic`. Each has one writer.
-ALIVE_AT = 0  # the engine: its event loop has got a response from the store
-RENEWED_AT = 1  # the engine: the start of its last renewal
-EXTENDED_AT = 2  # the keeper: the start of its last extension
-RECOVERED_AT = 3  # the keeper: an extension has ended an outage
+ALIVE_AT = 0  # The engine writes when its event loop last got a response from the store.
+RENEWED_AT = 1  # The engine writes when its last renewal started.
+EXTENDED_AT = 2  # The keeper writes when its last extension started.
+RECOVERED_AT = 3  # The keeper writes when an extension last ended an outage.
 SHARED_BYTES = 4 * 8
 
 
@@ -53,8 +59,8 @@ def renewal_report(lease_s: float) -> str:
 
 
 class Keeper:
-    """Extends the lease in the row `key`, whose expiry is the value number `until_at`. It reports
-    each extension to the pipe `watchdog`.
+    """Extends the lease in the row `key`. `until_at` is the index of the expiry among the row's
+    values. Each extension is reported to the pipe `watchdog`.
     """
 
     def __init__(
@@ -145,7 +151,8 @@ class Keeper:
     def _note_extension(self, started: float) -> None:
         now = time.monotonic()
         if now - self._written_at() > OUTAGE * self._lease_s:
-            self._times[RECOVERED_AT] = now  # first, as the engine may read between the two
+            # This time is written first, because the engine may read between the two writes.
+            self._times[RECOVERED_AT] = now
         self._times[EXTENDED_AT] = started
         if self._watchdog is not None:
             from contextlib import suppress
@@ -155,7 +162,9 @@ class Keeper:
 
 
 def _exit_with(parent: int) -> None:
-    """Exit at the end of the input. Forks of the parent may keep it open, so also check the id."""
+    """Exit when standard input is closed, or the parent is gone. Forks of the parent may keep the
+    input open, so the parent's process id is checked too.
+    """
     while os.getppid() == parent and not select.select([0], [], [], _PARENT_CHECK_S)[0]:
         pass
     os._exit(0)

@@ -1,7 +1,15 @@
 """Renews an engine's lease, and deletes the expired leases of other engines.
 
+A *lease* is a row that says until when its engine counts as alive. The engine renews it four times
+in that period. Any engine that finds an expired lease deletes it. The jobs that the dead engine
+owned are then *orphans*, which `waking.Takeover` puts back into the queue. After an outage of the
+store all leases look expired, so the others first get time to renew theirs.
+
 A lease only decides when to take over. What keeps the old owner from writing is the row version of
 each job's row.
+
+In a large fleet, not every poll reads all leases. A write that adds, removes or alters a lease also
+changes the row `keys.LEASES_CHANGED`, which every poll reads.
 
 The event loop renews the lease. While it is late, a child process does: see `lease_keeper`.
 """
@@ -34,14 +42,16 @@ from holon_actors.storage.addresses import address_of
 from holon_actors.storage.shared_table import is_shared
 from holon_actors.storage.store import ABSENT, Range, Row, Write
 
-_RENEWALS = 4  # in the time of a lease
-_CHECKS_AFTER_EXPIRY = 2  # one at each renewal, as a takeover may still be in flight at the first
-_RECONNECT_S = 1.0  # in which an engine renews its lease after an outage
-_ORPHANS_PER_POLL = 256  # jobs in one poll
-_READ_S = 0.2  # for each engine, between two reads of all leases
+_RENEWALS = 4  # A lease is renewed this often within its duration.
+# After its lease has expired, an engine checks at this many renewals whether it still owns its
+# jobs. One is not enough, because a takeover may still be in flight at the first.
+_CHECKS_AFTER_EXPIRY = 2
+_RECONNECT_S = 1.0  # An engine renews its lease within this time after an outage.
+_ORPHANS_PER_POLL = 256
+_READ_S = 0.2  # In a large fleet, one engine after another reads all leases at this interval.
 _STEPS_SHOWN = 20
-_LATE_COMMIT_S = 2.0  # for which a commit of an engine that is gone may be in flight
-_ORPHAN_SEARCH_S = 10.0  # between searches while no orphans are expected
+_LATE_COMMIT_S = 2.0  # A commit of an engine that is gone may be in flight for this long.
+_ORPHAN_SEARCH_S = 10.0  # The time between two searches while no orphans are expected.
 _NO_RENEWAL = "the engine could not renew its lease"
 _STALE_READS = "reads have not shown the engine's own writes: do they go to another server?"
 
@@ -71,11 +81,14 @@ class Leases:
         self.capabilities: dict[str, Any] = {HOLON_VERSION: __version__}  # see `Lease.capabilities`
         self.renewal = PeriodicTask("lease", self.renew)
         self.peers = Peers()
-        self.rotation = Rotation(engine_id)  # of the engines that run the same jobs
-        self._free_rotation = Rotation(engine_id)  # of those of them that have free slots
+        # `rotation` has the engines that run the same jobs as this one, and `_free_rotation` only
+        # those among them that have free slots.
+        self.rotation = Rotation(engine_id)
+        self._free_rotation = Rotation(engine_id)
         self.is_full: Callable[[], bool] = lambda: False
         self.lease_s = lease_s
-        self.finished_steps: set[str] = set()  # their names, since the last renewal
+        # The names of the steps that have finished since the last renewal, for the warning.
+        self.finished_steps: set[str] = set()
         self._registry = registry
         self._on_acquired = on_acquired
         self._on_expired = on_expired
@@ -86,22 +99,24 @@ class Leases:
         self._started_at: float | None = None
         self._created_at = self._renewed_at = connection.local_time()
         self._recovered_at = -math.inf
-        self._has_row = False  # it was written, and is not known to be deleted
-        self._checks_due = 0  # calls of `on_expired`
+        self._has_row = False  # True if the lease was written, and is not known to be deleted.
+        self._checks_due = 0  # How many further renewals call `on_expired`.
         self._keeper = LeaseKeeper(keys.lease(engine_id), lease_s)
         is_real = not is_simulated(connection.loop)
         self._address = address_of(connection.store) if is_real else None
-        self._is_missing = False  # another engine has deleted the own lease
+        self._is_missing = False  # True if another engine has deleted this engine's lease.
         self.holders: list[str] = []  # the engines that have a row, expired or not
-        self._decoded: dict[Row, Lease] = {}  # of the last poll
+        # The leases that the last poll has read, so that unchanged rows are not decoded again.
+        self._decoded: dict[Row, Lease] = {}
         self._lock = asyncio.Lock()
         self.written_until = 0.0  # the expiry in the last renewal, which later reads must show
         self._orphans_until = -math.inf  # see `expect_orphans`
         self._next_search: dict[bytes, float] = {}  # by prefix
-        self.are_read = False  # all leases, by the last poll
-        self._read_at = -math.inf  # when that was last so, by the store's clock
-        self._change: Row | None = None  # the row of `keys.LEASES_CHANGED` at that time
-        self._announced: Lease | None = None  # the own lease as last written, without what varies
+        self.are_read = False  # True if the last poll has read all leases.
+        self._read_at = -math.inf  # When all leases were last read, by the store's clock.
+        self._change: Row | None = None  # The row `keys.LEASES_CHANGED`, as it was last read.
+        # This engine's lease as it was last written, without its expiry and `Peers.FULL`.
+        self._announced: Lease | None = None
 
     @property
     def is_current(self) -> bool:
@@ -184,7 +199,7 @@ class Leases:
             write = Write(key, self._row_version, row_version, lease.packed())
             if self._row_version == ABSENT or content != self._announced or not self._change:
                 write = self._with_change(write)
-            self._row_version = ABSENT  # unknown, until the write returns
+            self._row_version = ABSENT  # The row version is unknown until the write returns.
             is_applied = await connection.write_now(write)
             self._keeper.note_alive()
             if is_applied:
@@ -194,7 +209,9 @@ class Leases:
                 return started
 
     def _with_change(self, write: Write) -> Write:
-        """Have a write make all engines read the leases. A small fleet does that in each poll."""
+        """Return the write with a change of `keys.LEASES_CHANGED`, so that all engines read the
+        leases. A fleet that has always been small needs none, as it reads them in each poll.
+        """
         if self._change is None and len(self.holders) <= SMALL_FLEET:
             return write
         return write._replace(puts=[(keys.LEASES_CHANGED, pack(write.stamp))])
@@ -207,7 +224,8 @@ class Leases:
 
     def _warn_of_expiry(self) -> None:
         advice = ""
-        if names := sorted({*self.finished_steps, *self._running_steps()}):
+        names = sorted({*self.finished_steps, *self._running_steps()})
+        if names:
             how_long = "five minutes" if self.can_have_keeper else "that long"
             advice = (
                 f". If a step has blocked the event loop or held the GIL for {how_long}, give it"
@@ -223,6 +241,9 @@ class Leases:
         )
 
     def _note_renewal(self, now: float) -> None:
+        """Note that a simulation has renewed the lease for this engine, at the store's time
+        `now`.
+        """
         self._renewed_at = self._connection.local_time()
         self._connection.note_time(now)
 
@@ -245,7 +266,10 @@ class Leases:
     async def release(self) -> None:
         """Delete the lease. Cancel `run_keeper` first."""
         key = keys.lease(self.engine_id)
-        while (row := (await self._connection.foreground.get([key]))[0]) is not None:
+        while True:
+            (row,) = await self._connection.foreground.get([key])
+            if row is None:
+                return
             deletion = Write(key, row.stamp, self._connection.new_row_version(), None)
             await self._connection.foreground.write(self._with_change(deletion))
 
@@ -253,9 +277,11 @@ class Leases:
 
     @property
     def next_expiry(self) -> float:
-        """When the first of their leases expires, if the last poll has read them."""
-        others = (each.until for each in self.peers.leases if each.engine != self.engine_id)
-        return min(others, default=math.inf) if self.are_read else math.inf
+        """When the first lease of another engine expires, or infinity if the last poll has not read
+        all leases.
+        """
+        expiries = (lease.until for lease in self.peers.leases if lease.engine != self.engine_id)
+        return min(expiries, default=math.inf) if self.are_read else math.inf
 
     def notification_wait_s(self) -> float:
         """Return how long this engine leaves a notification to the others."""
@@ -268,9 +294,12 @@ class Leases:
         In a large fleet, most polls read only the lease of the next engine, or rows would grow with
         the square of its size. Engines read all leases in rotation, and when they have a reason.
         """
-        change, engines = keys.only(keys.LEASES_CHANGED), len(self.holders)
+        change = keys.only(keys.LEASES_CHANGED)
+        engines = len(self.holders)
         if engines > SMALL_FLEET and self._change and self.engine_id in self.holders:
-            index, now = self.holders.index(self.engine_id), self._connection.now()
+            index = self.holders.index(self.engine_id)
+            now = self._connection.now()
+            # This is the last time at which it was this engine's turn to read all leases.
             due_at = now - (now - index * _READ_S) % (engines * _READ_S)
             is_quiet = self.is_held and self._connection.local_time() > self._orphans_until
             has_exits = any(map(self._has_exited, self.peers.leases))
@@ -278,17 +307,21 @@ class Leases:
                 return [change, keys.only(keys.lease(self.holders[(index + 1) % engines]))]
         return [change, keys.under(keys.LEASES), *self.orphan_ranges()]
 
-    def is_outdated(self, ranges: Sequence[Range], found: Sequence[Sequence[Row]]) -> bool:
+    def is_outdated(self, ranges: Sequence[Range], rows_by_range: Sequence[Sequence[Row]]) -> bool:
         """Take the rows of `ranges`. Returns whether the poll has to be repeated with all leases,
         as one has changed, or the next engine has missed a renewal.
         """
-        before, self._change = self._change, next(iter(found[0]), None)
-        self.are_read = ranges[1].start == keys.LEASES
+        _, lease_range, *_ = ranges
+        change_rows, lease_rows, *_ = rows_by_range
+        before = self._change
+        self._change = next(iter(change_rows), None)
+        self.are_read = lease_range.start == keys.LEASES
         if self.are_read:
             return False
-        leases = [Lease.of(row.value) for row in found[1]]
+        leases = [Lease.of(row.value) for row in lease_rows]
         now = self._connection.now()
-        if self._change == before and any(each.until > now + each.lease_s / 2 for each in leases):
+        is_next_renewed = any(lease.until > now + lease.lease_s / 2 for lease in leases)
+        if self._change == before and is_next_renewed:
             return False
         self._read_at = -math.inf
         return True
@@ -307,7 +340,7 @@ class Leases:
             return []
         if is_shared(self._connection.store):
             self._next_search[prefix] = now + _ORPHAN_SEARCH_S
-        held = sorted({prefix + keys.text(each) for each in (*self.holders, self.engine_id)})
+        held = sorted({prefix + keys.text(engine) for engine in (*self.holders, self.engine_id)})
         starts = [prefix, *map(keys.after, held)]
         ends = [*held, keys.after(prefix)]
         return [
@@ -315,23 +348,30 @@ class Leases:
         ]
 
     async def observe(self, rows: Sequence[Row], now: float, written_until: float) -> bool:
-        """Record all leases, and delete those of dead engines. Returns whether there were any."""
+        """Record all leases, and delete those of dead engines. Returns whether any were dead.
+
+        `written_until` is this engine's own expiry as of before the read. A read that shows an
+        earlier one is stale.
+        """
         self._read_at = now
-        known = self._decoded
-        self._decoded = {row: known.get(row) or Lease.of(row.value) for row in rows}
+        previous = self._decoded
+        self._decoded = {row: previous.get(row) or Lease.of(row.value) for row in rows}
         leases = [*self._decoded.items()]
-        if any(each.engine == self.engine_id and each.until >= written_until for _, each in leases):
+        if any(
+            lease.engine == self.engine_id and lease.until >= written_until for _, lease in leases
+        ):
             self._connection.note_success(_STALE_READS)
         else:
             self._connection.watch(_STALE_READS)
         dead = [(row, lease) for row, lease in leases if self._is_dead(lease, now)]
-        if dead or len(self.peers.leases) != len(rows) or known.keys() != self._decoded.keys():
+        if dead or len(self.peers.leases) != len(rows) or previous.keys() != self._decoded.keys():
             self.peers = Peers(lease for row, lease in leases if (row, lease) not in dead)
             equals = self.peers.equals_of(self.engine_id)
-            self.rotation.engines = [each.engine for each in equals]
-            free = [each.engine for each in equals if Peers.FULL not in each.capabilities]
+            self.rotation.engines = [lease.engine for lease in equals]
+            free = [lease.engine for lease in equals if Peers.FULL not in lease.capabilities]
             self._free_rotation.engines = free if self.engine_id in free else self.rotation.engines
-        before, self.holders = self.holders, [lease.engine for _, lease in leases]
+        before = self.holders
+        self.holders = [lease.engine for _, lease in leases]
         self._is_missing = self.engine_id not in self.holders
         if self._is_missing:
             self.renew_soon()
@@ -345,9 +385,14 @@ class Leases:
         return bool(dead)
 
     def _has_exited(self, lease: Lease) -> bool:
-        return bool(self._process and lease.process and is_gone(lease.process))
+        if not self._process or not lease.process:
+            return False
+        return is_gone(lease.process)
 
     def _is_dead(self, lease: Lease, now: float) -> bool:
+        """Return whether another engine's lease may be deleted. An expiry does not count while this
+        engine is late itself, or for one lease after an outage.
+        """
         if lease.engine == self.engine_id:
             return False
         if self._has_exited(lease):
@@ -380,6 +425,7 @@ def is_gone(process: list[Any]) -> bool:
 
 @cache
 def _token(pid: int) -> bytes:
+    """Return random bytes that tell this process from an earlier one with the same id."""
     return os.urandom(8)
 
 

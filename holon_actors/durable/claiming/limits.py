@@ -1,4 +1,14 @@
-"""The limits of the steps of an engine: its own slots, and those of single flows."""
+"""The limits that the steps of one engine wait for.
+
+A `Limit` is the engine's own `max_concurrency`, or a limit of one flow such as its
+`max_concurrency` or `global_rate`. Each has *slots*, and taking one returns the function that frees
+it. `JobLimits` creates the right kind of slots for each limit, from `slots` or `shared_limits`. It
+also measures how quickly each limit grants slots, so that claiming takes no more jobs than can pass
+soon.
+
+A job that waits for long goes back to the store. `Reservations` then waits for a slot on its
+behalf, and the job is claimed only when it has one.
+"""
 
 from __future__ import annotations
 
@@ -22,16 +32,19 @@ from holon_actors.durable.connection import BackgroundTasks, StoreConnection
 from holon_actors.durable.replay import Limit, Permit
 from holon_actors.durable.rows import Head
 
-LIMIT_WAIT_S = 1.0  # for which a job waits for a limit in memory
+LIMIT_WAIT_S = 1.0  # A job waits this long for a limit in memory, before it goes back to the store.
 _RECENT_MAX = 256
 
 
 @dataclass(slots=True)
 class _Usage:
+    """The slots of one limit, and how they have been used lately."""
+
     slots: Slots | SharedLimit | CrashedSlots
     waiting: int = 0
-    waiting_since: float = 0.0  # without a break
-    grants: deque[float] = field(default_factory=partial(deque, maxlen=_RECENT_MAX))  # their times
+    waiting_since: float = 0.0  # Since when some step has always been waiting.
+    # The times at which the latest slots were granted.
+    grants: deque[float] = field(default_factory=partial(deque, maxlen=_RECENT_MAX))
 
 
 class JobLimits:
@@ -45,13 +58,13 @@ class JobLimits:
     ) -> None:
         self.of_engine = Limit("engine", max_concurrency, "")
         self.crashed = CrashedSteps(max_concurrency)
-        self.by_name: dict[str, Limit] = {}  # those that a step has used
+        self.by_name: dict[str, Limit] = {}  # The limits that any step has used on this engine.
         self._connection = connection
         self._engine = engine
         self._spawn = spawn
         self._own_slots = Slots(max_concurrency)
         self._usage = {self.of_engine: _Usage(self._own_slots)}
-        self._usage |= {limit: _Usage(each) for limit, each in self.crashed.slots().items()}
+        self._usage |= {limit: _Usage(slots) for limit, slots in self.crashed.slots().items()}
         self._held_slots = HeldSlots(connection, engine, spawn)
         self._reserved: dict[str, tuple[Limit, Release]] = {}  # by job
 
@@ -59,8 +72,10 @@ class JobLimits:
 
     def take_free_slot(self, job: Head) -> Release | None:
         """Take a slot of the engine if one is free, and return the function that frees it."""
-        if self._reserved and (release := self._take_reserved(job, self.of_engine)):
-            return release
+        if self._reserved:
+            release = self._take_reserved(job, self.of_engine)
+            if release is not None:
+                return release
         return self._own_slots.take_free()
 
     async def take_slot(self, job: Head) -> Release:
@@ -68,7 +83,7 @@ class JobLimits:
         return self.take_free_slot(job) or await self._own_slots.acquire(job.priority, job.queue)
 
     async def hold(self, permit: Permit, job: Head, priority: int) -> None:
-        """Return when a permit holds a slot."""
+        """Wait until a permit holds a slot. Steps that share the permit take only one."""
         limit = self.by_name[permit.limit.name] = permit.limit
         permit.lock = permit.lock or asyncio.Lock()
         async with permit.lock:
@@ -82,7 +97,8 @@ class JobLimits:
         """Return whether a step may start now. It may not if another engine has taken one of its
         slots, while this one had no lease.
         """
-        for permit in reversed(permits):  # a rate is last, and may have to wait again
+        # A rate comes last. It is confirmed first, because it may have to wait again.
+        for permit in reversed(permits):
             if isinstance(permit.release, Grant) and not await permit.release.confirm():
                 return False
         return True
@@ -134,8 +150,10 @@ class JobLimits:
 
     def give_back(self, permit: Permit) -> None:
         """Free a slot that no step has used, so that its limit does not seem quicker than it is."""
-        if permit.release is not None and (grants := self._usage_of(permit.limit).grants):
-            grants.pop()
+        if permit.release is not None:
+            grants = self._usage_of(permit.limit).grants
+            if grants:
+                grants.pop()
         permit.free_slot()
 
     def is_slow(self, limit: Limit) -> bool:
@@ -150,12 +168,18 @@ class JobLimits:
 
     def free_reserved(self, job_id: str) -> None:
         """Free the slot of a job that has turned out not to need it now."""
-        if self._reserved and (reserved := self._reserved.pop(job_id, None)) is not None:
-            reserved[1]()
+        if job_id in self._reserved:
+            _, release = self._reserved.pop(job_id)
+            release()
 
     def _take_reserved(self, job: Head, limit: Limit) -> Release | None:
-        reserved = self._reserved.get(job.id)
-        return self._reserved.pop(job.id)[1] if reserved and reserved[0] == limit else None
+        if job.id not in self._reserved:
+            return None
+        reserved_limit, release = self._reserved[job.id]
+        if reserved_limit != limit:
+            return None
+        del self._reserved[job.id]
+        return release
 
 
 class Reservation(NamedTuple):
@@ -180,20 +204,23 @@ class Reservations:
 
     def count(self, limit: Limit) -> int:
         """Return the number of reservations for a limit, with or without a slot."""
-        waiting = sum(len(tasks) for each, tasks in self._waiting.items() if each.limit == limit)
-        return waiting + sum(len(s) for each, s in self._granted.items() if each.limit == limit)
+        waiting = sum(len(tasks) for key, tasks in self._waiting.items() if key.limit == limit)
+        granted = sum(len(slots) for key, slots in self._granted.items() if key.limit == limit)
+        return waiting + granted
 
     def take_granted(self) -> dict[Reservation, list[Release]]:
         """Return the slots that were granted. The caller has to free each."""
         granted, self._granted = self._granted, {}
         return granted
 
-    def set_wanted(self, wanted: Mapping[Reservation, int]) -> None:
-        """Wait for these slots, and no others. Those that wait already keep their positions."""
+    def set_wanted(self, counts: Mapping[Reservation, int]) -> None:
+        """Wait for this number of slots for each reservation, and for no others. Waits that have
+        started already keep their positions.
+        """
         before, self._waiting = self._waiting, {}
-        for reservation in {**before, **wanted}:
+        for reservation in {**before, **counts}:
             tasks = [task for task in before.get(reservation, ()) if not task.done()]
-            number = wanted.get(reservation, 0) - len(self._granted.get(reservation, ()))
+            number = counts.get(reservation, 0) - len(self._granted.get(reservation, ()))
             while len(tasks) > max(number, 0):
                 tasks.pop().cancel()
             while len(tasks) < number:

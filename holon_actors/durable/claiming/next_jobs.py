@@ -1,4 +1,17 @@
-"""Finds the work of an engine: polls the store, and claims the jobs that come next."""
+"""Finds the work of an engine: polls the store, and claims the jobs that come next.
+
+A *poll* is one read of many ranges. `Poller` collects the ranges from all parts of claiming, and
+hands each part its rows: leases, orphans, due timers, jobs to stop, and last the queues. Any other
+periodic work can add its ranges as a `Watcher`. An idle engine that gets notifications polls less
+often. Polls remain the guarantee, so a lost notification costs at most that interval.
+
+`NextJobs` handles the queues. It turns their rows into *offers*, has `plan` share the free slots
+among them, and claims the chosen jobs. Offers come from three places (see `queues`):
+
+- The queue of each flow has the jobs that are ready to run.
+- A *turn* says that the queue of one key can start a job.
+- A *wait list* has the jobs that went back to the store to wait for a limit.
+"""
 
 from __future__ import annotations
 
@@ -7,6 +20,7 @@ import zlib
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from itertools import chain, groupby, islice, zip_longest
+from operator import itemgetter
 from typing import NamedTuple, Protocol
 
 from holon_actors.durable.claiming.claimer import Claimer
@@ -39,14 +53,17 @@ from holon_actors.durable.rows import KeyTurn, keys, staged_rows
 from holon_actors.storage.store import Range, Row
 from holon_actors.util.loops.loop_clock import is_simulated
 
-_CLAIMS = 256  # in one poll
-_ROWS_MAX = 2_048  # of one queue in a poll
-_WAIT_LIST_ROWS_MIN = 16  # so that a full engine sees the keys whose turn it is
+_CLAIMS = 256  # One poll claims at most this many jobs of a queue.
+_ROWS_MAX = 2_048  # One poll reads at most this many rows of a queue.
+# Even a full engine reads this many rows of a wait list, to see the keys whose turn it is.
+_WAIT_LIST_ROWS_MIN = 16
 
+# The interval of an `_Upkeep` while polls find nothing for it.
 _ASLEEP_S = 5.0
 _TIMED = (keys.TIMERS, keys.TIMED_KEY_MARKERS)
-_TIMER_MIN_S = 0.01  # between polls for timers, so that many of them share one
-# A transaction may commit its calls without a notification.
+_TIMER_MIN_S = 0.01  # Polls for timers are at least this far apart, so that many timers share one.
+# An application's transaction may commit staged calls without a notification. A store that has had
+# such calls is therefore polled at the normal rate.
 _HAS_STAGED_CALLS = keys.only(staged_rows.IN_USE)
 _NO_POLL = "no poll for jobs has finished"
 
@@ -56,14 +73,16 @@ Work = Callable[[], Awaitable[float | Idle]]
 class QueueRead(NamedTuple):
     """What one poll reads: the first `limit` rows of each flow's queue, markers and wait lists."""
 
-    flows: dict[str, bytes]  # with the prefix of each queue
+    flows: dict[str, bytes]  # The prefix of each flow's queue, by the flow's name.
     limit: int
+    # The range of the suspended flows. It is None if the poll reads no queue at all.
     suspended: Range | None
     markers: list[Range]
     wait_lists: list[Range]
-    gaps: list[Range]  # the queues of the other flows
+    gaps: list[Range]  # The queues of all other flows: see `FlowRanges`.
     quick_turn: int | None = None  # see `plan_claims`
-    share: tuple[int, int] = (0, 1)  # see `own_share_first`
+    # This engine's index, and the number of engines: see `own_share_first`.
+    share: tuple[int, int] = (0, 1)
 
     @property
     def ranges(self) -> list[Range]:
@@ -99,13 +118,16 @@ class NextJobs:
         self._wait_list_jobs = wait_list_jobs
         self._queues = FlowRanges(keys.QUEUE)
         self.limited = LimitedJobs(claimer, limits)
-        self.has_blocked_flow = False  # the last poll has left its jobs, see `Capacity.is_blocked`
+        # True if the last poll has left the jobs of a flow in the store, as others wait for its
+        # limit.
+        self.has_blocked_flow = False
         self._wait_lists = WaitLists()
         self._keyed_jobs = KeyedJobs(claimer)
         self._ready_jobs = ReadyJobs(claimer, limits, wait_list_jobs.order)
         self._rate = ClaimRate()
         self._spread = 1.0  # see `next_spread`
-        self._served_at = 0.0  # the jobs without a key
+        # When a job without a key was last chosen. Those jobs take turns with the queues of keys.
+        self._served_at = 0.0
 
     def plan_read(self, *, is_on_duty: bool) -> QueueRead:
         """Return what the next poll reads."""
@@ -118,23 +140,28 @@ class NextJobs:
         self._queues.set_flows(names)
         continuing = {flow: keys.in_progress(flow) for flow in suspended if flow in names}
         flows = self._queues.in_use | continuing
-        quick_turn, share = None, (0, 1)
-        now, free = self._claimer.connection.local_time(), self._claimer.capacity.free_slots
+        quick_turn = None
+        now = self._claimer.connection.local_time()
+        free = self._claimer.capacity.free_slots
         if self._rate.are_quick(now, free=free, slots=self._limits.of_engine.size):
             quick_turn = self._keyed_jobs.quick_turn
-        if (spread := round(self._spread)) > 1:
+        index = 0
+        engines = 1
+        spread = round(self._spread)
+        if spread > 1:
+            # Other engines take the same jobs, so read further and prefer this engine's share.
             leases = self._claimer.leases
-            share = leases.peers.position_among(leases.engine_id, names)
-            limit = min(limit * min(spread, share[1]), _ROWS_MAX)
+            index, engines = leases.peers.position_among(leases.engine_id, names)
+            limit = min(limit * min(spread, engines), _ROWS_MAX)
         return QueueRead(
-            flows,
-            limit + len(self._claimer.unreadable.keys),
-            suspended.next_range(),
-            self._keyed_jobs.ranges() if is_on_duty else [],
-            self._wait_lists.ranges(max(limit, _WAIT_LIST_ROWS_MIN)),
-            self._queues.gaps(),
-            quick_turn,
-            share,
+            flows=flows,
+            limit=limit + len(self._claimer.unreadable.keys),
+            suspended=suspended.next_range(),
+            markers=self._keyed_jobs.ranges() if is_on_duty else [],
+            wait_lists=self._wait_lists.ranges(max(limit, _WAIT_LIST_ROWS_MIN)),
+            gaps=self._queues.gaps(),
+            quick_turn=quick_turn,
+            share=(index, engines),
         )
 
     async def claim_next(
@@ -147,25 +174,29 @@ class NextJobs:
         offers = _Offers({}, {}, {}, {})
         has_more = is_cut_off = False
         if read.suspended is not None:
-            others = self._queues.take_gaps(rows[-len(read.gaps) :])
-            if capacity.suspended.observe(rows[0]) or others is None:  # the wrong queues were read
+            in_gaps = self._queues.take_gaps(rows[-len(read.gaps) :])
+            # If a suspension has changed or a gap has overflowed, this poll has read the wrong
+            # queues.
+            if capacity.suspended.observe(rows[0]) or in_gaps is None:
                 capacity.has_backlog = True
                 return True
             own_rows = rows[1 : -len(read.gaps)]
-            offers, is_cut_off, has_more = await self._offers_in(read, own_rows, others)
+            offers, is_cut_off, has_more = await self._offers_in(read, own_rows, in_gaps)
         granted = self._reservations.take_granted()
         try:
             chosen, is_left = await self._choose(offers, granted, read.quick_turn)
         finally:
-            for permit in (Permit(each.limit, slot) for each in granted for slot in granted[each]):
-                self._limits.give_back(permit)
+            for reservation, unused_slots in granted.items():
+                for slot in unused_slots:
+                    self._limits.give_back(Permit(reservation.limit, slot))
         capacity.has_backlog = is_cut_off or is_left
         lost = await self._ready_jobs.claim_all(chosen) + self._keyed_jobs.lost
         engines = len(self._claimer.leases.holders) or 1
         self._spread = next_spread(self._spread, len(chosen), lost, engines)
         self._rate.note(self._claimer.connection.local_time(), len(chosen))
         may_go_on = capacity.takes_stopping_jobs and capacity.free_slots > 0
-        is_fruitful = bool(offers.turns or (chosen and (capacity.has_backlog or offers.waiting)))
+        expects_more = bool(chosen) and bool(capacity.has_backlog or offers.waiting)
+        is_fruitful = bool(offers.turns) or expects_more
         return has_more or (may_go_on and is_fruitful)
 
     # --- choosing ---
@@ -173,14 +204,16 @@ class NextJobs:
     async def _choose(
         self, offers: _Offers, granted: dict[Reservation, list[Release]], quick_turn: int | None
     ) -> tuple[list[Chosen], bool]:
-        """Return the jobs to claim, and whether others may be left. It takes slots out of
-        `granted`, and waits for further ones.
+        """Return the jobs to claim, and whether others may be left in the store.
+
+        The slots that chosen jobs get are removed from `granted`. Reservations are made for further
+        ones.
         """
         capacity = self._claimer.capacity
         if not capacity.takes_jobs:
             self._reservations.set_wanted({})
             return [], bool(offers.ready or offers.turns)
-        chosen, wanted = self._wait_list_jobs.choose(offers.waiting, granted)
+        chosen, to_reserve = self._wait_list_jobs.choose(offers.waiting, granted)
         sources = [*offers.ready, *offers.turns]
         free = capacity.free_slots - len(chosen)
         plan = plan_claims(
@@ -190,15 +223,18 @@ class NextJobs:
             slots=self._limits.of_engine.size,
             quick_turn=quick_turn,
         )
-        slots = {each: granted.get(self._reservation_for(each), []) for each in sources}
-        numbers = Counter({each: plan.claims[each] + len(slots[each]) for each in sources})
+        slots = {source: granted.get(self._reservation_for(source), []) for source in sources}
+        numbers = Counter({source: plan.claims[source] + len(slots[source]) for source in sources})
         for source, number in plan.reservations.items():
-            wanted[self._reservation_for(source)] = number - len(slots[source])
-        self._reservations.set_wanted(+wanted)
-        by_turn = {turn: numbers[each] for each, turn in offers.turns.items() if numbers[each]}
+            to_reserve[self._reservation_for(source)] = number - len(slots[source])
+        # The unary plus of a `Counter` drops the entries that are not positive.
+        self._reservations.set_wanted(+to_reserve)
+        by_turn = {
+            turn: numbers[source] for source, turn in offers.turns.items() if numbers[source]
+        }
         admitted = await self._keyed_jobs.admit(by_turn, offers.turn_rows)
         by_source = []
-        for source in sorted(+numbers, key=lambda each: (-each.priority, each.turn_at)):
+        for source in sorted(+numbers, key=lambda source: (-source.priority, source.turn_at)):
             if source in offers.ready:
                 self._served_at = self._claimer.connection.now()
                 jobs = offers.ready[source][: numbers[source]]
@@ -206,8 +242,10 @@ class NextJobs:
                 turn = offers.turns[source]
                 jobs = admitted.get((turn.flow, turn.key), [])
             by_source.append([self._with_slot(job, slots[source]) for job in jobs])
-        chosen += (each for round_ in zip_longest(*by_source) for each in round_ if each)
-        is_left = any(numbers[each] < len(jobs) for each, jobs in offers.ready.items())
+        # The sources take turns, one job at a time.
+        for one_of_each in zip_longest(*by_source):
+            chosen += filter(None, one_of_each)
+        is_left = any(numbers[source] < len(jobs) for source, jobs in offers.ready.items())
         return chosen, is_left or bool(offers.turns)
 
     def _reservation_for(self, source: Source) -> Reservation:
@@ -221,56 +259,60 @@ class NextJobs:
     # --- reading ---
 
     async def _offers_in(
-        self, read: QueueRead, rows: Sequence[Sequence[Row]], others: Mapping[str, Sequence[Row]]
+        self, read: QueueRead, rows: Sequence[Sequence[Row]], in_gaps: Mapping[str, Sequence[Row]]
     ) -> tuple[_Offers, bool, bool]:
         """Return the jobs that may run here, whether the queues of flows have more, and whether
         there are further markers or wait lists.
         """
         flows = len(read.flows)
-        by_flow = {**others, **dict(zip(read.flows, rows, strict=False))}
+        by_flow = {**in_gaps, **dict(zip(read.flows, rows, strict=False))}
         markers = rows[flows : flows + len(read.markers)]
         wait_lists, has_more = self._wait_lists.take(
             read.wait_lists, rows[flows + len(read.markers) :]
         )
-        waiting = {
-            wait_list: found
-            for wait_list, found in wait_lists.items()
-            if not keys.has_turns(wait_list)
-        }
-        seen = [
-            row
-            for wait_list, found in wait_lists.items()
-            if wait_list not in waiting
-            for row in found
-        ]
+        waiting = {}
+        stored_turns: list[Row] = []
+        for wait_list, list_rows in wait_lists.items():
+            if keys.has_turns(wait_list):
+                stored_turns += list_rows
+            else:
+                waiting[wait_list] = list_rows
         limited = self.limited
-        left = {key for key, own in waiting.items() if await limited.is_wait_list_for_others(own)}
-        self._wait_lists.left_to_others = left
-        waiting = {key: own for key, own in waiting.items() if key not in left}
-        ready, is_cut_off = await self._ready_in(
-            read, by_flow, [each[0] for each in waiting.values()]
-        )
-        turn_rows = await self._keyed_jobs.next_turns(
-            markers, seen, is_quick=read.quick_turn is not None
-        )
-        turns = {
-            (turn.flow, turn.key): turn
-            for turn in turn_rows
-            if not self._claimer.capacity.is_blocked(turn.flow)
-            and turn.flow not in self._claimer.capacity.suspended
-            and not await limited.is_for_others(limited.limits_of(*turn[:2]), turn.priority)
+        left = {
+            key
+            for key, list_rows in waiting.items()
+            if await limited.is_wait_list_for_others(list_rows)
         }
+        self._wait_lists.left_to_others = left
+        waiting = {key: list_rows for key, list_rows in waiting.items() if key not in left}
+        first_waiting = [list_rows[0] for list_rows in waiting.values()]
+        ready, is_cut_off = await self._ready_in(read, by_flow, first_waiting)
+        turn_rows = await self._keyed_jobs.next_turns(
+            markers, stored_turns, is_quick=read.quick_turn is not None
+        )
+        capacity = self._claimer.capacity
+        turns = {}
+        for turn in turn_rows:
+            if capacity.is_blocked(turn.flow) or turn.flow in capacity.suspended:
+                continue
+            limits = limited.limits_of(turn.flow, turn.version)
+            if not await limited.is_for_others(limits, turn.priority):
+                turns[turn.flow, turn.key] = turn
         offers = _Offers(ready, _sources_of(turns.values(), read.share), turn_rows, waiting)
         return offers, is_cut_off, has_more or self._keyed_jobs.has_more
 
     async def _ready_in(
         self, read: QueueRead, by_flow: Mapping[str, Sequence[Row]], waiting: Sequence[Row]
     ) -> tuple[dict[Source, list[ReadyJob]], bool]:
-        """Return the jobs that need no turn of a key, and whether the queue has more."""
+        """Return the jobs that need no turn of a key, and whether the queues have more.
+
+        `waiting` has the first row of each wait list. A job's *rank* is the end of its key: its
+        priority, then its time, and then its id.
+        """
         ranked: list[tuple[bytes, ReadyJob]] = []
-        cut_off = set()  # priorities
-        is_left = False  # to other engines, or for later
-        in_order: set[ReadyJob] = set()
+        cut_off = set()  # The priorities of which the read may have missed jobs.
+        is_left = False  # True if some jobs are left to other engines, or for later.
+        in_order: set[ReadyJob] = set()  # These jobs must be claimed in the order of their queue.
         for flow, rows in by_flow.items():
             prefix = read.flows.get(flow) or keys.queue(flow)
             if not rows:
@@ -286,27 +328,29 @@ class NextJobs:
             elif self._claimer.capacity.is_blocked(flow):
                 self.has_blocked_flow = True
             else:
-                found = await self._first_of_each_version(flow, prefix, rows, read.limit)
-                ranked += (each for each in found if self._is_unowned(each[1]))
+                first_jobs = await self._first_of_each_version(flow, prefix, rows, read.limit)
+                ranked += [(rank, job) for rank, job in first_jobs if self._is_unowned(job)]
                 if any(map(self.limited.needs_order, limits)):
-                    in_order.update(job for _, job in found)
-                if len(found) >= read.limit:
-                    cut_off.add(keys.priority_of(found[-1][0]))
-        ranked.sort(key=lambda each: each[0])
+                    in_order.update(job for _, job in first_jobs)
+                if len(first_jobs) >= read.limit:
+                    cut_off.add(keys.priority_of(first_jobs[-1][0]))
+        ranked.sort(key=itemgetter(0))
         ready = {}
-        for priority, equals in groupby(ranked, key=lambda each: keys.priority_of(each[0])):
+        for priority, equals in groupby(ranked, key=lambda pair: keys.priority_of(pair[0])):
             ranks, jobs = zip(*equals, strict=True)
             turn_at = max(keys.time_of(ranks[0][8:]), self._served_at)
             # Slots that were freed during the read are for its unread jobs, not for lower ones.
             number = max(len(jobs), self._claimer.capacity.free_slots * (priority in cut_off))
             shared = own_share_first(jobs, lambda job: int.from_bytes(job.nonce[:4]), *read.share)
-            kept = (job for job in jobs if job in in_order)
-            ordered = [next(kept) if job in in_order else job for job in shared]
+            # Among the positions that jobs in `in_order` have got, these keep their original order.
+            by_age = (job for job in jobs if job in in_order)
+            ordered = [next(by_age) if job in in_order else job for job in shared]
             ready[Source(priority, turn_at, None, number)] = ordered
         return ready, is_left or bool(cut_off)
 
     def _is_unowned(self, job: ReadyJob) -> bool:
-        if job.id in self._claimer.owned:  # and in the queue: it may have been taken over
+        # A job that is both in memory and in the queue may have been taken over.
+        if job.id in self._claimer.owned:
             self._claimer.owned[job.id].confirm_ownership()
             return False
         skipped = self._claimer.unreadable.keys
@@ -316,23 +360,25 @@ class NextJobs:
         self, flow: str, prefix: bytes, rows: Sequence[Row], limit: int
     ) -> list[tuple[bytes, ReadyJob]]:
         """Return the first jobs of each version that this engine runs, each with its rank."""
-        found = []
+        ranked = []
         while rows:
             of_version = b""
             for row in rows:
                 of_version = keys.with_next_text(row.key, prefix)
                 version = of_version[len(prefix) :]
                 if self._claimer.flow_for(flow, version) is not None:
-                    found.append((row.key[len(of_version) :], ReadyJob.of(row)))
+                    ranked.append((row.key[len(of_version) :], ReadyJob.of(row)))
             if len(rows) < limit:
                 break
             further = Range(keys.after(of_version), keys.after(prefix), limit)
             (rows,) = (await self._claimer.read([further])).rows
-        return found
+        return ranked
 
 
 def _sources_of(turns: Iterable[KeyTurn], share: tuple[int, int]) -> dict[Source, KeyTurn]:
-    """Return the source of each turn. In a priority, those of the own share get the first times."""
+    """Return the turns by their sources. Within a priority, the turns in this engine's share get
+    the earliest times, so that they are served first.
+    """
     sources = {}
     ranked = sorted(turns, key=lambda turn: (turn.priority, turn.at))
     for priority, group in groupby(ranked, key=lambda turn: turn.priority):
@@ -343,10 +389,7 @@ def _sources_of(turns: Iterable[KeyTurn], share: tuple[int, int]) -> dict[Source
     return sources
 
 
-# Polls the store with one read, and passes the rows to the parts of claiming.
-#
-# An engine that has nothing to do, and gets notifications, polls less often. Polls remain the
-# guarantee: a lost notification costs at most that interval.
+# --- polling ---
 
 
 class Watcher(Protocol):
@@ -369,17 +412,17 @@ class _Upkeep:
     timers: Sequence[bytes] = ()
 
     def __init__(
-        self, name: str, connection: StoreConnection, work: Work, wanted: Callable[[], list[Range]]
+        self, name: str, connection: StoreConnection, work: Work, ranges: Callable[[], list[Range]]
     ) -> None:
         self._connection = connection
         self.task = PeriodicTask(name, self._run)
         self._work = work
-        self._wanted = wanted
+        self._ranges = ranges
         self._read_at = -math.inf
         self._is_empty = False
 
     def ranges(self) -> list[Range]:
-        return self._wanted() if self._connection.is_listening and self._age_s > 0.5 else []
+        return self._ranges() if self._connection.is_listening and self._age_s > 0.5 else []
 
     def note_rows(self, rows: Sequence[Sequence[Row]]) -> None:
         if rows:
@@ -395,7 +438,8 @@ class _Upkeep:
     async def _run(self) -> float | Idle:
         if not self._is_empty or self._age_s >= 1.0:
             return await self._work()
-        # A simulation skips the idle polls that would trigger it.
+        # A simulation skips the idle polls that would trigger this task, so there it keeps its
+        # pace.
         return 1.0 if is_simulated(self._connection.loop) else _ASLEEP_S
 
 
@@ -418,11 +462,13 @@ class Poller:
         self._next_jobs = next_jobs
         self._stopping_jobs = stopping_jobs
         self.watchers: list[Watcher] = [next_jobs.limited]
-        self.applies_staged_calls = False  # the store gets some, and no engine is newer
+        # True if the store gets staged calls, and this is the newest engine, which applies them
+        # first.
+        self.applies_staged_calls = False
 
-    def upkeep(self, name: str, work: Work, wanted: Callable[[], list[Range]]) -> PeriodicTask:
+    def upkeep(self, name: str, work: Work, ranges: Callable[[], list[Range]]) -> PeriodicTask:
         """Return periodic work that is skipped while polls find no row in some ranges."""
-        upkeep = _Upkeep(name, self._connection, work, wanted)
+        upkeep = _Upkeep(name, self._connection, work, ranges)
         self.watchers.append(upkeep)
         return upkeep.task
 
@@ -432,25 +478,34 @@ class Poller:
         written_until = self._leases.written_until
         is_on_duty = self._leases.rotation.take_duty(self._connection.now())
         queue = self._next_jobs.plan_read(is_on_duty=is_on_duty)
+        job_ranges = [
+            self._timers.due_range(is_on_duty=is_on_duty),
+            self._stopping_jobs.next_range(),
+        ]
+        queue_ranges = queue.ranges
+        lease_ranges = self._leases.ranges()
         groups = [
-            [self._timers.due_range(is_on_duty=is_on_duty), self._stopping_jobs.next_range()],
-            queue.ranges,
-            lease_ranges := self._leases.ranges(),
+            job_ranges,
+            queue_ranges,
+            lease_ranges,
             self._outlook_ranges(),
             *(watcher.ranges() for watcher in self.watchers),
         ]
         snapshot = await self._connection.read([*chain(*groups)])
-        found = iter(snapshot.rows)
-        own, queued, fleet, outlook, *watched = ([*islice(found, len(each))] for each in groups)
+        rows_by_range = iter(snapshot.rows)
+        job_rows, queued, fleet, outlook, *watched = (
+            [*islice(rows_by_range, len(group))] for group in groups
+        )
         for watcher, rows in zip(self.watchers, watched, strict=True):
             watcher.note_rows(rows)
-        timers, stopping = own
+        timers, stopping = job_rows
         if self._leases.is_outdated(lease_ranges, fleet):
             return 0.0
 
-        has_more, orphans = False, fleet[2:]
+        has_more = False
+        _, lease_rows, *orphans = fleet
         if self._leases.are_read:
-            has_more = await self._leases.observe(fleet[1], snapshot.now, written_until)
+            has_more = await self._leases.observe(lease_rows, snapshot.now, written_until)
         if any(orphans):
             self._leases.expect_orphans()
             has_more |= await self._takeover.recover([*chain(*orphans)])
@@ -462,11 +517,15 @@ class Poller:
         if has_more or self._timers.is_catching_up:
             return 0.0
         has_work = any((timers, stopping, *orphans, *queued[1:]))
-        timed = [*_TIMED, *(prefix for watcher in self.watchers for prefix in watcher.timers)]
+        timed: list[bytes] = [*_TIMED]
+        for watcher in self.watchers:
+            timed += watcher.timers
         delay_s = self._delay_s(outlook, has_work)
-        if not is_on_duty:  # it has not looked at everything
+        # This poll has not looked at everything, so the engine does not count as idle.
+        if not is_on_duty:
             return min(delay_s, self._leases.rotation.wait_s(self._connection.now()))
-        max_idle_s = DEMAND_S if self._next_jobs.limited.ranges() else math.inf  # they expire
+        # The demands of other engines expire without a write, so the poll has to look again.
+        max_idle_s = DEMAND_S if self._next_jobs.limited.ranges() else math.inf
         return Idle(delay_s, max_idle_s, timers=timed, watches_leases=True)
 
     def _outlook_ranges(self) -> list[Range]:
@@ -476,6 +535,7 @@ class Poller:
         return [_HAS_STAGED_CALLS, *(keys.under(prefix, 1) for prefix in _TIMED)]
 
     def _delay_s(self, outlook: Sequence[Sequence[Row]], has_work: bool) -> float:
+        """Return the time until the next poll, given the rows of `_outlook_ranges`."""
         if not outlook:
             return POLL_S
         has_staged_calls, *firsts = outlook
@@ -485,9 +545,11 @@ class Poller:
         delay_s = POLL_S if has_work or has_staged_calls else IDLE_POLL_S
         for row in chain(*firsts):
             due_s = keys.time_of(row.key[1:]) - now
-            delay_s = min(delay_s, POLL_S if due_s < 0 else max(due_s + 1e-3, _TIMER_MIN_S))
+            timer_s = POLL_S if due_s < 0 else max(due_s + 1e-3, _TIMER_MIN_S)
+            delay_s = min(delay_s, timer_s)
         if delay_s < IDLE_POLL_S:
             delay_s = min(delay_s + self._leases.rotation.wait_s(now + delay_s), IDLE_POLL_S)
+        # A long interval must not delay work that only this engine does, or a takeover.
         is_left_to_this = self.applies_staged_calls or self._next_jobs.has_blocked_flow
         limit_s = 0.0 if is_left_to_this else self._leases.next_expiry - now
         return min(delay_s, max(limit_s, POLL_S))

@@ -1,4 +1,13 @@
-"""Decides how many jobs an engine claims from each queue. No I/O, and no clock."""
+"""Decides how many jobs an engine claims from each queue, and when. No I/O, and no clock.
+
+`plan_claims` shares an engine's free slots among *sources*, which are the next jobs of one queue
+with one priority. A higher priority is served first, and the sources of one priority take turns. A
+source that gets too few slots may get *reservations*, which wait in line for the next free slots.
+
+The rest keeps a fleet of engines from doing the same work. In a `Rotation`, only one engine at a
+time is *on duty* to react at once to notifications and timers. An engine that keeps losing claims
+to others raises its *spread*: it reads further into the queue, and takes its own share first.
+"""
 
 from __future__ import annotations
 
@@ -10,15 +19,17 @@ from typing import NamedTuple, TypeVar
 # The slots that the jobs of an engine use or wait for, by their priority and their queue.
 Load = Mapping[tuple[int, Hashable], int]
 
-QUICK_TURN = 10  # jobs of one key, at most; see `ClaimRate`
-SMALL_FLEET = 3  # engines, for which it is cheap that each looks at everything
-IDLE_POLL_S = 0.9  # below the second in which a suspension takes effect
+QUICK_TURN = 10  # The most jobs of one key in one turn, while jobs are quick: see `ClaimRate`.
+SMALL_FLEET = 3  # With up to this many engines, it is cheap that each looks at everything.
+IDLE_POLL_S = 0.9  # This is below the second within which a suspension has to take effect.
 
-_ROTATION_S = 0.03  # for each engine, at most; longer than a claim takes
-_RESERVATIONS_MAX = 64  # in one plan
-_QUICK_JOBS = 128  # that have finished within `_QUICK_S`
+_ROTATION_S = 0.03  # The longest duty of one engine. It is longer than a claim takes.
+_RESERVATIONS_MAX = 64  # One plan makes at most this many reservations.
+# Jobs count as quick if `_QUICK_JOBS` have finished within `_QUICK_S`, and the engine has at least
+# `_QUICK_FREE_MIN` free slots.
+_QUICK_JOBS = 128
 _QUICK_S = 0.5
-_QUICK_FREE_MIN = 32  # slots
+_QUICK_FREE_MIN = 32
 
 T = TypeVar("T")
 
@@ -29,14 +40,14 @@ class Source(NamedTuple):
     priority: int
     turn_at: float  # when the queue was last served, or else when its first job was due
     queue: Hashable  # None for the jobs without a key
-    jobs: int  # there may be fewer
+    jobs: int  # An upper bound for the number of its jobs.
 
 
 class ClaimPlan(NamedTuple):
     """What to do with the jobs of each source."""
 
-    claims: Counter[Source]  # for free slots
-    reservations: Counter[Source]  # they wait in line for a slot, and are claimed when it is free
+    claims: Counter[Source]  # The jobs that get a free slot now.
+    reservations: Counter[Source]  # The jobs that wait in line, and are claimed for a freed slot.
 
 
 class ClaimRate:
@@ -72,7 +83,9 @@ class Rotation:
 
     @property
     def _duty_s(self) -> float:
-        """A round never takes a little longer than some idle polls, which would cost one more."""
+        """The length of one engine's duty. It is shortened if a round of all engines would take a
+        little longer than a whole number of idle polls, as that would cost one more poll.
+        """
         polls = max(round(len(self.engines) * _ROTATION_S / IDLE_POLL_S), 1)
         return min(polls * IDLE_POLL_S / (len(self.engines) or 1), _ROTATION_S)
 
@@ -85,7 +98,9 @@ class Rotation:
         return (engines.index(self._engine) - int(now / duty_s)) % len(engines) * duty_s
 
     def take_duty(self, now: float) -> bool:
-        """Return whether a poll does the work of all: on duty, or after it has missed that."""
+        """Return whether a poll does the work that only one engine has to do. It does while this
+        engine is on duty, and if the engine has not done so for a whole round.
+        """
         round_s = (len(self.engines) + 1) * self._duty_s
         if self.wait_s(now) and 0 <= now - self._on_duty_at < round_s:
             return False
@@ -97,14 +112,19 @@ def next_spread(spread: float, tried: int, lost: int, engines: int) -> float:
     """Return how many rows of a queue to read for each free slot. It grows while other engines take
     the jobs that this one has chosen, and returns to 1, the strict order, while they do not.
     """
-    return min(spread * 4, engines) if lost else max(spread * (0.95 if tried else 1), 1.0)
+    if lost:
+        return min(spread * 4, engines)
+    decay = 0.95 if tried else 1
+    return max(spread * decay, 1.0)
 
 
 def next_quick_turn(last_turns: Sequence[tuple[int, bool]]) -> int:
     """Return the number of quick jobs to expect of a key, so that short queues fill a batch too.
     `last_turns` has the jobs that each queue gave, and whether it could have given more.
     """
-    jobs = sum(QUICK_TURN if has_more else min(given, QUICK_TURN) for given, has_more in last_turns)
+    jobs = 0
+    for admitted, has_more in last_turns:
+        jobs += QUICK_TURN if has_more else min(admitted, QUICK_TURN)
     return max(round(jobs / len(last_turns)), 1)
 
 
@@ -120,9 +140,10 @@ def own_share_first(
 def plan_claims(
     sources: Iterable[Source], load: Load, *, free: int, slots: int, quick_turn: int | None = None
 ) -> ClaimPlan:
-    """Share the `free` ones of an engine's `slots` among sources: by priority, and then in turns,
-    which for quick jobs have at least `quick_turn` of them. Jobs that are left over get
-    reservations if they outrank steps that the engine has.
+    """Share the `free` slots of an engine's `slots` among sources.
+
+    Sources are served by priority, and then in turns. With `quick_turn`, a turn has at least that
+    many jobs. Jobs that are left over get reservations if they outrank steps that the engine has.
     """
     plan = ClaimPlan(Counter(), Counter())
     ranked = sorted(sources, key=lambda source: (-source.priority, source.turn_at))
@@ -136,10 +157,12 @@ def plan_claims(
                 free -= taken
             waiting = [source for source in waiting if plan.claims[source] < source.jobs]
     planned = Counter(load)
-    planned.update({(each.priority, each.queue): jobs for each, jobs in plan.claims.items()})
-    unreserved = 0 if quick_turn else _RESERVATIONS_MAX  # quick jobs free their slots anyway
+    planned.update({(source.priority, source.queue): jobs for source, jobs in plan.claims.items()})
+    # Quick jobs free their slots soon anyway, so they need no reservations.
+    unreserved = 0 if quick_turn else _RESERVATIONS_MAX
     for source in ranked[:_RESERVATIONS_MAX]:
-        if (left := min(source.jobs - plan.claims[source], unreserved)) > 0:
+        left = min(source.jobs - plan.claims[source], unreserved)
+        if left > 0:
             reserved = min(left, slots_due(planned, source.priority, source.queue, slots))
             plan.reservations[source] = reserved
             planned[source.priority, source.queue] += reserved
@@ -151,9 +174,11 @@ def slots_due(load: Load, priority: int, queue: Hashable, slots: int) -> int:
     """Return how many more slots a queue should have than it uses, if steps were served by
     priority, and queues in turns.
     """
-    ahead = sum(used for (each, _), used in load.items() if each >= priority)
+    ahead = sum(used for (level, _), used in load.items() if level >= priority)
     if ahead < slots:
         return slots - ahead
-    largest = max((used for (each, _), used in load.items() if each == priority), default=0)
+    # The engine is full at this priority. A queue is due one slot if another one has at least two
+    # more.
+    largest = max((used for (level, _), used in load.items() if level == priority), default=0)
     is_behind = largest > load.get((priority, queue), 0) + 1
     return int(is_behind and ahead - largest < slots)

@@ -1,4 +1,17 @@
-"""The queues from which an engine takes jobs: those of flows, of limits and of keys."""
+"""Reads the queues from which an engine takes jobs, and claims those jobs.
+
+A job that may run has a row in one of three places:
+
+- The *queue* of its flow has the jobs that are ready. `FlowRanges` finds the flows that have any.
+- The *wait list* of a limit has the jobs that went back to the store to wait for it. `WaitListJobs`
+  takes them back when the limit has a slot. `LimitedJobs` leaves them to other engines if enough of
+  those wait for the same global limit.
+- The *backlog* of a key has the jobs that wait for the *turn* of that key. `KeyedJobs` *admits*
+  them, which moves them into the queue of their flow: see `rows.key_queues`.
+
+`next_jobs` decides how many jobs to take from each place. `ReadyJobs` then reads the chosen jobs
+and claims those that are still ready.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +26,7 @@ from holon_actors.durable.claiming.claimer import Claimer
 from holon_actors.durable.claiming.limits import JobLimits, Reservation
 from holon_actors.durable.claiming.plan import QUICK_TURN, SMALL_FLEET, next_quick_turn
 from holon_actors.durable.claiming.shared_limits import demands_in, demands_key, demands_prefix
-from holon_actors.durable.claiming.sharing import priority_left_to_others
+from holon_actors.durable.claiming.sharing import Demand, priority_left_to_others
 from holon_actors.durable.claiming.slots import Release
 from holon_actors.durable.claiming.start_order import QUICK_GRANTS, QUICK_RATE_S, StartOrder
 from holon_actors.durable.replay import Limit, global_limits_of
@@ -33,11 +46,11 @@ from holon_actors.flows import Flow
 from holon_actors.flows.durations import parse_rate
 from holon_actors.storage.store import Range, Row, Write
 
-_GAP_ROWS = 32
+_GAP_ROWS = 32  # One poll reads at most this many rows of a gap: see `FlowRanges`.
 
-_MARKERS = 256  # in one range
-_STATES = 1_000  # of queues, that one poll checks for changed limits
-_MANY_TURNS = 20  # enough for a batch of quick jobs
+_MARKERS = 256  # One poll reads at most this many key markers of a range.
+_STATES = 1_000  # One poll checks at most this many queues of keys for changed limits.
+_MANY_TURNS = 20  # This many turns are enough for a batch of quick jobs.
 _ANY_VERSION = keys.version(None, is_any=True)
 
 
@@ -51,39 +64,45 @@ class FlowRanges:
     def __init__(self, root: bytes) -> None:
         self._root = root
         self._names: Sequence[str] = ()
-        self._own: Mapping[bytes, str] = {}  # by prefix
-        self._known: set[bytes] = set()  # the prefixes outside of the gaps
+        self._names_by_prefix: Mapping[bytes, str] = {}
+        self._known: set[bytes] = set()  # The prefixes of the flows that are outside of the gaps.
 
     def set_flows(self, names: Sequence[str]) -> None:
         """Note the flows of this engine."""
         if names != self._names:
             self._names = names
-            self._own = {self._root + keys.text(name): name for name in names}
+            self._names_by_prefix = {self._root + keys.text(name): name for name in names}
 
     @property
     def in_use(self) -> dict[str, bytes]:
         """The flows of this engine that are outside of the gaps, with their prefixes."""
-        return {self._own[prefix]: prefix for prefix in sorted(self._known) if prefix in self._own}
+        return {
+            self._names_by_prefix[prefix]: prefix
+            for prefix in sorted(self._known)
+            if prefix in self._names_by_prefix
+        }
 
     def gaps(self) -> list[Range]:
         """Return the ranges of the other flows."""
-        known = sorted(self._known)
-        starts = [self._root, *map(keys.after, known)]
-        ends = [*known, keys.after(self._root)]
+        in_use = sorted(self._known)
+        starts = [self._root, *map(keys.after, in_use)]
+        ends = [*in_use, keys.after(self._root)]
         return [Range(start, end, _GAP_ROWS) for start, end in zip(starts, ends, strict=True)]
 
-    def take_gaps(self, found: Sequence[Sequence[Row]]) -> dict[str, list[Row]] | None:
+    def take_gaps(self, rows_by_gap: Sequence[Sequence[Row]]) -> dict[str, list[Row]] | None:
         """Return all rows of this engine's flows in the gaps, or None if there are too many. The
         flows that were seen are in use from now on.
         """
         by_prefix: dict[bytes, list[Row]] = {}
-        for row in (row for rows in found for row in rows):
+        for row in chain.from_iterable(rows_by_gap):
             by_prefix.setdefault(keys.with_next_text(row.key, self._root), []).append(row)
         self._known.update(by_prefix)
-        if any(len(rows) == _GAP_ROWS for rows in found):
+        if any(len(rows) == _GAP_ROWS for rows in rows_by_gap):
             return None
         return {
-            self._own[prefix]: rows for prefix, rows in by_prefix.items() if prefix in self._own
+            self._names_by_prefix[prefix]: rows
+            for prefix, rows in by_prefix.items()
+            if prefix in self._names_by_prefix
         }
 
     def note_empty(self, prefix: bytes) -> None:
@@ -100,32 +119,33 @@ class WaitLists:
 
     def __init__(self) -> None:
         self._known: list[bytes] = []
-        self.left_to_others: Collection[bytes] = ()  # by the last poll; one row of each is enough
+        # The lists that the last poll has left to other engines. One row of each is enough.
+        self.left_to_others: Collection[bytes] = ()
 
     def ranges(self, limit: int) -> list[Range]:
         """Return what the next poll reads."""
         bounds = [keys.WAIT_LISTS, *map(keys.after, self._known), keys.after(keys.WAIT_LISTS)]
-        limits = [*(1 if each in self.left_to_others else limit for each in self._known), limit]
+        limits = [1 if prefix in self.left_to_others else limit for prefix in self._known]
+        limits.append(limit)
         return [Range(*ends, rows) for ends, rows in zip(pairwise(bounds), limits, strict=True)]
 
     def take(
-        self, ranges: Sequence[Range], found: Sequence[Sequence[Row]]
+        self, ranges: Sequence[Range], rows_by_range: Sequence[Sequence[Row]]
     ) -> tuple[dict[bytes, list[Row]], bool]:
         """Return the rows by the prefix of their list, and whether a new list may hide others."""
         wait_lists: dict[bytes, list[Row]] = {}
-        hidden = []
-        for wanted, rows in zip(ranges, found, strict=True):
+        cut_off_ends = set()
+        for key_range, rows in zip(ranges, rows_by_range, strict=True):
             for row in rows:
                 wait_lists.setdefault(keys.wait_list_of(row.key), []).append(row)
-            if (
-                len(rows) == wanted.limit
-                and keys.after(keys.wait_list_of(rows[-1].key)) != wanted.end
-            ):
-                hidden.append(wanted)
-        # A known wait list that a new one has hidden is not forgotten.
-        kept = [each for each in self._known if any(keys.after(each) == r.end for r in hidden)]
-        self._known = sorted({*wait_lists, *kept})
-        return wait_lists, bool(hidden)
+            if len(rows) == key_range.limit:
+                last_list = keys.wait_list_of(rows[-1].key)
+                if keys.after(last_list) != key_range.end:
+                    cut_off_ends.add(key_range.end)
+        # A new wait list may have filled the range of a known one, which must not be forgotten.
+        hidden = [prefix for prefix in self._known if keys.after(prefix) in cut_off_ends]
+        self._known = sorted({*wait_lists, *hidden})
+        return wait_lists, bool(cut_off_ends)
 
 
 class ReadyJob(NamedTuple):
@@ -135,25 +155,31 @@ class ReadyJob(NamedTuple):
     nonce: bytes
     row_key: bytes
     row_version: int | None  # None if this engine has just written the row
-    admitted_by: tuple[str, str] | None = None  # the flow and the key, if it has not been claimed
+    # The flow and the key of the queue that has admitted the job, until the job is claimed.
+    admitted_by: tuple[str, str] | None = None
 
     @classmethod
     def of(cls, row: Row) -> ReadyJob:
         """Return the job in a row of the queue."""
         job_id, nonce, _, *queue = unpack(row.value)
-        return cls(job_id, nonce, row.key, row.stamp, (queue[0], queue[1]) if queue else None)
+        if not queue:
+            return cls(job_id, nonce, row.key, row.stamp)
+        flow, key, *_ = queue
+        return cls(job_id, nonce, row.key, row.stamp, (flow, key))
 
     @property
     def place(self) -> bytes | None:
         """The key of the place that its admission has written."""
-        return self.admitted_by and keys.places(*self.admitted_by) + self.nonce
+        if self.admitted_by is None:
+            return None
+        return keys.places(*self.admitted_by) + self.nonce
 
 
 class Chosen(NamedTuple):
     """A job to claim."""
 
     job: ReadyJob
-    slot: tuple[Limit, Release] | None = None  # that is reserved for it
+    slot: tuple[Limit, Release] | None = None  # A slot that is reserved for the job, and its limit.
     needs_free_slot: bool = False
 
 
@@ -166,34 +192,37 @@ class ReadyJobs:
         self._order = order
 
     async def claim_all(self, chosen: Sequence[Chosen]) -> int:
-        """Claim jobs, and return how many were gone. It returns after the commit, or the next poll
-        would find them again.
+        """Claim jobs, and return how many of them were gone or were taken by another engine.
+
+        It returns only after the commit, or the next poll would find the same jobs again.
         """
-        places = [place for each in chosen if (place := each.job.place) is not None]
-        wanted = [keys.head(each.job.id) for each in chosen] + places
-        rows = await self._claimer.get(wanted)
+        places = [*filter(None, [choice.job.place for choice in chosen])]
+        row_keys = [keys.head(choice.job.id) for choice in chosen] + places
+        rows = await self._claimer.get(row_keys)
         held_places = {row.key for row in rows[len(chosen) :] if row is not None}
         writes = []
         gone = 0
-        for each, row in zip(chosen, rows, strict=False):
+        for choice, row in zip(chosen, rows, strict=False):
             job = self._claimer.unreadable.job_of(row)
             claimed = None
-            if each.slot is not None:
-                self._limits.reserve(each.job.id, *each.slot)
-            if job is not None and _is_ready(job, each.job, held_places):
-                claimed = self._claim_one(job, each)
+            if choice.slot is not None:
+                self._limits.reserve(choice.job.id, *choice.slot)
+            if job is not None and _is_ready(job, choice.job, held_places):
+                claimed = self._claim_one(job, choice)
                 writes.append(claimed)
             elif job is not None or row is None:
                 gone += 1
-                writes.append(self._remove(each.job, job))
-            if each.slot is not None and claimed is None:
-                self._limits.free_reserved(each.job.id)
+                writes.append(self._remove(choice.job, job))
+            if choice.slot is not None and claimed is None:
+                self._limits.free_reserved(choice.job.id)
         # Unlike `gather`, a cancelled poll cancels no claim.
         for write in reversed(writes):
             if write is not None and not write.done():
                 await asyncio.wait([write])
-        ended = (each for each in writes if each and not each.cancelled() and not each.exception())
-        return gone + sum(not each.result() for each in ended)
+        for write in writes:
+            if write is not None and not write.cancelled() and not write.exception():
+                gone += not write.result()
+        return gone
 
     def _claim_one(self, job: JobRows, chosen: Chosen) -> asyncio.Future[bool] | None:
         capacity = self._claimer.capacity
@@ -202,7 +231,8 @@ class ReadyJobs:
         if capacity.suspended.holds_back(job.head):
             if job.head.held_by is None:
                 return None
-            # In the wait list it would hide the jobs that continue.
+            # The job's flow is suspended. In the wait list, the job would hide those that may
+            # continue.
             self._limits.free_reserved(job.head.id)
             job.enqueue(self._claimer.connection.now())
             return self._claimer.write(job.write(self._claimer.connection.new_row_version()))
@@ -219,7 +249,8 @@ class ReadyJobs:
         cancellation of its job, and an engine of 0.2.0 knows only the queue itself.
         """
         connection = self._claimer.connection
-        if ready.row_version is None or not (ready.admitted_by or ready.row_key[:1] != keys.QUEUE):
+        is_plain_queue_row = ready.admitted_by is None and ready.row_key[:1] == keys.QUEUE
+        if ready.row_version is None or is_plain_queue_row:
             return None
         version = connection.new_row_version()
         write = Write(ready.row_key, ready.row_version, version, None)
@@ -235,6 +266,7 @@ class ReadyJobs:
 
 
 def _is_ready(job: JobRows, ready: ReadyJob, held_places: set[bytes]) -> bool:
+    """Return whether a job's head agrees with the row by which the job was found."""
     head = job.head
     if head.nonce != ready.nonce:
         return False
@@ -242,7 +274,9 @@ def _is_ready(job: JobRows, ready: ReadyJob, held_places: set[bytes]) -> bool:
         return head.held_by is not None
     if ready.row_key[:1] == keys.IN_PROGRESS and not life_cycle.is_in_progress(head):
         return False
-    return head.ready_at is not None and (not head.needs_place or ready.place in held_places)
+    if head.ready_at is None:
+        return False
+    return not head.needs_place or ready.place in held_places
 
 
 class _WaitingJob(NamedTuple):
@@ -254,7 +288,7 @@ class _WaitingJob(NamedTuple):
     version: bytes
     limit: str
     priority: int
-    rank: int | None  # only with a key
+    rank: int | None  # Only a job with a key has one: see `StartOrder.rank`.
     is_starting: bool = False
 
 
@@ -267,68 +301,77 @@ class WaitListJobs:
         self._claimer = claimer
         self._limits = limits
         self.order = StartOrder(claimer, limits)
-        self._early: dict[bytes, str] = {}  # by wait list, the last job claimed without a slot
+        # By wait list, the id of the last job that was claimed before it had a slot.
+        self._early: dict[bytes, str] = {}
 
     def choose(
         self, wait_lists: Mapping[bytes, Sequence[Row]], granted: dict[Reservation, list[Release]]
     ) -> tuple[list[Chosen], Counter[Reservation]]:
         """Return the jobs to claim, and the slots to wait for. It takes slots out of `granted`."""
         chosen: list[Chosen] = []
-        wanted: Counter[Reservation] = Counter()
+        to_reserve: Counter[Reservation] = Counter()
         for wait_list, rows in wait_lists.items():
-            jobs = [_WaitingJob(*unpack(row.value)[:8]) for row in rows]
-            first = jobs[0]
-            self.order.note_next(first.limit, first.rank)
-            flow = self._claimer.flow_for(first.flow, first.version)
-            capacity = (
-                0 if flow is None else self._claimer.capacity.slots_for_wait_list(first.priority)
-            )
-            ready = [
-                ReadyJob(job.id, job.nonce, row.key, row.stamp)
-                for job, row in zip(jobs, rows, strict=True)
-                if job.priority == first.priority
-            ]
-            if (
-                flow is not None
-                and first.is_starting
-                and first.flow in self._claimer.capacity.suspended
-            ):
-                chosen += (
-                    Chosen(each) for each, job in zip(ready, jobs, strict=False) if job.is_starting
-                )
-                continue
-            limit = self._limits.by_name.get(first.limit)
-            if limit is None:  # the engine learns it from a job
-                chosen += map(Chosen, ready[: min(capacity, 1)])
-                continue
-            leases = self._claimer.leases
-            version = None if flow is None else flow.meta.version
-            if limit.is_global and leases.peers.is_better_elsewhere(
-                leases.engine_id, first.flow, version
-            ):
-                continue
-            reservation = Reservation(limit, first.priority, wait_list)
-            last = self._claimer.owned.get(self._early.get(wait_list, ""))
-            is_behind = last is not None and life_cycle.is_starting(last.head)
-            slots = [] if is_behind else granted.get(reservation, [])
-            while slots and ready:
-                chosen.append(Chosen(ready.pop(0), (limit, slots.pop())))
-                capacity -= 1
-            # A limit whose slots are often freed would be idle during each claim.
-            spare = self._limits.spare_grants(limit, share=0.5) - self.order.returning
-            early = max(min(spare, capacity), 0)
-            chosen += map(Chosen, ready[:early])
-            if early and ready and first.is_starting:
-                self._early[wait_list] = ready[:early][-1].id
-                is_behind = True
-            most = limit.size
-            # Behind jobs that wait in memory, a reservation only brings about the next poll. In
-            # their queue it does so once for each batch, instead of once for each job.
-            if is_behind:
-                most, reservation = 1, reservation._replace(queue=None)
-            number = min(len(ready) - early, most, capacity - early)
-            wanted[reservation] = max(number, 1) if early and ready else number
-        return chosen, +wanted
+            chosen += self._choose_in(wait_list, rows, granted, to_reserve)
+        return chosen, +to_reserve
+
+    def _choose_in(
+        self,
+        wait_list: bytes,
+        rows: Sequence[Row],
+        granted: dict[Reservation, list[Release]],
+        to_reserve: Counter[Reservation],
+    ) -> list[Chosen]:
+        """Return the jobs to claim from one wait list, and add its waits to `to_reserve`."""
+        jobs = [_WaitingJob(*unpack(row.value)[:8]) for row in rows]
+        first = jobs[0]
+        self.order.note_next(first.limit, first.rank)
+        flow = self._claimer.flow_for(first.flow, first.version)
+        capacity = self._claimer.capacity
+        room = 0 if flow is None else capacity.slots_for_wait_list(first.priority)
+        ready = [
+            ReadyJob(job.id, job.nonce, row.key, row.stamp)
+            for job, row in zip(jobs, rows, strict=True)
+            if job.priority == first.priority
+        ]
+        if flow is not None and first.is_starting and first.flow in capacity.suspended:
+            # `ReadyJobs` moves these jobs back into the queue, and does not claim them.
+            pairs = zip(ready, jobs, strict=False)
+            return [Chosen(ready_job) for ready_job, job in pairs if job.is_starting]
+        limit = self._limits.by_name.get(first.limit)
+        if limit is None:  # The engine learns the limit by running one of its jobs.
+            return [*map(Chosen, ready[: min(room, 1)])]
+        leases = self._claimer.leases
+        version = None if flow is None else flow.meta.version
+        if limit.is_global and leases.peers.is_better_elsewhere(
+            leases.engine_id, first.flow, version
+        ):
+            return []
+        reservation = Reservation(limit, first.priority, wait_list)
+        # No job gets a reserved slot while an earlier one still waits for the limit in memory.
+        last = self._claimer.owned.get(self._early.get(wait_list, ""))
+        is_behind = last is not None and life_cycle.is_starting(last.head)
+        slots = [] if is_behind else granted.get(reservation, [])
+        chosen = []
+        while slots and ready:
+            chosen.append(Chosen(ready.pop(0), (limit, slots.pop())))
+            room -= 1
+        # Some jobs are claimed early, without a slot. Otherwise a limit whose slots are often freed
+        # would be idle during each claim.
+        spare = self._limits.spare_grants(limit, share=0.5) - self.order.returning
+        early = max(min(spare, room), 0)
+        chosen += map(Chosen, ready[:early])
+        if early and ready and first.is_starting:
+            self._early[wait_list] = ready[:early][-1].id
+            is_behind = True
+        most = limit.size
+        # Behind jobs that wait in memory, a reservation only brings about the next poll. In their
+        # queue it does so once for each batch, instead of once for each job.
+        if is_behind:
+            most = 1
+            reservation = reservation._replace(queue=None)
+        number = min(len(ready) - early, most, room - early)
+        to_reserve[reservation] = max(number, 1) if early and ready else number
+        return chosen
 
 
 class LimitedJobs:
@@ -350,7 +393,8 @@ class LimitedJobs:
 
     def note_rows(self, rows: Sequence[Sequence[Row]]) -> None:
         """Take the rows of those ranges."""
-        self._rows, self._needed = dict(zip(self._needed, rows, strict=True)), {}
+        self._rows = dict(zip(self._needed, rows, strict=True))
+        self._needed = {}
 
     def limits_of(self, name: str, version: bytes) -> list[Limit]:
         """Return the global limits of a flow, without those of its steps."""
@@ -379,35 +423,50 @@ class LimitedJobs:
             return False
         if await self.is_for_others(global_limits_of(flow), job.priority):
             return True
-        if (limit := self._limits.by_name.get(job.limit)) is not None:
+        limit = self._limits.by_name.get(job.limit)
+        if limit is not None:
             return limit.is_global and await self.is_for_others([limit], job.priority)
         # Otherwise each engine would claim a job only to learn the limit, and then wait for it.
         return await self._others_wait(keys.under(demands_prefix(job.limit)), 1, job.priority)
 
     async def _others_wait(self, demands: Range, waiters: int, priority: int) -> bool:
+        """Return whether `waiters` other engines wait for the limit whose demands are in a
+        range.
+        """
         self._needed[demands] = None
         if demands not in self._rows:
             (self._rows[demands],) = (await self._claimer.read([demands])).rows
-        leases, now = self._claimer.leases, self._claimer.connection.now()
-        found = (each for row in self._rows[demands] for each in demands_in(row, now))
-        equals = [each for each in found if each.engine in leases.rotation.engines]
+        leases = self._claimer.leases
+        now = self._claimer.connection.now()
+        equals: list[Demand] = []
+        for row in self._rows[demands]:
+            equals += (
+                demand
+                for demand in demands_in(row, now)
+                if demand.engine in leases.rotation.engines
+            )
         return priority <= priority_left_to_others(leases.engine_id, waiters, equals)
 
     def is_behind(self, limits: Iterable[Limit], priority: int, firsts: Iterable[Row]) -> bool:
         """Return whether earlier jobs are coming back from the wait list of a quick limit. A queue
         waits for them, or each of its jobs would have to go through that list too.
         """
-        quick = {each.name for each in limits if self._limits.recent_grants(each) >= QUICK_GRANTS}
+        quick = {
+            limit.name for limit in limits if self._limits.recent_grants(limit) >= QUICK_GRANTS
+        }
         jobs = (_WaitingJob(*unpack(row.value)[:8]) for row in firsts if quick)
         ahead = (job for job in jobs if job.limit in quick and job.priority >= priority)
         return any(self._claimer.flow_for(job.flow, job.version) is not None for job in ahead)
 
     def needs_order(self, limit: Limit) -> bool:
-        """Return whether few engines fill a limit, which sends back a job that is claimed early."""
+        """Return whether the jobs behind a limit have to be claimed in their order. That is so if
+        few engines fill the limit, which then sends a job that comes too early back to the store.
+        """
         is_quick = limit.rate is not None and limit.rate.distance_s < QUICK_RATE_S
         return not is_quick and self._waiters(limit) <= SMALL_FLEET
 
     def _waiters(self, limit: Limit) -> int:
+        """Return how many engines have to wait for a limit in order to use all of it."""
         return 1 if limit.rate else math.ceil(limit.size / self._limits.of_engine.size)
 
 
@@ -417,8 +476,8 @@ class _Visit(NamedTuple):
     flow: str
     key: str
     limits: KeyLimits
-    seen: Sequence[Row]  # its markers, or its turn
-    jobs: int = 0  # to admit
+    read_rows: Sequence[Row]  # The queue's markers and its turn, which the visit deletes.
+    jobs: int = 0  # How many jobs to admit.
     version: bytes = b""
 
 
@@ -428,11 +487,13 @@ class KeyedJobs:
     def __init__(self, claimer: Claimer) -> None:
         self._claimer = claimer
         self.has_more = False  # the next poll may find further markers or turns
-        self.lost = 0  # queues in the last `admit` that another engine has served meanwhile
+        # How many queues in the last `admit` were served by another engine meanwhile.
+        self.lost = 0
         self.quick_turn = QUICK_TURN  # see `plan_claims`
-        # Behind the markers that were read last.
-        self._starts = [keys.KEY_MARKERS, keys.TIMED_KEY_MARKERS]
-        self._postponed: list[_Visit] = []  # to the `admit` of this poll
+        # Where the next read of each kind of markers starts: see `_move_starts`.
+        self._markers_start = keys.KEY_MARKERS
+        self._timed_start = keys.TIMED_KEY_MARKERS
+        self._postponed: list[_Visit] = []  # The `admit` of this poll makes these visits.
         self._unchecked: bytes | None = None  # where `_apply_changed_limits` continues
         self._flows: Sequence[str] = ()
         self._engines: set[str] = set()
@@ -441,19 +502,19 @@ class KeyedJobs:
     def ranges(self) -> list[Range]:
         """Return the ranges of the markers that the next poll on duty reads."""
         timed = keys.until(keys.TIMED_KEY_MARKERS, self._claimer.connection.now(), _MARKERS)
-        passed = Range(keys.KEY_MARKERS, self._starts[0], _MARKERS)
-        return [
-            Range(self._starts[0], keys.after(keys.KEY_MARKERS), _MARKERS),
-            timed._replace(start=min(self._starts[1], timed.end)),
-            *([passed] if passed.start < passed.end else []),
-        ]
+        ahead = Range(self._markers_start, keys.after(keys.KEY_MARKERS), _MARKERS)
+        ranges = [ahead, timed._replace(start=min(self._timed_start, timed.end))]
+        passed = Range(keys.KEY_MARKERS, self._markers_start, _MARKERS)
+        if passed.start < passed.end:
+            ranges.append(passed)
+        return ranges
 
     def _limits_of(self, flow: str, version: bytes) -> KeyLimits | None:
         """Return the limits of a flow, or None if its jobs are for other engines."""
-        found = self._claimer.flow_for(flow, version)
-        if found is None:
+        runnable = self._claimer.flow_for(flow, version)
+        if runnable is None:
             return None
-        meta = found.meta
+        meta = runnable.meta
         rate = None if meta.key_rate is None else parse_rate(meta.key_rate)
         burst = None if meta.global_rate is None else parse_rate(meta.global_rate).starts
         return KeyLimits(meta.key_concurrency, rate, meta.global_concurrency or burst)
@@ -468,60 +529,74 @@ class KeyedJobs:
         queues lacks a turn and would be served in this poll.
         """
         by_queue: dict[tuple[str, str], list[Row]] = {}
-        for row in (row for rows in markers for row in rows):
+        for row in chain.from_iterable(markers):
             flow, key = unpack(row.value)[:2]
             by_queue.setdefault((flow, key), []).append(row)
         self._move_starts(*markers or ((), ()))
         self.has_more |= await self._apply_changed_limits()
         flows = {flow for flow, _ in by_queue}
         limits_by_flow = {flow: self._limits_of(flow, _ANY_VERSION) for flow in flows}
-        visits = [
-            _Visit(flow, key, limits, rows)
-            for (flow, key), rows in by_queue.items()
-            if (limits := limits_by_flow[flow]) is not None
-        ]
+        visits = []
+        for (flow, key), rows in by_queue.items():
+            limits = limits_by_flow[flow]
+            if limits is not None:
+                visits.append(_Visit(flow, key, limits, rows))
         turns: dict[KeyTurn, Sequence[Row]] = {
             KeyTurn(*unpack(row.value)[:5]): [row] for row in turn_rows
         }
         self._postponed = []
         if is_quick and visits and _can_wait(visits, turns):
-            self._postponed, visits = visits, []
+            self._postponed = visits
+            visits = []
             self.has_more = True
         changed = {(queue.flow, queue.key): queue.turn for queue in await self._visit(visits)}
         turns = {turn: rows for turn, rows in turns.items() if (turn.flow, turn.key) not in changed}
         turns.update((turn, ()) for turn in changed.values() if turn is not None)
-        own = {flow for flow in {turn[:2] for turn in turns} if self._limits_of(*flow)}
-        return {turn: rows for turn, rows in turns.items() if turn[:2] in own}
+        versions = {(turn.flow, turn.version) for turn in turns}
+        runnable = {(flow, version) for flow, version in versions if self._limits_of(flow, version)}
+        return {turn: rows for turn, rows in turns.items() if (turn.flow, turn.version) in runnable}
 
     async def _apply_changed_limits(self) -> bool:
-        """Visit the next queues that are held back by other limits than this engine's. All are
-        checked when it gets a flow, and when an engine has left, which may have had the old limits.
+        """Visit the next queues that were held back under other limits than this engine has.
         Returns whether to poll again at once.
+
+        All queues are checked when this engine gets a flow, and when another engine has left, which
+        may have had the old limits.
         """
         claimer = self._claimer
-        flows, engines = claimer.flow_names(), set(claimer.leases.holders)
+        flows = claimer.flow_names()
+        engines = set(claimer.leases.holders)
         if flows != self._flows or self._engines - engines:
             self._unchecked = keys.KEY_QUEUES
-        self._flows, self._engines = flows, engines
+        self._flows = flows
+        self._engines = engines
         if self._unchecked is None:
             return False
-        wanted = Range(self._unchecked, keys.after(keys.KEY_QUEUES), _STATES)
-        (rows,) = (await claimer.read([wanted])).rows
-        own = {keys.text(flow): self._limits_of(flow, _ANY_VERSION) for flow in flows}
-        changed = {}  # by the range of a job, as only that has a long key in full
+        unchecked = Range(self._unchecked, keys.after(keys.KEY_QUEUES), _STATES)
+        (rows,) = (await claimer.read([unchecked])).rows
+        limits_by_flow = {keys.text(flow): self._limits_of(flow, _ANY_VERSION) for flow in flows}
+        # The limits, by the range of each queue's first job. A long key is shortened in the keys of
+        # rows, so only a job's head has it in full.
+        changed = {}
         for row in rows:
             try:
-                state, name = QueueState.of(row.value), row.key[1:]
+                state = QueueState.of(row.value)
             except ConfigError:  # an unreadable row must not stop the other queues
                 continue
-            limits = own.get(keys.with_next_text(name, b""))
+            name = row.key[len(keys.KEY_QUEUES) :]
+            limits = limits_by_flow.get(keys.with_next_text(name, b""))
             if limits and state.held_by and state.limits != limits.stored:
                 changed[keys.under(keys.BACKLOGS + name, 1)] = limits
         if changed:
             firsts = zip((await claimer.read([*changed])).rows, changed.values(), strict=True)
-            by_job = {unpack(found[0].value)[0]: limits for found, limits in firsts if found}
+            by_job = {
+                unpack(first_rows[0].value)[0]: limits
+                for first_rows, limits in firsts
+                if first_rows
+            }
             heads = [job.head for job in await claimer.jobs(by_job) if job]
-            await self._visit([_Visit(*h.queue, by_job[h.id], ()) for h in heads if h.queue])
+            visits = [_Visit(*head.queue, by_job[head.id], ()) for head in heads if head.queue]
+            await self._visit(visits)
         self._unchecked = rows[-1].key + b"\x00" if len(rows) == _STATES else None
         return bool(changed or self._unchecked)
 
@@ -529,28 +604,33 @@ class KeyedJobs:
         self, markers: Sequence[Row], timed: Sequence[Row], passed: Sequence[Row] = ()
     ) -> None:
         """Continue behind the last queue that was read, so that its markers delay no other."""
-        self._starts = [keys.KEY_MARKERS, keys.TIMED_KEY_MARKERS]
+        self._markers_start = keys.KEY_MARKERS
+        self._timed_start = keys.TIMED_KEY_MARKERS
         self.has_more = _MARKERS in (len(markers), len(timed))
-        if cut_off := next((rows for rows in (markers, passed) if len(rows) == _MARKERS), None):
+        cut_off = markers if len(markers) == _MARKERS else passed
+        if len(cut_off) == _MARKERS:
             flow, key = unpack(cut_off[-1].value)[:2]
             is_own = self._limits_of(flow, _ANY_VERSION) is not None
-            self._starts[0] = keys.after(keys.key_markers(flow, key if is_own else None))
+            # Of a flow that only other engines run, the markers of all keys are skipped.
+            skipped_key = key if is_own else None
+            self._markers_start = keys.after(keys.key_markers(flow, skipped_key))
             self.has_more |= is_own
         if len(timed) == _MARKERS:
-            self._starts[1] = timed[-1].key + b"\x00"
+            self._timed_start = timed[-1].key + b"\x00"
 
     async def admit(
-        self, wanted: Mapping[KeyTurn, int], turns: Mapping[KeyTurn, Sequence[Row]]
+        self, jobs_by_turn: Mapping[KeyTurn, int], turns: Mapping[KeyTurn, Sequence[Row]]
     ) -> dict[tuple[str, str], list[ReadyJob]]:
-        """Admit up to so many jobs of each queue, and return them by queue."""
-        visits = {(each.flow, each.key): each for each in self._postponed}
-        for turn, jobs in wanted.items():
-            if (limits := self._limits_of(turn.flow, turn.version)) is not None:
+        """Admit up to `jobs_by_turn[turn]` jobs in each turn, and return them by flow and key."""
+        visits = {(visit.flow, visit.key): visit for visit in self._postponed}
+        for turn, jobs in jobs_by_turn.items():
+            limits = self._limits_of(turn.flow, turn.version)
+            if limits is not None:
                 name = turn.flow, turn.key
-                markers = visits[name].seen if name in visits else ()
+                markers = visits[name].read_rows if name in visits else ()
                 visits[name] = _Visit(*name, limits, [*markers, *turns[turn]], jobs, turn.version)
         served = [queue for queue in await self._visit([*visits.values()]) if queue.admitted]
-        self.lost = len(wanted) - len(served)
+        self.lost = len(jobs_by_turn) - len(served)
         if served:
             last_turns = [(len(queue.admitted), queue.turn is not None) for queue in served]
             self.quick_turn = next_quick_turn(last_turns)
@@ -567,18 +647,25 @@ class KeyedJobs:
         if not visits:
             return []
         connection = self._claimer.connection
-        ranges = [KeyQueue.ranges(each.flow, each.key, each.jobs, each.limits) for each in visits]
+        ranges = [
+            KeyQueue.ranges(visit.flow, visit.key, visit.jobs, visit.limits) for visit in visits
+        ]
         timer = Range(self.next_timer, keys.after(keys.TIMERS), 1)
         snapshot = await self._claimer.read([timer, *chain(*ranges)])
-        found = iter(snapshot.rows)
-        # A due timer may be that of an earlier job. Its key is two microseconds late.
-        timers = (keys.time_of(row.key[1:]) for row in next(found))
-        due_before = next((at - 3e-6 for at in timers if at <= snapshot.now), math.inf)
+        rows_by_range = iter(snapshot.rows)
+        # A timer that is due may belong to a job that comes before those in a backlog. The time in
+        # its key is two microseconds late.
+        timers = (keys.time_of(row.key[1:]) for row in next(rows_by_range))
+        due_before = next((due - 3e-6 for due in timers if due <= snapshot.now), math.inf)
         queues = [
-            KeyQueue(visit.flow, visit.key, [*islice(found, len(wanted))], snapshot.now)
-            for visit, wanted in zip(visits, ranges, strict=True)
+            KeyQueue(visit.flow, visit.key, [*islice(rows_by_range, len(own_ranges))], snapshot.now)
+            for visit, own_ranges in zip(visits, ranges, strict=True)
         ]
-        rows = await self._claimer.get([key for each in queues for key in chain(*each.starting)])
+        starting_keys: list[bytes] = []
+        for queue in queues:
+            starting_keys += chain(*queue.starting)
+        # The rows alternate: a starting job's head, and then its row among the ready jobs.
+        rows = await self._claimer.get(starting_keys)
         jobs = map(self._claimer.unreadable.job_of, rows[::2])
         heads = {job.head.nonce: job.head for job in jobs if job is not None}
         ready = {row.key for row in rows[1::2] if row is not None}
@@ -586,9 +673,9 @@ class KeyedJobs:
         for visit, queue in zip(visits, queues, strict=True):
             queue.note_starts(heads, ready, visit.limits.rate)
             queue.admit(visit.jobs, visit.version, visit.limits, due_before)
-            writes = queue.writes(visit.seen, connection.new_row_version())
-            applied.append([self._claimer.write(each) for each in writes])
-        await asyncio.gather(*(future for futures in applied for future in futures))
+            writes = queue.writes(visit.read_rows, connection.new_row_version())
+            applied.append([self._claimer.write(write) for write in writes])
+        await asyncio.gather(*chain.from_iterable(applied))
         return [
             queue
             for queue, futures in zip(queues, applied, strict=True)
@@ -597,6 +684,9 @@ class KeyedJobs:
 
 
 def _can_wait(visits: Sequence[_Visit], turns: Collection[KeyTurn]) -> bool:
+    """Return whether visits may be postponed, as they would hardly add to the turns at hand."""
     if len(turns) >= _MANY_TURNS:
         return True
-    return {(each.flow, each.key) for each in visits} <= {(turn.flow, turn.key) for turn in turns}
+    return {(visit.flow, visit.key) for visit in visits} <= {
+        (turn.flow, turn.key) for turn in turns
+    }

@@ -1,4 +1,10 @@
-"""Decides which engines get what is free of a limit that they share. No I/O, and no clock."""
+"""Decides which engines get what is free of a limit that they share. No I/O, and no clock.
+
+Each engine publishes *demands*: how many steps of each priority wait on it for the limit. All
+engines read the same demands and apply the same rules, so each can take its share without asking
+the others. An engine is *starved* if it has got nothing for a while, and then goes first within its
+priority. `shared_limits` does the reading and writing.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +15,7 @@ from typing import NamedTuple
 
 from holon_actors.flows.durations import Rate
 
-DEMAND_S = 2.0  # after which a demand expires, as that of a dead engine
+DEMAND_S = 2.0  # A demand expires after this time, so that a dead engine does not keep its share.
 
 
 class Demand(NamedTuple):
@@ -24,7 +30,8 @@ class Demand(NamedTuple):
     @property
     def rank(self) -> tuple[int, float]:
         """The lowest rank is served first."""
-        return -self.priority, math.inf if self.starved_since is None else self.starved_since
+        starved_since = math.inf if self.starved_since is None else self.starved_since
+        return -self.priority, starved_since
 
 
 def share_of(engine: str, free: int, demands: Sequence[Demand], held: Mapping[str, int]) -> int:
@@ -33,48 +40,56 @@ def share_of(engine: str, free: int, demands: Sequence[Demand], held: Mapping[st
     Each slot goes to the highest priority, then to the engine that has starved longest, and then to
     the one that holds the fewest. `engine` wins a tie, as another one would need a poll to notice.
     """
-    if all(each.engine == engine for each in demands):
-        return min(free, sum(each.steps for each in demands))
-    left = {each: each.steps for each in demands}
-    given: Counter[str] = Counter()
+    if all(demand.engine == engine for demand in demands):
+        return min(free, sum(demand.steps for demand in demands))
+    left = {demand: demand.steps for demand in demands}
+    assigned: Counter[str] = Counter()
 
     def order(demand: Demand) -> tuple[int, float, int, bool]:
         name = demand.engine
         priority, since = demand.rank
-        slots = held.get(name, 0) + given[name]
-        return priority, math.inf if given[name] else since, slots, name != engine
+        slots = held.get(name, 0) + assigned[name]
+        if assigned[name]:  # An engine that has just got a slot is no longer starved.
+            since = math.inf
+        return priority, since, slots, name != engine
 
     for _ in range(min(free, sum(left.values()))):
-        demand = min((each for each, steps in left.items() if steps), key=order)
+        demand = min((demand for demand, steps in left.items() if steps), key=order)
         left[demand] -= 1
-        given[demand.engine] += 1
-    return given[engine]
+        assigned[demand.engine] += 1
+    return assigned[engine]
 
 
 def is_first(engine: str, demands: Sequence[Demand]) -> bool:
     """Return whether an engine has a demand, and no other one has a better rank."""
-    best = min((each.rank for each in demands), default=None)
-    return any(each.engine == engine and each.rank == best for each in demands)
+    best = min((demand.rank for demand in demands), default=None)
+    return any(demand.engine == engine and demand.rank == best for demand in demands)
 
 
 def priority_left_to_others(engine: str, waiters: int, demands: Sequence[Demand]) -> float:
-    """Return up to which priority an engine leaves jobs in the store to those that already wait for
-    their limit, as each one that waits polls. So many `waiters` can use all of the limit. If there
-    are more, those with the last names stop.
+    """Return up to which priority an engine leaves a limit's jobs in the store, for other engines.
+
+    Each engine that waits for a limit polls it, so no more of them should wait than are needed to
+    use all of the limit. That number is `waiters`. If more engines wait, those with the last names
+    stop.
     """
-    tops = {each.engine: each.priority for each in sorted(demands, key=lambda d: d.priority)}
-    others = sorted(top for name, top in tops.items() if engine not in tops or name < engine)
-    return others[-waiters] if len(others) >= waiters else -math.inf
+    by_priority = sorted(demands, key=lambda demand: demand.priority)
+    top_priorities = {demand.engine: demand.priority for demand in by_priority}
+    is_waiting = engine in top_priorities
+    ahead = sorted(top for name, top in top_priorities.items() if not is_waiting or name < engine)
+    return ahead[-waiters] if len(ahead) >= waiters else -math.inf
 
 
 def is_outdated(stored: Sequence[Demand], current: Sequence[Demand], now: float) -> bool:
     """Return whether an engine has to write its demands again."""
-    return len(stored) != len(current) or any(
-        old.rank != new.rank
-        or not old.steps / 2 < new.steps < old.steps * 2
-        or old.until - now < DEMAND_S / 2
-        for old, new in zip(stored, current, strict=True)
-    )
+    if len(stored) != len(current):
+        return True
+    for old, new in zip(stored, current, strict=True):
+        is_similar = old.rank == new.rank and old.steps / 2 < new.steps < old.steps * 2
+        expires_soon = old.until - now < DEMAND_S / 2
+        if expires_soon or not is_similar:
+            return True
+    return False
 
 
 class Bucket(NamedTuple):

@@ -1,5 +1,11 @@
-"""The slots within one engine: a semaphore that serves by priority and lets the queues of one
-priority take turns, and the slots that isolate what may have crashed a process.
+"""The slots within one engine, for limits and for finding what has crashed a process.
+
+`Slots` is a semaphore that serves by priority, and lets the queues of one priority take turns.
+
+When a process crashes, it is unknown which of its many jobs was the cause. So each of them counts
+the crash, and from the second crash on the suspects run apart from each other. `CrashedSteps` does
+that for steps, and `CrashedCode` for the code of jobs and entities between their steps. A crash of
+code that ran alone is a *blame*. What keeps crashing is *poison*, and does not run again.
 """
 
 from __future__ import annotations
@@ -17,13 +23,14 @@ T = TypeVar("T")
 Release = Callable[[], None]
 
 CRASHES_TO_ISOLATE = 2
-# By the number of crashes that it was blamed for: how long code waits before it runs. They differ,
-# so that crashes with another cause do not hit the same moment again, and are shorter than those of
-# steps, which would be blamed too.
+# How long code waits before it runs, by its number of blames. The delays differ, so that crashes
+# with another cause do not hit the same moment again. They are shorter than those of steps, which
+# would otherwise be blamed too.
 _CODE_DELAYS_S = (0.0, 0.1, 0.6)
-POISON_BLAMES = len(_CODE_DELAYS_S)  # after which code does not run again
+POISON_BLAMES = len(_CODE_DELAYS_S)  # Code with this many blames does not run again.
 
-_CRASHES = (2, 3, 4)  # the last one is one less than `POISON_CRASHES`
+# The numbers of crashes that have a limit each. The last is one less than `POISON_CRASHES`.
+_CRASHES = (2, 3, 4)
 # By the number of crashes: how long steps let those with fewer go first. The last attempt also
 # waits until the engine has lasted for a while, as the crashes may have another cause.
 _STEP_DELAYS_S = {3: 0.25, 4: 1.5}
@@ -34,7 +41,8 @@ class Waiters(Generic[T]):
 
     def __init__(self) -> None:
         self._by_priority: dict[int, OrderedDict[Hashable, deque[asyncio.Future[T]]]] = {}
-        self._served: set[asyncio.Future[T]] = set()  # popped, and their tasks have not run since
+        # The futures that were popped, and whose tasks have not run since.
+        self._served: set[asyncio.Future[T]] = set()
         self._all_resumed = asyncio.Event()
 
     def add(self, future: asyncio.Future[T], priority: int, queue: Hashable) -> None:
@@ -107,13 +115,15 @@ class Slots:
 
     async def acquire(self, priority: int, queue: Hashable = None) -> Release:
         """Wait for a slot, and return the function that frees it."""
-        if (release := self.take_free()) is not None:
+        release = self.take_free()
+        if release is not None:
             return release
         future = asyncio.get_running_loop().create_future()
         self.waiters.add(future, priority, queue)
         try:
             await self.waiters.result_of(future)
         except asyncio.CancelledError:
+            # The slot may have been granted just before the cancellation.
             if not future.cancelled():
                 self._release()
             raise
@@ -164,8 +174,9 @@ class CrashedSteps:
             for crashes in _CRASHES
         }
         self._waiters = {limit: Waiters[None]() for limit in self._limits.values()}
+        # How many steps of each limit may run at once so far.
         self._sizes = dict.fromkeys(self._waiters, 1)
-        self._current = self._limits[_CRASHES[0]]  # of those that run
+        self._current = self._limits[_CRASHES[0]]  # The limit of the steps that are running.
         self._running = 0
         self._first_seen_at: dict[int, float] = {}  # by the number of crashes
 
@@ -177,7 +188,8 @@ class CrashedSteps:
         """Return how long a step waits before it asks for a slot. That is counted from the first
         such step, or a job that comes back for a reserved slot would never be in time.
         """
-        if (delay_s := _STEP_DELAYS_S.get(crashes)) is None:
+        delay_s = _STEP_DELAYS_S.get(crashes)
+        if delay_s is None:
             return 0.0
         waited_s = now - self._first_seen_at.setdefault(crashes, now)
         return min(max(delay_s - waited_s, 0.0), delay_s)
@@ -219,7 +231,7 @@ class CrashedSteps:
 
 
 class CrashedSlots(NamedTuple):
-    """The slots of one of these limits."""
+    """The slots of one limit of `CrashedSteps`, with the interface of `Slots`."""
 
     steps: CrashedSteps
     limit: Limit

@@ -19,10 +19,11 @@ from holon_actors.durable.claiming.limits import JobLimits
 from holon_actors.durable.replay import Limit
 from holon_actors.durable.rows import Head, life_cycle
 
-_REMEMBERED_MAX = 100_000  # queues
-_EARLIER = 16  # jobs in one read
-QUICK_RATE_S = 0.02  # between starts; those that a job gives back at such a rate are lost
-QUICK_GRANTS = 5  # of a limit, see `JobLimits.recent_grants`
+_REMEMBERED_MAX = 100_000  # Beyond this many queues, their orders are forgotten.
+_EARLIER = 16  # One read checks this many earlier jobs.
+# A rate is quick if its starts are closer than this. A start that a job gives back is then lost.
+QUICK_RATE_S = 0.02
+QUICK_GRANTS = 5  # Another limit is quick if its `JobLimits.recent_grants` reach this.
 
 _Entry = tuple[float, str]  # the position of a job in a wait list, and its id
 
@@ -40,11 +41,16 @@ class StartOrder:
     def __init__(self, claimer: Claimer, limits: JobLimits) -> None:
         self._claimer = claimer
         self._limits = limits
-        self._first_ranks: dict[str, int] = {}  # by limit, of the job that is next
-        self._last_ranks: dict[Hashable, int] = {}  # by limit and queue
-        self._waiting: dict[Hashable, list[_Entry]] = {}  # by limit and queue, sorted
-        self._loading: dict[str, _Pending] = {}  # claimed in this order, and not yet at a limit
-        self._granted: dict[Hashable, list[_Pending]] = {}  # by limit and queue; not yet past it
+        # By limit, the rank of the job that passes it next.
+        self._first_ranks: dict[str, int] = {}
+        # By limit and queue, the last rank that was given out.
+        self._last_ranks: dict[Hashable, int] = {}
+        # By limit and queue, the sorted jobs that wait for the limit, in memory or in the store.
+        self._waiting: dict[Hashable, list[_Entry]] = {}
+        # By id and in the order of their claims, the jobs that have not reached a limit yet.
+        self._loading: dict[str, _Pending] = {}
+        # By limit and queue, the jobs that have a slot, and still check whether they overtake.
+        self._granted: dict[Hashable, list[_Pending]] = {}
 
     @property
     def returning(self) -> int:
@@ -63,7 +69,10 @@ class StartOrder:
 
     async def arrive(self, head: Head) -> None:
         """Let the jobs of a queue reach their first limits in the order of their claims."""
-        while (previous := self._claimed_before(head)) is not None:
+        while True:
+            previous = self._claimed_before(head)
+            if previous is None:
+                break
             await previous.is_over.wait()
         self.stop_waiting_for(head)
 
@@ -111,6 +120,7 @@ class StartOrder:
         _discard(waiting, entry)
         insort(waiting, entry)
         before = bisect_left(waiting, entry)
+        # A job that has not been in the wait list yet follows its predecessor into the store.
         if head.held_at is None and before:
             _, previous_id = waiting[before - 1]
             if previous_id not in self._claimer.owned:
@@ -135,10 +145,15 @@ class StartOrder:
         pending = _Pending(head, asyncio.Event())
         granted.append(pending)
         try:
-            if bisect_left(waiting, _entry_of(head)):  # they may have got their slots too
+            # Earlier jobs may have got their slots too, and not have been woken yet.
+            if bisect_left(waiting, _entry_of(head)):
                 await self._limits.wait_for_granted(limit)
-            while earlier := [job for job in granted if _entry_of(job.head) < _entry_of(head)]:
-                await max(earlier, key=lambda job: _entry_of(job.head)).is_over.wait()
+            while True:
+                earlier = [job for job in granted if _entry_of(job.head) < _entry_of(head)]
+                if not earlier:
+                    break
+                nearest = max(earlier, key=lambda job: _entry_of(job.head))
+                await nearest.is_over.wait()
             return await self._is_behind(waiting, head, limit) and life_cycle.is_starting(head)
         finally:
             pending.is_over.set()
@@ -180,6 +195,7 @@ def _queue_of(head: Head) -> Hashable:
 
 
 def _is_starting_peer(other: Head, head: Head) -> bool:
+    """Return whether `other` is in the same queue as `head`, and has still to start."""
     has_version = other.any_version or other.version == head.version
     return _queue_of(other) == _queue_of(head) and has_version and life_cycle.is_starting(other)
 

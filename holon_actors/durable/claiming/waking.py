@@ -1,5 +1,15 @@
-"""Wakes the jobs that no engine runs: after the death of their owner, for a timer or a message, to
-stop them, or to learn the flows of their children.
+"""Wakes the jobs that no engine has in memory.
+
+A job that waits for long is only rows in the store, so some engine's poll has to notice when it
+should continue. There is one class for each reason:
+
+- `Takeover`: the job's owner has died, and left it as an orphan.
+- `Timers`: the job's timer is due, or an *inbox marker* shows that a message has arrived for it.
+- `StoppingJobs`: the job was cancelled or has timed out, and has to run its cleanup.
+- `UnknownChildren`: no engine knows the flow of the job's child until the job is replayed.
+
+`JobSpans` is here because `Timers` finishes some jobs without claiming them, and has to record
+their spans.
 """
 
 from __future__ import annotations
@@ -28,21 +38,26 @@ from holon_actors.storage.store import Range, Row, Write
 from holon_actors.telemetry.tracer import Tracer
 from holon_actors.trace_context import TraceContext
 
-_IDLE_WITH_JOBS_S = 600.0  # as a job can be lost without a write
+# A simulation skips the check of an engine's own jobs for no longer than this, because a job can be
+# lost without any write.
+_IDLE_WITH_JOBS_S = 600.0
 
-_PAGE = 256  # rows in one poll
-_CATCH_UP_PAGES = 16  # of due timers, for which claims wait
+_PAGE = 256  # One poll reads at most this many rows of a range.
+_CATCH_UP_PAGES = 16  # Claims wait until up to this many pages of due timers have been handled.
+# Inbox markers are stored as timers of time 0, so the real timers follow them.
 _FIRST_TIMER = keys.after(INBOX_MARKERS)
 
-_WAITING = (keys.QUEUE, keys.BACKLOGS, keys.WAIT_LISTS)  # each continues with a flow
+# The prefixes of the rows of waiting jobs. Each is followed by the name of a flow.
+_WAITING = (keys.QUEUE, keys.BACKLOGS, keys.WAIT_LISTS)
 _CHECK_CHILDREN_S = 2.0
-_WARN_AFTER_S = 5.0  # as the engine with the flow may be starting
+# The warning of an unknown flow waits this long, as an engine with the flow may be starting.
+_WARN_AFTER_S = 5.0
 
 _log = logging.getLogger("holon_actors.durable")
 
 
 class JobSpans:
-    """Starts and records the spans of jobs, by the rules of `rows.job_span`. `tracer` returns None
+    """Starts and records the spans of jobs, by the rules of `JobSpan`. `tracer` returns None
     while no traces are recorded.
     """
 
@@ -50,13 +65,17 @@ class JobSpans:
         self.tracer = tracer
         self._connection = connection
 
-    def open(self, head: Head, given: JobInput) -> None:
+    def open(self, head: Head, job_input: JobInput) -> None:
         """Give a job the span that its code runs in. The job's next write stores it."""
         if head.span is not None:
             head.span = [*JobSpan.of(head.span).opened(self._connection.now())]
-        elif given.trace and (parent := TraceContext._of_parts(given.trace)) is not None:
+            return
+        parent = TraceContext._of_parts(job_input.trace) if job_input.trace else None
+        if parent is not None:
             head.span = [*JobSpan.below(parent, head.nonce)]
-        elif (tracer := self.tracer()) is not None:
+            return
+        tracer = self.tracer()
+        if tracer is not None:
             head.span = [*JobSpan.root(head.nonce, sampled=tracer.draw().sampled)]
 
     def record(self, head: Head) -> None:
@@ -95,11 +114,13 @@ class Takeover:
     async def recover(self, rows: Sequence[Row]) -> bool:
         """Queue the lost jobs among these rows of ownership. Returns whether there were any."""
         connection = self._claimer.connection
-        others = {keys.owned(each) for each in self._claimer.leases.holders} - {self._own_prefix}
+        other_owners = {keys.owned(engine) for engine in self._claimer.leases.holders} - {
+            self._own_prefix
+        }
         job_ids = {
             row.key: unpack(row.value)[0]
             for row in rows
-            if keys.with_next_text(row.key, keys.OWNED) not in others
+            if keys.with_next_text(row.key, keys.OWNED) not in other_owners
         }
         lost = {key: job_id for key, job_id in job_ids.items() if not self._runs_here(key, job_id)}
         writes = []
@@ -115,12 +136,11 @@ class Takeover:
 
     async def recover_own(self) -> Idle:
         """Queue the jobs that this engine owns without having them in memory."""
-        own = keys.under(self._own_prefix)
-        async for rows in self._claimer.connection.scan(own):
+        owned_rows = keys.under(self._own_prefix)
+        async for rows in self._claimer.connection.scan(owned_rows):
             await self.recover(rows)
-        return Idle(
-            self._claimer.leases.lease_s, _IDLE_WITH_JOBS_S if self._claimer.owned else math.inf
-        )
+        max_idle_s = _IDLE_WITH_JOBS_S if self._claimer.owned else math.inf
+        return Idle(self._claimer.leases.lease_s, max_idle_s)
 
     def _runs_here(self, ownership_key: bytes, job_id: str) -> bool:
         return job_id in self._claimer.owned and ownership_key.startswith(self._own_prefix)
@@ -134,11 +154,14 @@ class Timers:
     _retention_s: float
     _spans: JobSpans
     _on_stopped: Callable[[Head, Outcome], None]
-    _start: bytes = keys.TIMERS  # behind the rows that are for other engines
-    _end: bytes = keys.TIMERS  # of the last `due_range`
-    _pages: int = 1  # full ones in a row; a new engine may be behind too
-    is_catching_up: bool = False  # the queues, as this poll has read them, lack overdue jobs
-    handled_until: bytes = _FIRST_TIMER  # the jobs of the timers before this key are queued
+    # After a full page the next read starts behind it, as its rows may be for other engines.
+    _start: bytes = keys.TIMERS
+    _end: bytes = keys.TIMERS  # The end of the last `due_range`.
+    # The number of full pages in a row. It starts at 1, because a new engine may be behind too.
+    _pages: int = 1
+    # True if the queues, as this poll has read them, lack jobs whose timers are overdue.
+    is_catching_up: bool = False
+    handled_until: bytes = _FIRST_TIMER  # The jobs of all timers before this key are queued.
 
     def due_range(self, *, is_on_duty: bool) -> Range:
         """Return the range that the next poll reads. Recent timers are for the engine on duty."""
@@ -152,24 +175,26 @@ class Timers:
         is_full = len(rows) == _PAGE
         self._start = rows[-1].key + b"\x00" if is_full else keys.TIMERS
         now = keys.until(keys.TIMERS, self._claimer.connection.now(), 1).end
-        self.handled_until = max(min(self._start if is_full else self._end, now), _FIRST_TIMER)
+        read_until = self._start if is_full else self._end
+        self.handled_until = max(min(read_until, now), _FIRST_TIMER)
         has_timers = bool(rows) and rows[-1].key >= _FIRST_TIMER
-        is_behind = has_timers and (is_full or self._pages > 0) and self._pages < _CATCH_UP_PAGES
+        has_backlog = is_full or self._pages > 0
+        is_behind = has_timers and has_backlog and self._pages < _CATCH_UP_PAGES
         self._pages = self._pages + 1 if is_full else 0
         self.is_catching_up = False
         if not rows:
             return False
         by_job = self._notify_owned_jobs(rows)
-        wanted = [
-            key
-            for job in by_job
-            for key in (keys.head(job[0]), keys.messages(*job), keys.termination(*job))
-        ]
-        found = await self._claimer.get(wanted)
+        row_keys = []
+        for job_id, nonce in by_job:
+            row_keys.append(keys.head(job_id))
+            row_keys += (keys.messages(job_id, nonce), keys.termination(job_id, nonce))
+        job_rows = await self._claimer.get(row_keys)
         writes = []
-        due_spans: dict[int, Head] = {}  # by the row version of the write that takes each
-        for at, (job, timers) in enumerate(by_job.items()):
-            writes += await self._writes_for(job, timers, due_spans, *found[3 * at : 3 * at + 3])
+        due_spans: dict[int, Head] = {}  # by the row version of the write that takes each span
+        for index, (job, timers) in enumerate(by_job.items()):
+            rows_of_job = job_rows[3 * index : 3 * index + 3]
+            writes += await self._writes_for(job, timers, due_spans, *rows_of_job)
         applied = [self._claimer.write(write) for write in writes]
         results = await asyncio.gather(*applied)
         for write, is_applied in zip(writes, results, strict=True):
@@ -181,37 +206,45 @@ class Timers:
         return any(results) or is_full
 
     def _report_outcome(self, write: Write, head: Head) -> None:
-        if (outcome := dict(write.puts).get(keys.outcome(head.id))) is not None:
+        outcome = dict(write.puts).get(keys.outcome(head.id))
+        if outcome is not None:
             self._on_stopped(head, Outcome.of(outcome))
 
     def _notify_owned_jobs(self, rows: Sequence[Row]) -> dict[tuple[str, bytes], list[Row]]:
         """Pass markers to the jobs in memory. Returns the rows of other jobs, by id and nonce."""
-        others: dict[tuple[str, bytes], list[Row]] = {}
+        unowned: dict[tuple[str, bytes], list[Row]] = {}
         for row in rows:
             job_id, nonce = unpack(row.value)
             job = self._claimer.owned.get(job_id)
             if job is None or job.head.nonce != nonce:
-                others.setdefault((job_id, nonce), []).append(row)
+                unowned.setdefault((job_id, nonce), []).append(row)
             elif row.key.startswith(INBOX_MARKERS):
                 job.note_inbox_marker(row.key)
-        return others
+        return unowned
 
     async def _writes_for(
         self,
-        wanted: tuple[str, bytes],
+        id_and_nonce: tuple[str, bytes],
         timers: list[Row],
         due_spans: dict[int, Head],
         head_row: Row | None,
         cancellation: Row | None,
         termination: Row | None,
     ) -> list[Write]:
+        """Return the writes that wake one job without an owner, or that remove its markers.
+
+        `cancellation` and `termination` are the requests in its inbox. If a write takes the job's
+        due span, the job is added to `due_spans`.
+        """
         connection = self._claimer.connection
         job = self._claimer.unreadable.job_of(head_row)
         if job is None and head_row is not None:
             return []
-        markers = [each for each in timers if each.key.startswith(INBOX_MARKERS)]
-        if job is None or job.head.nonce != wanted[1]:
-            inbox = keys.under(keys.inbox(*wanted))[:2]
+        markers = [marker for marker in timers if marker.key.startswith(INBOX_MARKERS)]
+        job_id, nonce = id_and_nonce
+        if job is None or job.head.nonce != nonce:
+            # The job was deleted, so what has been sent to it is deleted too.
+            inbox = keys.under(keys.inbox(job_id, nonce))[:2]
             return [
                 Write(row.key, row.stamp, connection.new_row_version(), None, clears=[inbox])
                 for row in markers
@@ -237,12 +270,14 @@ class Timers:
             )
         has_ended = head.status in FINISHED and not head.is_being_deleted
         has_span = has_ended and self._spans.tracer() is not None and job.take_due_span()
-        if not job.needs_write:  # its next owner reads the inbox
+        # Only the markers are deleted. The job's next owner reads the inbox anyway.
+        if not job.needs_write:
             return [
-                Write(each.key, each.stamp, connection.new_row_version(), None) for each in markers
+                Write(marker.key, marker.stamp, connection.new_row_version(), None)
+                for marker in markers
             ]
-        for each in markers:
-            job.put(each.key, None)
+        for marker in markers:
+            job.put(marker.key, None)
         write = job.write(connection.new_row_version())
         if has_span:
             due_spans[write.stamp] = head
@@ -262,7 +297,8 @@ class StoppingJobs:
 
     def __init__(self, claimer: Claimer) -> None:
         self._claimer = claimer
-        self._start = keys.STOPPING  # behind the rows that are for other engines
+        # After a full page the next read starts behind it, as its rows may be for other engines.
+        self._start = keys.STOPPING
 
     def next_range(self) -> Range:
         """Return the range that the next poll reads."""
@@ -274,24 +310,23 @@ class StoppingJobs:
             return False
         is_full = len(rows) == _PAGE
         self._start = rows[-1].key + b"\x00" if is_full else keys.STOPPING
-        own = {}
+        runnable = {}
         for row in rows:
             job_id, flow, version = unpack(row.value)
             if self._claimer.flow_for(flow, version) is not None:
-                own[keys.head(job_id)] = row
+                runnable[keys.head(job_id)] = row
         connection = self._claimer.connection
         writes = []
-        heads = await self._claimer.get(list(own))
-        for row, head in zip(own.values(), heads, strict=True):
+        heads = await self._claimer.get(list(runnable))
+        for row, head in zip(runnable.values(), heads, strict=True):
             job = self._claimer.unreadable.job_of(head)
             if job is not None and job.head.stopping and job.head.ready_at is not None:
-                writes.append(
-                    self._claimer.claim(job) if self._claimer.capacity.takes_stopping_jobs else None
-                )
+                if self._claimer.capacity.takes_stopping_jobs:
+                    writes.append(self._claimer.claim(job))
             elif job is not None or head is None:  # an engine of 0.2.0 leaves the row behind
                 deletion = Write(row.key, row.stamp, connection.new_row_version(), None)
                 writes.append(self._claimer.write(deletion))
-        await asyncio.gather(*(each for each in writes if each is not None))
+        await asyncio.gather(*(write for write in writes if write is not None))
         return is_full
 
 
@@ -304,28 +339,34 @@ class UnknownChildren:
 
     def __init__(self, claimer: Claimer) -> None:
         self._claimer = claimer
-        self._replayed: set[bytes] = set()  # the nonces of the parents of what is still queued
+        # The nonces of the replayed parents whose children are still queued.
+        self._replayed: set[bytes] = set()
         self._first_seen: dict[bytes, float] = {}  # by the nonce of a job that no engine can run
         self._warned: set[str] = set()
-        self._known: dict[bytes, str] = {}  # by prefix, the flows that the last check has passed
+        # The flows that the last check has found to be known, by the prefix of their rows.
+        self._known: dict[bytes, str] = {}
 
     def ranges(self) -> list[Range]:
         """Return ranges that are empty while only jobs of known flows wait."""
-        has, own = self._claimer.leases.peers.has, self._claimer.flow_names()
-        known = [prefix for prefix, flow in self._known.items() if has(flow) or flow in own]
-        starts = sorted([*_WAITING, *map(keys.after, known)])
-        ends = sorted([*known, *map(keys.after, _WAITING)])
+        peers = self._claimer.leases.peers
+        own_flows = self._claimer.flow_names()
+        prefixes = [
+            prefix for prefix, flow in self._known.items() if peers.has(flow) or flow in own_flows
+        ]
+        starts = sorted([*_WAITING, *map(keys.after, prefixes)])
+        ends = sorted([*prefixes, *map(keys.after, _WAITING)])
         return [Range(start, end, 1) for start, end in zip(starts, ends, strict=True)]
 
     async def check(self) -> Idle:
         """Check the waiting jobs of each flow."""
         parents: set[bytes] = set()
         unknown: list[Head] = []
-        registered = [
-            name for lease in self._claimer.leases.peers.leases for name, _ in lease.flows
-        ]
-        known = {keys.text(name): name for name in (*registered, *self._claimer.flow_names())}
+        registered = []
+        for lease in self._claimer.leases.peers.leases:
+            registered += [name for name, _ in lease.flows]
+        known_flows = {keys.text(name): name for name in (*registered, *self._claimer.flow_names())}
         self._known = {}
+        # Each round reads the first row of the next flow under each prefix.
         ranges = {prefix: keys.under(prefix, 1) for prefix in _WAITING}
         while ranges:
             snapshot = await self._claimer.read([*ranges.values()])
@@ -336,13 +377,15 @@ class UnknownChildren:
             for prefix, row in firsts.items():
                 of_flow = keys.with_next_text(row.key, prefix)
                 ranges[prefix] = Range(keys.after(of_flow), keys.after(prefix), 1)
-                if (name := of_flow[len(prefix) :]) in known:
-                    self._known[of_flow] = known[name]
+                encoded_name = of_flow[len(prefix) :]
+                if encoded_name in known_flows:
+                    self._known[of_flow] = known_flows[encoded_name]
                     continue
                 (job,) = await self._claimer.jobs([unpack(row.value)[0]])
-                if job is not None and keys.text(job.head.flow) == name:
+                if job is not None and keys.text(job.head.flow) == encoded_name:
                     unknown.append(job.head)
-                if parent := await self._parent_of(job):
+                parent = await self._parent_of(job)
+                if parent is not None:
                     parents.add(parent.head.nonce)
                     await self._replay(parent)
         self._replayed &= parents
@@ -368,7 +411,7 @@ class UnknownChildren:
                 )
 
     async def _parent_of(self, job: JobRows | None) -> JobRows | None:
-        """Return the nearest job above one that this engine can run."""
+        """Return the nearest ancestor of a job that this engine can run."""
         while job is not None and job.head.parent is not None:
             parent_id, nonce = job.head.parent
             (job,) = await self._claimer.jobs([parent_id])
