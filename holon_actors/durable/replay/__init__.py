@@ -1,4 +1,11 @@
-"""Runs the code of a job against its records. No I/O, and no clock."""
+"""Runs the code of a job against its records. No I/O, and no clock.
+
+Each step, wait or child that a job's code asks for is a *call*, and has a *record* in the store. To
+continue a job, an engine runs its code again from the start and answers each call from its record.
+That is a *replay*. Only calls without a recorded result are carried out, by `durable.host`.
+
+Start with `program`, which ties the parts together, and `matching`, which pairs calls with records.
+"""
 
 from typing import TYPE_CHECKING
 

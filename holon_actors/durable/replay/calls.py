@@ -1,4 +1,19 @@
-"""A call that the code of a job makes, and its position among the combinators around it."""
+"""A call that the code of a job makes, and its position among the combinators around it.
+
+A `JobCall` is one thing that the code waits for: a step, a child job, a sleep, an event, or the
+bookkeeping of a combinator. Its `Position` is kept in a context variable, and each combinator adds
+to it what the calls within need:
+
+- The *scope* names the branch or item, so that equal calls in different branches get their own
+  records.
+- The *salt* goes into idempotency keys, so that these differ between jobs and iterations.
+- A `Watch` collects the calls within a `timeout` or a branch of a `race`, which may *lose*.
+- A `Permit` is shared by the steps of a composition that has a limit.
+
+A call is *withdrawn* when the code stops waiting for it, as after a cancellation. Its work may
+still be running then, so it joins a `Barrier`, and later calls wait until the barrier is empty. For
+the *level* of a call, see `tasks`.
+"""
 
 from __future__ import annotations
 
@@ -19,17 +34,20 @@ if TYPE_CHECKING:
     from holon_actors.durable.replay.tasks import JobTask
 
 
-LATE_ATTEMPT = "/retry "  # in the scope of the records that a `retry` may delete
+# This text is in the scope of each record that a long `retry` may delete: see `retries`.
+LATE_ATTEMPT = "/retry "
 
 
 class Limit(NamedTuple):
-    """A `max_concurrency`, or a `global_concurrency`, whose `key` is the name of its flow."""
+    """A `max_concurrency`, `global_concurrency` or `global_rate`. Limits with the same `key` share
+    their slots.
+    """
 
     key: Any
     size: int
-    name: str  # the same on all engines; jobs wait under it in the store
+    name: str  # The name is the same on all engines. Jobs wait under it in the store.
     is_global: bool = False
-    rate: Rate | None = None  # of a `global_rate`, whose `size` is its burst
+    rate: Rate | None = None  # Only a `global_rate` has one. Its `size` is then the burst.
 
 
 @dataclass(slots=True, eq=False)
@@ -37,8 +55,9 @@ class Permit:
     """The right of one call of a step or a composition to run within a limit."""
 
     limit: Limit
-    release: Callable[[], None] | None = None  # while it holds a slot
-    lock: asyncio.Lock | None = None  # for the steps that share it
+    release: Callable[[], None] | None = None  # Frees the slot. None while the permit holds none.
+    # Lets only one of the steps that share the permit acquire its slot.
+    lock: asyncio.Lock | None = None
     is_finished: bool = False
 
     def free_slot(self) -> None:
@@ -52,13 +71,16 @@ class Step(NamedTuple):
     """A flow that runs as one step."""
 
     name: str
-    flow: Flow[Any, Any]  # without the rate limits around it
-    pacing: tuple[Flow[Any, Any], ...]  # those rate limits, from the outermost
-    isolation: Any  # of the composition around it, or None
+    flow: Flow[Any, Any]  # The flow within `pacing`.
+    # The `rate_limit` and `throttle` around it, outermost first.
+    pacing: tuple[Flow[Any, Any], ...]
+    isolation: Any  # The isolation that it inherits from a composition, or None.
     limits: tuple[Limit, ...]
     at_most_once: bool
-    is_message: bool  # to an entity, or a submit: it may take effect whatever becomes of the step
-    pacing_limit: Limit | None = None  # on the steps that wait in `pacing`, or for `limits`
+    # True for a send to an entity or a submit, which may take effect even if it is cancelled.
+    is_message: bool
+    # Limits how many steps wait within `pacing`, or after that for `limits`.
+    pacing_limit: Limit | None = None
     has_transaction: bool = False
 
 
@@ -80,12 +102,14 @@ class Attempts:
 
     def key_for(self, identity: object, new: Key) -> Key:
         """Return the key of the next call with this identity."""
-        known = self._keys.setdefault(identity, [])
-        at = self._used.get(identity, 0)
-        self._used[identity] = at + 1
-        if at == len(known):
-            known.append(new if self._outer is None else self._outer.key_for(identity, new))
-        return known[at]
+        keys = self._keys.setdefault(identity, [])
+        index = self._used.get(identity, 0)
+        self._used[identity] = index + 1
+        if index == len(keys):  # No earlier attempt has made this call.
+            if self._outer is not None:
+                new = self._outer.key_for(identity, new)
+            keys.append(new)
+        return keys[index]
 
     def start_next(self) -> None:
         """Start the next attempt."""
@@ -135,18 +159,20 @@ class Position(NamedTuple):
     """Where in a job the running code is."""
 
     program: Program
-    salt: str  # of idempotency keys: the job's nonce, or an iteration of a loop
+    salt: str  # The job's nonce, or a string that identifies the iteration of a loop.
+    # The number of the record of the innermost loop, or 0.
     loop: int = 0
     scope: str = ""
     attempts: Attempts | None = None
     watches: tuple[Watch, ...] = ()
     permits: tuple[Permit, ...] = ()
-    task_sets: tuple[set[object], ...] = ()  # for each loop around it, the tasks started in it
-    is_shielded: bool = False  # by `flows.shield`
+    # For each loop around the code, the unfinished tasks and timers that were started in it.
+    task_sets: tuple[set[object], ...] = ()
+    is_shielded: bool = False  # True within `flows.shield`.
     late_attempt: str = ""  # a part of the scope of records, but not of idempotency keys
-    is_retried: bool = False  # a `retry` is around it, also outside of a loop
+    is_retried: bool = False  # True within a `retry`, even one outside of the innermost loop.
     used_retries: int = 0  # see `StepInfo.used_retries`
-    earlier_loops: int = 0  # how often such retries have run the loops around it before
+    earlier_loops: int = 0  # How often such retries have run the loops around the code before.
     timed_out: tuple[list[str], ...] = ()  # see `with_unknown_outcomes`
 
 
@@ -160,7 +186,8 @@ async def run_at(position: Position, call: AsyncCall, value: Any) -> Any:
     try:
         return await call(value)
     finally:
-        if running_loop() is position.program._loop:  # else the collector closes it
+        # On another loop, the garbage collector is closing this coroutine in a foreign context.
+        if running_loop() is position.program._loop:
             current_position.set(outer)
 
 
@@ -173,7 +200,7 @@ class JobCall:
     digest: bytes
     has_effects: bool
     position: Position
-    future: asyncio.Future[Any]  # of the job's loop
+    future: asyncio.Future[Any]  # The future belongs to the job's own loop.
     # For a step its `Step`, for a child its flow, for a wait its body, for a backoff a function
     # that returns its `RetryWait`, and for a timeout the seconds and its `Watch`. For the "loop"
     # call of a `retry`, the records to delete.
@@ -183,15 +210,18 @@ class JobCall:
     number: int = 0
     key: Key = field(default_factory=lambda: Key(""))
     record: JobRecord | None = None
-    # Those around it that had not lost yet. What a `finally` block calls after a loss is wanted.
+    # The watches around the call that had not lost when it was made. What a `finally` block calls
+    # after a loss is still wanted.
     watches: tuple[Watch, ...] = ()
-    task: JobTask | None = None  # while it waits for the result
+    task: JobTask | None = None  # The calling task, while it waits for the result.
     level: int = 0  # see `JobTask`
-    barriers: tuple[Barrier, ...] = ()  # that it waits for
-    holds: tuple[Barrier, ...] = ()  # that wait for it
+    barriers: tuple[Barrier, ...] = ()  # The barriers that must be empty before this call starts.
+    holds: tuple[Barrier, ...] = ()  # The barriers that this call is in.
     is_withdrawn: bool = False  # the code no longer waits for it
-    is_left_over: bool = False  # it was withdrawn only because the function had finished
-    is_shielded: bool = False  # by `asyncio.shield`, from the end of the function
+    # True if it was withdrawn only because the job's function had finished.
+    is_left_over: bool = False
+    # True if `asyncio.shield` protects it from the end of the job's function.
+    is_shielded: bool = False
 
     @property
     def loop(self) -> int:
@@ -217,10 +247,15 @@ class JobCall:
 
     @property
     def is_unknown_if_interrupted(self) -> bool:
-        """True for a step with `idempotent=False` that has started, or a child that is such one."""
+        """True for a step with `idempotent=False` that has started, and for a child job that
+        consists of only such a step.
+        """
         if self.record is None or not self.record.at_most_once:
             return False
-        return self.kind == "step" or not (self.subject.meta.durable or self.subject.body.parts)
+        if self.kind == "step":
+            return True
+        child_flow = self.subject
+        return not child_flow.meta.durable and not child_flow.body.parts
 
     @property
     def is_blocked(self) -> bool:
@@ -228,8 +263,12 @@ class JobCall:
         return bool(self.barriers) and any(barrier.calls for barrier in self.barriers)
 
     def is_protected_from(self, timeout: JobCall) -> bool:
-        """Return whether it is cleanup of a handler within a timeout, which then has to wait."""
-        return self.level > timeout.level and (self.kind == "step" or self.position.is_shielded)
+        """Return whether the call is cleanup within `timeout`, whose expiry then has to wait for
+        it.
+        """
+        if self.level <= timeout.level:
+            return False
+        return self.kind == "step" or self.position.is_shielded
 
     def leave_barriers(self) -> None:
         """Note that its work has finished."""

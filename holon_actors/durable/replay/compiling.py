@@ -2,6 +2,12 @@
 
 Most combinators run their usual async code. Those that wait, act on whichever part finishes first
 or repeat a part have their own code in `combinators.py`.
+
+A *step* is the unit whose result is recorded: a plain function, with any `rate_limit`, `throttle`,
+`memoize`, `batch` or `debounce` around it. Its callable does not run the function, but makes a call
+and waits for the result. A `rate_limit` or `throttle` is a *pacer*, which the step passes before
+its start is recorded. The function of a flow with `durable=True` is no step: it runs again in every
+replay.
 """
 
 from __future__ import annotations
@@ -41,12 +47,12 @@ class _Inherited(NamedTuple):
 
 def compiled(flow: Flow[Any, Any]) -> AsyncCall:
     """Return a callable that applies a flow within a job. Raises `ConfigError` for a generator."""
-    found: AsyncCall | None = flow.__dict__.get("_durable")
-    if found is None:
+    cached: AsyncCall | None = flow.__dict__.get("_durable")
+    if cached is None:
         _check_parts(flow)
         call = _compile(flow, _Inherited())
-        found = flow.__dict__["_durable"] = combinators.keeping_events(flow, call)
-    return found
+        cached = flow.__dict__["_durable"] = combinators.keeping_events(flow, call)
+    return cached
 
 
 def reject_key_limits(flow: Flow[Any, Any]) -> None:
@@ -88,7 +94,10 @@ def step_names_in(flow: Flow[Any, Any]) -> list[str]:
     """Return the names of the steps of a flow, without those that a durable function calls."""
     if _is_step(flow):
         return [step_name(flow)]
-    return [*dict.fromkeys(name for part in flow.body.parts for name in step_names_in(part.flow))]
+    names = []
+    for part in flow.body.parts:
+        names += step_names_in(part.flow)
+    return list(dict.fromkeys(names))
 
 
 def only_step_of(flow: Flow[Any, Any]) -> Step | None:
@@ -105,8 +114,9 @@ def only_step_of(flow: Flow[Any, Any]) -> Step | None:
 
 def _is_step(flow: Flow[Any, Any]) -> bool:
     body = flow.body
-    is_function = isinstance(body, FunctionBody) and not flow.meta.durable
-    return body.kind in _SINGLE_STEPS or (is_function and flow is not identity)
+    if body.kind in _SINGLE_STEPS:
+        return True
+    return isinstance(body, FunctionBody) and not flow.meta.durable and flow is not identity
 
 
 def _compile(flow: Flow[Any, Any], inherited: _Inherited) -> AsyncCall:
@@ -120,7 +130,8 @@ def _compile(flow: Flow[Any, Any], inherited: _Inherited) -> AsyncCall:
     if _is_step(flow):
         return _as_step(flow, inherited)
     inner = _with_same_options(flow)
-    if flow.meta.global_rate not in (None, None if inner is None else inner.meta.global_rate):
+    inner_rate = None if inner is None else inner.meta.global_rate
+    if flow.meta.global_rate not in (None, inner_rate):
         raise ConfigError(
             f"flow {step_name(flow)!r} has global_rate, which limits the attempts of a step, but is"
             " a composition or a durable function: give the option to one of its steps"
@@ -145,42 +156,47 @@ def _compile(flow: Flow[Any, Any], inherited: _Inherited) -> AsyncCall:
 
 
 def _inherited_by_parts(flow: Flow[Any, Any], inherited: _Inherited) -> _Inherited:
-    isolation = flow.settings.isolation
-    # A composition also has `at_most_once` if only one of its parts has it.
-    is_own = flow.meta.at_most_once and not any(p.flow.meta.at_most_once for p in flow.body.parts)
-    return _Inherited(
-        inherited.isolation if isolation == "auto" else isolation, inherited.at_most_once or is_own
-    )
+    isolation: str | None = flow.settings.isolation
+    if isolation == "auto":
+        isolation = inherited.isolation
+    # A composition also has `at_most_once` if only one of its parts has it. The other parts do not
+    # inherit it then.
+    is_from_part = any(part.flow.meta.at_most_once for part in flow.body.parts)
+    is_own = flow.meta.at_most_once and not is_from_part
+    return _Inherited(isolation, inherited.at_most_once or is_own)
 
 
 def global_limits_of(flow: Flow[Any, Any]) -> Iterator[Limit]:
     """Yield the `global_concurrency` and the `global_rate` of a flow, not those of its parts."""
-    if (size := flow.meta.global_concurrency) is not None:
+    size = flow.meta.global_concurrency
+    if size is not None:
         yield Limit(step_name(flow), size, f"global_concurrency of {step_name(flow)}", True)
     if flow.meta.global_rate is not None:
-        name, rate = step_name(flow), parse_rate(flow.meta.global_rate)
+        name = step_name(flow)
+        rate = parse_rate(flow.meta.global_rate)
         yield Limit(("rate", name), rate.starts, f"global_rate of {name}", True, rate)
 
 
 def _limits_of(flow: Flow[Any, Any]) -> Iterator[Limit]:
+    """Yield the limits on the concurrency of a flow itself, without rates."""
     if flow.body.per_attempt is not None:
-        return  # they are those of each attempt, so that a backoff holds no slot
+        return  # The limits of such a flow apply to each attempt, so that a backoff holds no slot.
     size = flow.meta.global_concurrency
     limit = flow.settings.limit
     # A limit that only repeats the global one would hide the waiting steps from other engines.
     if limit is not None and (size is None or limit.most < size):
         yield Limit(limit.token, limit.most, f"max_concurrency of {step_name(flow)}")
-    yield from (each for each in global_limits_of(flow) if each.rate is None)
+    yield from (shared for shared in global_limits_of(flow) if shared.rate is None)
 
 
 def _pacing_limit(name: str, pacing: Sequence[Flow[Any, Any]]) -> Limit | None:
     """Return the limit in front of the pacers of a step."""
     if not pacing:
         return None
-    bodies: list[Any] = [each.body for each in pacing]
+    bodies: list[Any] = [pacer.body for pacer in pacing]
     slowest = max(bodies, key=lambda body: body.distance_s)
     size = math.ceil(_PACED_AHEAD_S / max(slowest.distance_s, _PACED_AHEAD_S / _PACED_MAX))
-    # A pacer with a store may be rebuilt for each call.
+    # A pacer with a store may be rebuilt for each call, so it is identified by its name.
     key = tuple(getattr(body, "name", "") or body for body in bodies)
     return Limit(key, size, f"{slowest.kind} of {name}")
 
@@ -223,16 +239,20 @@ def _step_of(flow: Flow[Any, Any], inherited: _Inherited) -> Step:
         pacing.append(inner)
         inherited = _inherited_by_parts(inner, inherited)
         inner = inner.body.parts[0].flow
-    if any(
-        isinstance(body := each.body, FunctionBody) and body.is_generator
-        for each in _result_parts(inner)
-    ):
-        raise ConfigError(
-            f"flow {name!r} is a generator, whose items a durable job cannot record: return a list"
-        )
-    limits = [limit for each in (*pacing, inner) for limit in _limits_of(each)]
-    limits += [limit for each in stages_of(inner) for limit in _limits_of(each) if limit.is_global]
-    limits += [limit for each in stages_of(flow) for limit in global_limits_of(each) if limit.rate]
+    for part in _result_parts(inner):
+        if isinstance(part.body, FunctionBody) and part.body.is_generator:
+            raise ConfigError(
+                f"flow {name!r} is a generator, whose items a durable job cannot record: return a"
+                " list"
+            )
+    limits: list[Limit] = []
+    for layer in (*pacing, inner):
+        limits += _limits_of(layer)
+    # The stages within a step cannot wait for global limits themselves, so the step does.
+    for stage in stages_of(inner):
+        limits += [limit for limit in _limits_of(stage) if limit.is_global]
+    for stage in stages_of(flow):
+        limits += [limit for limit in global_limits_of(stage) if limit.rate]
     isolation = inherited.isolation if inner.settings.isolation == "auto" else None
     if isolation == "inline" and inner.is_async:
         isolation = "loop"

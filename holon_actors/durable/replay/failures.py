@@ -1,4 +1,16 @@
-"""Traces the errors of a job's code to its records, so that one `resume` can repeat them all."""
+"""Traces the errors of a job's code to its records, so that one `resume` can repeat them all.
+
+When a job fails, `resume` has to know which records to reset: the *causes*. An error that the code
+receives from a record is marked with that record's number, and the marks are found again in the
+final error, its chain and its group.
+
+That is not enough for *branches*, the tasks that one task starts together. A `gather` raises only
+the first error, although other branches may have failed too. So `Failures` also notes which records
+have failed in the same branches.
+
+An error of cleanup is *hidden* while no code has received it, as when its task was cancelled. The
+job must still fail with it.
+"""
 
 from __future__ import annotations
 
@@ -17,8 +29,8 @@ _HIDDEN_MAX = 100_000
 class Causes(NamedTuple):
     """The failed calls that have led to an error."""
 
-    failed: list[JobRecord]  # the first one is that of the error itself
-    replaced: list[JobRecord]  # whose errors were being handled when cleanup failed
+    failed: list[JobRecord]  # The first record is that of the error itself.
+    replaced: list[JobRecord]  # The failures that the code was handling when its cleanup failed.
 
 
 @dataclass(slots=True, eq=False)
@@ -26,9 +38,11 @@ class _Branches:
     """Tasks that one task has started together, as for a `gather`."""
 
     running: int = 0
-    failed: list[int] = field(default_factory=list)  # the numbers of records
-    replaced: list[int] = field(default_factory=list)  # see `Causes`
-    interrupted: list[_Branches] = field(default_factory=list)  # those of its cancelled tasks
+    # These two lists are as in `Causes`, but have the numbers of the records.
+    failed: list[int] = field(default_factory=list)
+    replaced: list[int] = field(default_factory=list)
+    # The branches that its tasks were waiting for when they were cancelled.
+    interrupted: list[_Branches] = field(default_factory=list)
 
 
 class Failures:
@@ -38,12 +52,18 @@ class Failures:
         # Errors of cleanup that no code has received, by id, and whether its task was cancelled.
         self.hidden: dict[int, tuple[BaseException, bool]] = {}
         self._records = records
-        self._nonce = nonce.hex()  # the error of a child job has that job's marks
-        self._started_by: dict[JobTask, _Branches] = {}  # since its last call
-        self._interrupted: dict[JobTask, _Branches] = {}  # by the cancellation of their creator
+        # A mark includes the nonce, because the error of a child job has that job's marks.
+        self._nonce = nonce.hex()
+        # By task, the branches that it has started since its last call.
+        self._started_by: dict[JobTask, _Branches] = {}
+        # By task, the branches that it was waiting for when it was cancelled.
+        self._interrupted: dict[JobTask, _Branches] = {}
+        # By task, the branches that it is one of.
         self._part_of: dict[JobTask, _Branches] = {}
+        # By the number of a record, the branches in which it has failed.
         self._with_record: dict[int, list[_Branches]] = {}
-        self._exhausted: dict[int, list[tuple[JobRecord, Exhaustion]]] = {}  # by their causes
+        # By the number of a cause, the backoffs of the retries that it has exhausted.
+        self._exhausted: dict[int, list[tuple[JobRecord, Exhaustion]]] = {}
         self.last_received: JobRecord | None = None
 
     def mark(self, record: JobRecord, error: Exception) -> Exception:
@@ -76,18 +96,22 @@ class Failures:
 
     def task_cancelled(self, task: JobTask) -> None:
         """Note that a task receives a cancellation, instead of the outcomes of its branches."""
-        if (branches := self._started_by.pop(task, None)) is not None:
+        branches = self._started_by.pop(task, None)
+        if branches is not None:
             self._interrupted.setdefault(task, branches)
 
     def task_finished(self, task: JobTask, error: BaseException | None) -> list[JobRecord]:
         """Note a finished task. Returns the records that its error comes from."""
-        own = self._started_by.pop(task, None)
-        failed, replaced = self._named_by([] if error is None else [error])
-        if error is not None and not failed:  # it may report those of its branches in its own words
-            failed, replaced = self._causes_in(own)
+        own_branches = self._started_by.pop(task, None)
+        errors = [] if error is None else [error]
+        failed, replaced = self._named_by(errors)
+        # An error without a mark may be the task's own report of what its branches have raised.
+        if error is not None and not failed:
+            failed, replaced = self._causes_in(own_branches)
             for record in failed[:1]:
                 vars(error)[_RECORD_KEY] = self._nonce, record.seq
-        if (branches := self._part_of.pop(task, None)) is not None:
+        branches = self._part_of.pop(task, None)
+        if branches is not None:
             branches.running -= 1
             branches.replaced += (record.seq for record in replaced)
             self._add(branches, failed)
@@ -109,16 +133,20 @@ class Failures:
             self.mark(backoff, error)
         cause = causes[0] if causes else backoff
         last = self.last_received or backoff
-        # A `resume` repeats a cause, and so the last attempt. Without one, that fails again.
+        # A `resume` repeats the cause, and with it the last attempt. Without a cause that attempt
+        # fails again, so it stays uncounted too.
         exhaustion = Exhaustion(cause.seq, failed - bool(causes), last.order, last.finished_at)
         self._exhausted.setdefault(cause.seq, []).append((backoff, exhaustion))
         if len(self._exhausted) > 2 * len(self._records):
-            known = self._exhausted
-            self._exhausted = {seq: each for seq, each in known.items() if seq in self._records}
+            # Loops delete records, so the entries of those are dropped from time to time.
+            self._exhausted = {
+                seq: backoffs for seq, backoffs in self._exhausted.items() if seq in self._records
+            }
 
     def timed_out(self, task: JobTask, timer: JobRecord) -> None:
         """Note that a timeout has cancelled the branch that a task has started last."""
-        if (branches := self._started_by.get(task)) is not None:
+        branches = self._started_by.get(task)
+        if branches is not None:
             self._add(branches, [timer])
 
     def _add(self, branches: _Branches, records: Iterable[JobRecord]) -> None:
@@ -126,8 +154,9 @@ class Failures:
             branches.failed.append(record.seq)
             self._with_record.setdefault(record.seq, []).append(branches)
         if len(self._with_record) > 2 * len(self._records):
-            known = self._with_record
-            self._with_record = {seq: each for seq, each in known.items() if seq in self._records}
+            self._with_record = {
+                seq: groups for seq, groups in self._with_record.items() if seq in self._records
+            }
 
     def hide(self, error: BaseException, *, is_cancelled: bool) -> None:
         """Note the error of a task's cleanup, which may never reach any code."""
@@ -136,19 +165,22 @@ class Failures:
 
     def received(self, outcome: object) -> None:
         """Note what a task receives: an error, or perhaps the list of a `gather`."""
-        for each in outcome if type(outcome) is list else (outcome,):
-            self.hidden.pop(id(each), None)
+        values = outcome if type(outcome) is list else (outcome,)
+        for value in values:
+            self.hidden.pop(id(value), None)
 
     def still_hidden(self, *, is_stopped: bool) -> list[BaseException]:
         """Return the errors that a cancellation has hidden, except for those of iterations that a
         replay would skip.
         """
-        return [
-            error
-            for error, is_cancelled in self.hidden.values()
-            if is_cancelled or is_stopped
-            if _RECORD_KEY not in vars(error) or self._named_by([error]).failed
-        ]
+        errors = []
+        for error, is_cancelled in self.hidden.values():
+            if not (is_cancelled or is_stopped):
+                continue
+            is_marked = _RECORD_KEY in vars(error)
+            if not is_marked or self._named_by([error]).failed:
+                errors.append(error)
+        return errors
 
     # --- causes ---
 
@@ -173,60 +205,64 @@ class Failures:
         branches count too, as code often raises only the first.
         """
         failed, replaced = self._named_by(errors)
-        seen: set[_Branches] = set()
-        for found in (failed, replaced):
-            for record in found:  # the list grows meanwhile
+        visited: set[_Branches] = set()
+        for records in (failed, replaced):
+            for record in records:  # The loop also visits what it appends.
                 for branches in self._with_record.get(record.seq, ()):
-                    if branches not in seen:
-                        seen.add(branches)
+                    if branches not in visited:
+                        visited.add(branches)
                         more = self._causes_in(branches)
-                        found.extend(more.failed)
+                        records.extend(more.failed)
                         replaced.extend(more.replaced)
         unique = dict.fromkeys(failed)
         return Causes(
-            list(unique), [each for each in dict.fromkeys(replaced) if each not in unique]
+            list(unique), [record for record in dict.fromkeys(replaced) if record not in unique]
         )
 
     def _causes_in(self, branches: _Branches | None) -> Causes:
+        """Return the failures in some branches, and in all that these have interrupted."""
         causes = Causes([], [])
         records = self._records
         pending = [] if branches is None else [branches]
         while pending:
-            each = pending.pop()
-            causes.failed.extend(records[seq] for seq in each.failed if seq in records)
-            causes.replaced.extend(records[seq] for seq in each.replaced if seq in records)
-            pending += each.interrupted
+            current = pending.pop()
+            causes.failed.extend(records[seq] for seq in current.failed if seq in records)
+            causes.replaced.extend(records[seq] for seq in current.replaced if seq in records)
+            pending += current.interrupted
         return causes
 
     def _named_by(self, errors: Iterable[BaseException]) -> Causes:
-        """Return the failures among errors and those that they came from."""
+        """Return the records that are marked on errors, or on the errors that they came from."""
         causes = Causes([], [])
-        seen: set[int] = set()
+        visited: set[int] = set()
         pending = deque((error, causes.failed) for error in errors)
         while pending:
-            error, found = pending.popleft()
-            for record, failure in self._failures_in(error, seen):
-                found.append(record)
+            error, records = pending.popleft()
+            for record, failure in self._failures_in(error, visited):
+                records.append(record)
                 if record.is_cleanup and failure.__context__ is not None:
                     pending.append((failure.__context__, causes.replaced))
         return causes
 
     def _failures_in(
-        self, error: BaseException | None, seen: set[int]
+        self, error: BaseException | None, visited: set[int]
     ) -> Iterator[tuple[JobRecord, BaseException]]:
+        """Yield the nearest marked errors in the chain and the group of an error, with their
+        records.
+        """
         pending = [error]
         while pending:
-            each = pending.pop()
-            if each is None or id(each) in seen:
+            current = pending.pop()
+            if current is None or id(current) in visited:
                 continue
-            seen.add(id(each))
-            match vars(each).get(_RECORD_KEY):
+            visited.add(id(current))
+            match vars(current).get(_RECORD_KEY):
                 case (self._nonce, int(seq)) if seq in self._records:
-                    yield self._records[seq], each
+                    yield self._records[seq], current
                 case _:
-                    pending += [each.__context__, each.__cause__]
-                    if isinstance(each, BaseExceptionGroup):
-                        pending += each.exceptions[::-1]
+                    pending += [current.__context__, current.__cause__]
+                    if isinstance(current, BaseExceptionGroup):
+                        pending += current.exceptions[::-1]
 
 
 def _without_backoffs(records: list[JobRecord]) -> list[JobRecord]:

@@ -29,7 +29,8 @@ _CODES_MAX = 10_000
 # What the compiler puts behind each handler, for an exception that is raised within it.
 _END_OF_HANDLER = ["COPY", "POP_EXCEPT", "RERAISE"]
 
-# By id, as the hash of a code object is slow. The entry keeps the object alive.
+# The depths of each code object, by its id, because hashing a code object is slow. The entry keeps
+# the object alive, so that its id stays unique.
 _known: dict[int, tuple[CodeType, dict[int, int]]] = {}
 
 
@@ -41,9 +42,12 @@ def handler_depth(frames: Iterable[FrameType]) -> int:
 def running_depth(frame: FrameType | None, until: CodeType) -> int:
     """Like `handler_depth`, for a frame and its callers. This runs for each step."""
     depth = 0
-    while frame is not None and (code := frame.f_code) is not until:
+    while frame is not None:
+        code = frame.f_code
+        if code is until:
+            break
         try:
-            depths = _known[id(code)][1]
+            _, depths = _known[id(code)]
         except KeyError:
             depths = _read(code)
         if depths:
@@ -53,13 +57,15 @@ def running_depth(frame: FrameType | None, until: CodeType) -> int:
 
 
 def _read(code: CodeType) -> dict[int, int]:
-    known = _known.get(id(code))
-    if known is None:
+    entry = _known.get(id(code))
+    if entry is None:
         if len(_known) >= _CODES_MAX:
             _known.clear()
         counts = not code.co_filename.startswith(_OWN_CODE) and is_supported()
-        known = _known[id(code)] = code, _depths_of(code) if counts else {}
-    return known[1]
+        depths = _depths_of(code) if counts else {}
+        entry = _known[id(code)] = code, depths
+    _, depths = entry
+    return depths
 
 
 def _depths_of(code: CodeType) -> dict[int, int]:
@@ -68,45 +74,48 @@ def _depths_of(code: CodeType) -> dict[int, int]:
         return {}
     bytecode = dis.Bytecode(code)
     instructions = list(bytecode)
-    offsets = [*(each.offset for each in instructions), len(code.co_code)]
+    offsets = [*(instruction.offset for instruction in instructions), len(code.co_code)]
     locations = list(_source_locations(instructions))
     # A `finally` block and an exit are compiled several times. Only the copy for an exception is a
     # handler by the table, and the others have the same location in the source.
     deepest: dict[object, int] = {}
     for location, depth in zip(locations, _table_depths(bytecode, instructions), strict=True):
         deepest[location] = max(depth, deepest.get(location, 0))
-    return {
-        offset: deepest[location]
-        for location, (start, end) in zip(locations, pairwise(offsets), strict=True)
-        if deepest[location]
-        for offset in range(start, end, 2)  # a frame may point into the cache of an instruction
-    }
+    depths: dict[int, int] = {}
+    for location, (start, end) in zip(locations, pairwise(offsets), strict=True):
+        if deepest[location]:
+            # A frame may point into the cache of an instruction, so all its offsets count.
+            depths.update(dict.fromkeys(range(start, end, 2), deepest[location]))
+    return depths
 
 
 def _source_locations(instructions: list[dis.Instruction]) -> Iterator[object]:
     """Yield a value for each instruction that its copies share."""
-    awaits = None  # separates the entry of an `async with` from its exit, at the same location
-    for each in instructions:
-        if each.opname == "GET_AWAITABLE":
-            awaits = each.arg
-        is_wait = each.opname in ("SEND", "YIELD_VALUE", "RESUME")
-        yield each.positions, each.opname, awaits if is_wait else None
+    # The argument of `GET_AWAITABLE` tells the entry of an `async with` from its exit, which have
+    # the same location.
+    awaits = None
+    for instruction in instructions:
+        if instruction.opname == "GET_AWAITABLE":
+            awaits = instruction.arg
+        is_wait = instruction.opname in ("SEND", "YIELD_VALUE", "RESUME")
+        kind_of_wait = awaits if is_wait else None
+        yield instruction.positions, instruction.opname, kind_of_wait
 
 
 def _table_depths(bytecode: Any, instructions: list[dis.Instruction]) -> Iterator[int]:
-    """Yield the depth of each instruction, by where an exception goes from there: a handler that it
-    leaves without having entered it is around the instruction.
+    """Yield the depth of each instruction according to the exception table.
+
+    It follows the path that an exception would take from the instruction. Each handler that this
+    path leaves without having entered it is around the instruction.
     """
-    names = [each.opname for each in instructions]
-    index_at = {each.offset: index for index, each in enumerate(instructions)}
-    targets = {
-        offset: entry.target
-        for entry in bytecode.exception_entries
-        for offset in range(entry.start, entry.end, 2)
-    }
-    for each in instructions:
+    names = [instruction.opname for instruction in instructions]
+    index_at = {instruction.offset: index for index, instruction in enumerate(instructions)}
+    targets: dict[int, int] = {}
+    for entry in bytecode.exception_entries:
+        targets.update(dict.fromkeys(range(entry.start, entry.end, 2), entry.target))
+    for instruction in instructions:
         depth = 0
-        target = targets.get(each.offset)
+        target = targets.get(instruction.offset)
         while target is not None:
             index = index_at[target]
             depth += names[index : index + 3] == _END_OF_HANDLER
@@ -125,6 +134,8 @@ def is_supported() -> bool:
 
 
 class _Probe:
+    """A sample with known depths, which `is_supported` runs."""
+
     def __init__(self) -> None:
         self.depths: list[int] = []
 

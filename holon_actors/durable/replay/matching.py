@@ -1,12 +1,21 @@
 """Matches the calls of a job's code with its records, and decides what happens next.
 
+A call finds its record by its kind, scope, name and input digest, and by its number among equal
+calls. Each record also has an `order`, which says when the code received its result.
+
 The code receives one result at a time, and runs until all its tasks wait. Recorded results come in
 their original order, so code that has not changed repeats its calls exactly, and the next record
-has always been requested. If it has not, the code has changed, and `_past_a_change` searches for a
-safe way to continue.
+has always been requested. If it has not, the code has changed, and `Replay._past_a_change` searches
+for a safe way to continue.
 
-The rule: no new step with side effects starts until the code has requested every record with side
-effects again, except those that are exempt.
+The rule is that no new step with side effects starts while any record is *owed*. A record is owed
+if it has side effects, and the code has not requested it again, unless it is *exempt*, such as the
+loser of a race. A record that the replay leaves out is *passed*. If there is no safe way, the job
+pauses with the reason "flow-changed".
+
+Sleeps need more rules. They have no name, and one whose duration has changed keeps its record. So
+they are matched by their order, and their lengths only show whether the code has removed or added
+one.
 """
 
 from __future__ import annotations
@@ -24,31 +33,31 @@ from holon_actors.durable.replay.calls import LATE_ATTEMPT, JobCall, current_pos
 from holon_actors.durable.rows import JobRecord
 from holon_actors.util.loops.asyncio_private import callback_of, run_handle
 
-_ROUNDING_S = 1e-4  # by which a stored time may lie before its deadline
+_ROUNDING_S = 1e-4  # A stored time may lie this much before the deadline that it stands for.
 
 _Identity = tuple[str, str, str, bytes]  # kind, scope, name and digest
 _TIMERS = ("sleep", "backoff", "timeout")
+# The records of these kinds belong to combinators, whose names are made of their steps' names.
 _NAMED_BY_PARTS = ("loop", "backoff", "timeout")
-# The deleted steps whose counts a backoff keeps, apart from those of the last attempt. Steps whose
-# inputs differ in each attempt would otherwise let it grow.
+# A backoff keeps the counts of at most this many deleted steps, besides those of the last attempt.
+# Steps whose inputs differ in each attempt would otherwise let it grow.
 _OLDER_MAX = 100
 
 
-# Makes sleeps of asyncio's timers, and distinguishes sleeps after a change of the code.
-#
-# Sleeps have no name, and one whose duration has changed keeps its record. So they are matched by
-# their order, and their lengths only show whether the code has removed or added one.
+# --- timers and sleeps ---
 
 
 class Timer(asyncio.TimerHandle):
-    """A timer of a job's loop. Its digest is that of the step before it and its scope has its
-    length, so that it finds its record although a library has added or removed other timers.
+    """A timer of a job's loop, which is recorded as a sleep.
+
+    Its digest identifies the step before it, and its scope contains its length. So it finds its
+    record even if a library has added or removed other timers.
     """
 
     call: JobCall | None = None
 
     def prepare(self, loop: asyncio.AbstractEventLoop, seconds: float) -> None:
-        """Make its call, which is requested when the job next waits."""
+        """Create the timer's call, which is requested when the job next waits."""
         is_sleep = getattr(callback_of(self), "__module__", "") == "asyncio.futures"
         name = "asyncio.sleep" if is_sleep else "timer"
         position = current_position.get()
@@ -66,7 +75,7 @@ class Timer(asyncio.TimerHandle):
             tasks.add(self.call)
 
     def withdraw(self) -> None:
-        """Give up its call, as it has expired or is cancelled."""
+        """Give up the timer's call, because the timer has expired or is cancelled."""
         call, self.call = self.call, None
         if call is not None:
             call.position.program.withdraw(call)
@@ -74,10 +83,12 @@ class Timer(asyncio.TimerHandle):
                 tasks.discard(call)
 
     def _expire(self, future: Any) -> None:
-        if (call := self.call) is not None:
+        call = self.call
+        if call is not None:
             loop = future.get_loop()
             if 0 < self.when() - loop.now < _ROUNDING_S:
-                loop.now = self.when()  # or anyio would set timers for the rest without end
+                # Otherwise anyio would set timers for the remainder without end.
+                loop.now = self.when()
             if call.name == "timer":
                 call.position.program.last_timer = call.record
             self.withdraw()
@@ -85,8 +96,10 @@ class Timer(asyncio.TimerHandle):
 
 
 def past_removed_sleeps(call: JobCall, numbered: Callable[[int], JobRecord | None]) -> int:
-    """Return the number of the record that a sleep continues. It is a later one if that has its
-    length, and only finished sleeps lie before it. `numbered` finds the records of its scope.
+    """Return the number of the record that a sleep continues, skipping sleeps that were removed.
+
+    A later record is chosen if it has the sleep's length, and only finished sleeps lie before it.
+    `numbered` finds the records of the sleep's scope by their numbers.
     """
     record = numbered(call.number)
     while record is not None and _length_of(record) != call.subject.length:
@@ -101,7 +114,9 @@ def _length_of(record: JobRecord) -> Any:
 
 
 class _Replaced(NamedTuple):
-    """In place of the body of a sleep: the time to wait, and the length that the code has given."""
+    """Stands in for the body of a sleep. It has the time to wait, and the length that the code has
+    asked for, which differ for a sleep in `AddedSleeps`.
+    """
 
     seconds: float | None
     until: float | None
@@ -109,16 +124,20 @@ class _Replaced(NamedTuple):
 
 
 class _Taken(NamedTuple):
+    """The record that a sleep has taken although its length differs. It may be a later sleep's."""
+
     record: JobRecord
     by: JobCall
     added: Any  # the body of the first sleep that has taken another's record
-    is_latest: bool = True  # no other sleep has followed
-    is_early: bool = False  # a step has followed that had finished before the record started
+    is_latest: bool = True  # True until another sleep follows.
+    # True if a step has followed that had finished before the record started.
+    is_early: bool = False
 
     def belongs_to(self, call: JobCall) -> bool:
-        """Return whether the record was that of a later sleep."""
+        """Return whether the record really was that of `call`, a later sleep."""
         has_its_length = self.is_latest and _length_of(self.record) == call.subject.length
-        return self.by.future.done() and (self.is_early or has_its_length)
+        is_its_record = self.is_early or has_its_length
+        return is_its_record and self.by.future.done()
 
     def after_step(self, record: JobRecord) -> _Taken:
         """Return what is known once the code has requested an earlier record."""
@@ -127,9 +146,11 @@ class _Taken(NamedTuple):
 
 
 class AddedSleeps:
-    """An added sleep takes the record of the next one, as it looks like a change of its duration.
-    When that one follows after all, it waits for the time of the added one instead. It is
-    recognized by its length, or by the steps that came before it.
+    """Makes up for a sleep that new code has added before a recorded one.
+
+    The added sleep takes the record of the next one, as it looks like a change of that one's
+    duration. When the recorded sleep follows after all, it waits for the time of the added one
+    instead. It is recognized by its length, or by the steps that came before it.
     """
 
     def __init__(self) -> None:
@@ -139,7 +160,8 @@ class AddedSleeps:
         """Register a call, with the record that it continues."""
         if not self._taken and call.kind != "sleep":
             return
-        position = call.loop, call.digest if call.name == "asyncio.sleep" else call.scope
+        place = call.digest if call.name == "asyncio.sleep" else call.scope
+        position = call.loop, place
         taken = self._taken.pop(position, None)
         if call.kind != "sleep":
             if taken is not None and record is not None and record.seq < taken.record.seq:
@@ -156,6 +178,9 @@ class AddedSleeps:
             call.subject = _Replaced(body.seconds, body.until, call.subject.length)
         elif _length_of(record) != call.subject.length:
             self._taken[position] = _Taken(record, call, body)
+
+
+# --- matching ---
 
 
 class Start(NamedTuple):
@@ -185,35 +210,46 @@ class Replay:
         # Records that were exempted or otherwise changed, for the caller to take and store.
         self.exempted: list[JobRecord] = []
         self.starts = Starts()
-        # Of the last result that the code has received, apart from those that have passed others.
+        # The `order` of the last result that the code has received. Results that were inserted
+        # before older ones do not count.
         self.last_order = 0
         self._is_forced = is_forced
-        every = self.records.values()
+        all_records = self.records.values()
+        # The last number of the job's sequence, which numbers both records and results.
         self._last = max(
-            (max(each.seq, each.order or 0, each.last_number) for each in every), default=0
+            (max(record.seq, record.order or 0, record.last_number) for record in all_records),
+            default=0,
         )
-        received = sorted((each for each in every if each.order), key=lambda each: each.order or 0)
-        self._order = deque(received)
-        self._by_loop: dict[int, dict[int, JobRecord]] = {}
+        # The records whose results the code has still to receive again, in their original order.
+        received = (record for record in all_records if record.order)
+        self._order = deque(sorted(received, key=lambda record: record.order or 0))
         self._unrequested = dict(self.records)
+        self._by_loop: dict[int, dict[int, JobRecord]] = {}
         self._by_position: dict[tuple[int, _Identity, int], JobRecord] = {}
+        # These two find the record of a call that has moved to another scope, or has another name.
         self._by_content: dict[tuple[str, str, bytes], deque[JobRecord]] = {}
         self._combinators: dict[tuple[int, str, str, bytes], list[JobRecord]] = {}
-        for each in every:
-            if each.kind in _NAMED_BY_PARTS:
-                position = each.loop, each.kind, each.scope, each.digest
-                self._combinators.setdefault(position, []).append(each)
-            self._by_loop.setdefault(each.loop, {})[each.seq] = each
-            self._by_position.setdefault((each.loop, _identity(each), each.number), each)
-            self._by_content.setdefault((each.kind, each.name, each.digest), deque()).append(each)
-        self._owed = {each.seq: each for each in every if each.has_effects and not each.is_exempt}
+        self._owed: dict[int, JobRecord] = {}
+        for record in all_records:
+            if record.kind in _NAMED_BY_PARTS:
+                position = record.loop, record.kind, record.scope, record.digest
+                self._combinators.setdefault(position, []).append(record)
+            self._by_loop.setdefault(record.loop, {})[record.seq] = record
+            self._by_position.setdefault((record.loop, _identity(record), record.number), record)
+            content = record.kind, record.name, record.digest
+            self._by_content.setdefault(content, deque()).append(record)
+            if record.has_effects and not record.is_exempt:
+                self._owed[record.seq] = record
         self._passed: set[int] = set()
         self._added_sleeps = AddedSleeps()
-        self._new_sleeps: dict[bytes, JobCall] = {}  # recorded steps may follow them
+        # Sleeps without a record, by digest. The code may request owed records after them.
+        self._new_sleeps: dict[bytes, JobCall] = {}
         self._newest_requested = 0
-        self._counts: dict[int, dict[_Identity, int]] = {}  # by loop
-        self._deliverable: dict[int, JobCall] = {}  # by the order of their results
-        self._deliverable_order: list[int] = []  # heaps of its keys
+        self._counts: dict[int, dict[_Identity, int]] = {}  # The calls so far, by loop.
+        # The calls that have a recorded result, by its `order`. One heap has all these keys, and
+        # the other those whose results are delivered out of order.
+        self._deliverable: dict[int, JobCall] = {}
+        self._deliverable_order: list[int] = []
         self._inserted_order: list[int] = []
         # New calls, which may still get a record of another scope.
         self._unmatched: list[JobCall] = []
@@ -266,20 +302,28 @@ class Replay:
     def request(self, call: JobCall) -> None:
         """Register a numbered call."""
         may_match = bool(self._unrequested) and call.record is None
-        if may_match and (record := self._numbered(call, call.number)) is not None:
+        record = self._numbered(call, call.number) if may_match else None
+        if record is not None:
             self._match(call, record)
         else:
-            self._unmatched += [call] if may_match else []
+            if may_match:
+                self._unmatched.append(call)
             self._hold(call, is_new=True)
-        is_moved = may_match and call.record is None and call.kind != "sleep"
-        moved = self._with_same_content(call) if is_moved else ()
-        self._added_sleeps.note(call, moved[0] if moved else call.record)
+        continued = call.record
+        if may_match and continued is None and call.kind != "sleep":
+            # The code may have moved the call, which then gets a record of another scope later.
+            moved = self._with_same_content(call)
+            if moved:
+                continued = moved[0]
+        self._added_sleeps.note(call, continued)
 
     def request_timers(self, calls: list[JobCall]) -> None:
-        """Register the calls of a turn's `Timer`s. Those with a new length take what is left."""
+        """Register the calls of a turn's `Timer`s. Timers with an unchanged length get their
+        records first, and those with a new length take the records that are left.
+        """
         for call in calls:
             self.number(call)
-        for call in sorted(calls, key=lambda each: self._numbered(each, each.number) is None):
+        for call in sorted(calls, key=lambda timer: self._numbered(timer, timer.number) is None):
             record = self._numbered(call, call.number) or self._with_other_length(call)
             if record is not None:
                 self._match(call, record)
@@ -291,6 +335,7 @@ class Replay:
                     self._new_sleeps.setdefault(call.digest, call)
 
     def _with_other_length(self, call: JobCall) -> JobRecord | None:
+        """Return the record that a timer had before its length was changed, if there is one."""
         for record in self._with_same_content(call):
             if record.loop == call.loop and record.seq in self._unrequested:
                 is_later = self._order and record.seq > (self._order[0].order or 0)
@@ -298,12 +343,16 @@ class Replay:
         return None
 
     def _with_same_content(self, call: JobCall) -> deque[JobRecord]:
+        """Return the records with a call's kind, name and input, from the first unrequested one
+        on.
+        """
         records = self._by_content.get((call.kind, call.name, call.digest), deque())
         while records and records[0].seq not in self._unrequested:
             records.popleft()
         return records
 
     def _numbered(self, call: JobCall, number: int) -> JobRecord | None:
+        """Return the unrequested record with this number among those of calls like `call`."""
         record = self._by_position.get((call.loop, _identity(call), number))
         return record if record is not None and record.seq in self._unrequested else None
 
@@ -329,10 +378,12 @@ class Replay:
             heappush(self._inserted_order, record.order)
 
     def _hold(self, call: JobCall, *, is_new: bool) -> None:
+        """Keep a call without a result until `decide` lets it start."""
         if call.has_effects:
-            (self._new if is_new else self._others)[call] = None
+            held = self._new if is_new else self._others
         else:
-            (self._others if call.kind in _TIMERS else self._pure)[call] = None
+            held = self._others if call.kind in _TIMERS else self._pure
+        held[call] = None
 
     # --- new records ---
 
@@ -359,8 +410,8 @@ class Replay:
     def with_iteration(self, record: JobRecord) -> Iterator[JobRecord]:
         """Yield a record, and for a loop also those within it."""
         yield record
-        for each in self._by_loop.get(record.seq, {}).values():
-            yield from self.with_iteration(each)
+        for inner in self._by_loop.get(record.seq, {}).values():
+            yield from self.with_iteration(inner)
 
     def finish_iteration(self, loop: JobRecord) -> list[JobRecord]:
         """Forget the records of a loop's current iteration, and return them."""
@@ -386,33 +437,39 @@ class Replay:
     def decide(self) -> Decision:
         """Return what happens next, when all tasks of the job wait."""
         while True:
-            if (found := self._next_in_order()) is not None:
-                return found
+            in_order = self._next_in_order()
+            if in_order is not None:
+                return in_order
             if self._order and self._order[0].is_exempt:
                 self._pass(self._order.popleft())
-            elif self._unmatched:
+                continue
+            if self._unmatched:
                 self._match_other_scopes()
-            elif (call := self._first_deliverable(self._inserted_order)) is not None:
-                return call
-            elif self.is_complete:
+                continue
+            inserted = self._first_deliverable(self._inserted_order)
+            if inserted is not None:
+                return inserted
+            if self.is_complete:
                 self._is_forced = False
                 self._deliverable_order.clear()
                 return self._start(self._others, self._pure, self._new)
-            else:
-                has_moved, decision = self._past_a_change()
-                if not has_moved:
-                    return decision
+            has_moved, decision = self._past_a_change()
+            if not has_moved:
+                return decision
 
     def decide_finish(self) -> Pause | None:
         """Decide whether the job may finish, now that its function has returned or raised."""
         self._new.clear()
-        owed = [each for each in self._owed.values() if not self._is_passed(each)]
+        owed = [record for record in self._owed.values() if not self._is_passed(record)]
         if not owed or self._is_forced:
             return None
         detail = f"step {owed[0].name!r} has run, but the code now finishes without calling it"
         return Pause("flow-changed", owed[0].name, detail)
 
     def _next_in_order(self) -> JobCall | JobRecord | None:
+        """Return the call whose result the code has originally received next, or the record of the
+        job's cancellation. Returns None if the code has not made that call, or no result is left.
+        """
         order = self._order
         while order:
             record = order[0]
@@ -429,16 +486,24 @@ class Replay:
         return None
 
     def _past_a_change(self) -> tuple[bool, Decision]:
-        """Try the ways to continue, safest first. Returns True if `decide` has to retry."""
+        """Try the ways to continue after a change of the code, safest first.
+
+        Returns True and no decision if `decide` has to look again, and else False and the decision.
+        """
+        # Pure steps are always safe, and their results may lead the code to the owed records.
         if self._pure or self._running_pure:
             return False, self._start(self._pure)
         if self._order and self._is_passed(self._order[0]):
             self._pass(self._order.popleft())
             return True, None
-        if (call := self._first_deliverable(self._deliverable_order)) is not None:
+        # The code may need a later result before it makes the missing call.
+        call = self._first_deliverable(self._deliverable_order)
+        if call is not None:
             return False, call
-        is_delayed = any(not each.future.done() for each in self._new_sleeps.values())
-        if (is_delayed or not self._new) and (self._others or self._running):
+        # Or it may need a timer, or a step that was in flight.
+        is_delayed = any(not sleep.future.done() for sleep in self._new_sleeps.values())
+        may_wait = is_delayed or not self._new
+        if may_wait and (self._others or self._running):
             return False, self._start(self._others)
         if not self._is_forced:
             return False, self._pause()
@@ -461,7 +526,8 @@ class Replay:
         counts = self._counts.setdefault(record.loop, {})
         identity = _identity(record)
         counts[identity] = max(counts.get(identity, 0), record.number + 1)
-        if record.kind in _TIMERS:  # a later sleep is another one
+        # A later sleep must not take the record of one that was left out.
+        if record.kind in _TIMERS:
             del self._unrequested[record.seq]
 
     def _match_other_scopes(self) -> None:
@@ -488,18 +554,24 @@ class Replay:
 
     def _first_deliverable(self, heap: list[int]) -> JobCall | None:
         while heap:
-            if (call := self._deliverable.pop(heappop(heap), None)) is not None:
+            call = self._deliverable.pop(heappop(heap), None)
+            if call is not None:
                 return call
         return None
 
     def _start(self, *held: dict[JobCall, None]) -> Start | None:
-        calls = [call for each in held for call in each]
+        """Mark the calls in some groups as running, and return them. Returns None if there are
+        none.
+        """
+        calls: list[JobCall] = []
+        for group in held:
+            calls += group
         if not calls:
             return None
         self._running_pure.update(self._pure)
         self._running.update(dict.fromkeys(calls))
-        for each in held:
-            each.clear()
+        for group in held:
+            group.clear()
         return Start(calls)
 
     def _pause(self) -> Pause:
@@ -517,8 +589,8 @@ class Replay:
         )
 
 
-def _identity(each: JobCall | JobRecord) -> _Identity:
-    return each.kind, each.scope, each.name, each.digest
+def _identity(call: JobCall | JobRecord) -> _Identity:
+    return call.kind, call.scope, call.name, call.digest
 
 
 class Starts:
@@ -534,8 +606,8 @@ class Starts:
     def of(self, record: JobRecord) -> int:
         """Return the starts of the call of a record, with those in earlier attempts."""
         key = record.key
-        others = (each for each in self._by_key.get(key, ()) if each is not record)
-        return _starts_in(record, key) + sum(_starts_in(each, key) for each in others)
+        earlier = (other for other in self._by_key.get(key, ()) if other is not record)
+        return _starts_in(record, key) + sum(_starts_in(other, key) for other in earlier)
 
     def add(self, record: JobRecord) -> None:
         """Count a record for the later attempts of the retries around it."""
@@ -544,7 +616,9 @@ class Starts:
 
     def remove(self, record: JobRecord) -> None:
         """Forget a record."""
-        for key in _keys_of(record) if self._by_key else ():
+        if not self._by_key:
+            return
+        for key in _keys_of(record):
             records = self._by_key.get(key, {})
             records.pop(record, None)
             if not records:
@@ -556,7 +630,8 @@ class Starts:
         latest: dict[str, int] = {}
         for record in dropped:
             is_counted = record.kind in ("step", "loop")
-            for key in [record.key] if is_counted else record.dropped_starts or ():
+            counted_keys = [record.key] if is_counted else record.dropped_starts or ()
+            for key in counted_keys:
                 latest[key] = latest.get(key, 0) + older.pop(key, 0) + _starts_in(record, key)
         self.remove(backoff)
         backoff.dropped_starts = dict([*older.items()][-_OLDER_MAX:]) | latest or None

@@ -1,4 +1,14 @@
-"""The code of one job while it is in memory: its tasks, and the results that they receive."""
+"""The code of one job while it is in memory: its tasks, and the results that they receive.
+
+A `Program` has two sides. To the job's code it is the `Recorder` that flows report to: a step or a
+wait becomes a *call* through `request`, and the code awaits its future. To the job's *owner*
+(`host.job_run`) it offers `advance`, which runs the code, feeds it recorded results as `Replay`
+decides, and returns when something has to happen outside: calls may start, a large result has to be
+read, or the job pauses or has finished.
+
+A job whose flow is one plain function needs none of this. For it, `SingleStep` builds the one call
+that a `Program` would make, with the same digest and idempotency key.
+"""
 
 from __future__ import annotations
 
@@ -43,13 +53,16 @@ from holon_actors.runtime.outcomes import error_of_run
 from holon_actors.trace_context import TraceContext, current_trace
 from holon_actors.util.loops.asyncio_private import running_loop
 
-BUSY = "busy"  # `advance` has more to do
-_RESULTS_PER_TURN = 200  # so that a long replay does not block the event loop
+BUSY = "busy"  # `advance` returns this if it has more to do.
+# `advance` returns after this many results, so that a long replay does not block the event loop.
+_RESULTS_PER_TURN = 200
+# Code that does not wait is interrupted after this many batches of callbacks.
 _BATCHES_PER_BREAK = 200
+# A job's error gets notes for at most this many further errors of its cleanup.
 _NOTED_MAX = 5
 
-_ABSENT: Any = None  # the program, and the future for which its code waits
-_CACHE = "_single_step"  # in a flow
+_ABSENT: Any = None  # Stands for the program and the future in a call that no code waits for.
+_CACHE = "_single_step"  # The attribute in which a flow caches its `SingleStep`.
 _TYPES = (object, NoneType, bool, int, float, str, bytes, list, tuple, set, dict)
 _BUILT_IN = (Any, None, ..., Union, UnionType, *_TYPES)
 
@@ -70,17 +83,17 @@ class Finished(NamedTuple):
 
     result: Any
     error: BaseException | None
-    causes: Causes = Causes([], [])  # of `error`
+    causes: Causes = Causes([], [])  # The records that have led to `error`.
     was_cancelled: bool = False  # the function has received the cancellation of the job
     has_failed_cleanup: bool = False
 
 
 def pause_for(
-    error: CodecError, what: str, step: str | None, record: JobRecord | None = None
+    error: CodecError, description: str, step: str | None, record: JobRecord | None = None
 ) -> Pause:
     """Return the pause for a value that cannot be stored or read."""
     reason = "too-large" if isinstance(error, values.ValueTooLarge) else "codec"
-    return Pause(reason, step, f"{what}: {error}", record)
+    return Pause(reason, step, f"{description}: {error}", record)
 
 
 class Program(Recorder):
@@ -95,7 +108,7 @@ class Program(Recorder):
         self,
         flow: Flow[Any, Any],
         head: Head,
-        given: JobInput,
+        job_input: JobInput,
         records: Iterable[JobRecord],
         context: Context,
         first: JobCall | None = None,
@@ -104,28 +117,31 @@ class Program(Recorder):
         self._flow = flow
         self.head = head
         self.replay = Replay(records, is_forced=head.is_forced)
-        self.withdrawn: list[JobCall] = []  # the code no longer waits for them
-        self.unused: list[Permit] = []  # of compositions that have finished
-        self.stop_record: JobRecord | None = None  # once the code has been cancelled
-        self.has_input = False  # it is valid for the flow
-        self.last_timer: JobRecord | None = None  # of the loop, that has expired and is no sleep
+        self.withdrawn: list[JobCall] = []  # The calls that the code no longer waits for.
+        self.unused: list[Permit] = []  # The permits of compositions that have finished.
+        # This is set once the job's code has been cancelled.
+        self.stop_record: JobRecord | None = None
+        self.has_input = False  # True once the input has turned out to be valid for the flow.
+        # The record of the loop's last expired timer that was no sleep, such as `asyncio.timeout`.
+        self.last_timer: JobRecord | None = None
         self._pause: Pause | None = None
         self._histories = Histories()
-        self._unread: JobCall | None = None  # whose result is next, and is not in memory
-        self.input: Any = ...  # once it has been read
+        # The call whose large result is next, and is not in memory yet.
+        self._unread: JobCall | None = None
+        self.input: Any = ...  # The job's input, or `...` until it has been read.
         self.failures = Failures(self.replay.records, head.nonce)
-        self.code = JobCode(self._run(flow, head, given), context.copy(), self.failures)
+        self.code = JobCode(self._run(flow, head, job_input), context.copy(), self.failures)
         self.lost_events = LostEvents(self.code)
         self.unawaited = Unawaited()
         self._loop = self.code.loop
         self._loop.flow_name = flow.meta.name
         self._loop.now = head.started_at or head.created_at
 
-    async def _run(self, flow: Flow[Any, Any], head: Head, given: JobInput) -> Any:
+    async def _run(self, flow: Flow[Any, Any], head: Head, job_input: JobInput) -> Any:
         first = self._first
         try:
-            value = values.load_input(given.value, flow) if first is None else first.value
-            enter_job(head, given)
+            value = values.load_input(job_input.value, flow) if first is None else first.value
+            enter_job(head, job_input)
         except CodecError as error:
             self.abort(pause_for(error, "its input cannot be read", None))
         self.has_input = True
@@ -144,7 +160,8 @@ class Program(Recorder):
         `BUSY` after many results or once `must_yield` returns True.
         """
         for _ in range(_RESULTS_PER_TURN):
-            if self._unread is not None and (missing := self._deliver_unread(self._unread)):
+            missing = None if self._unread is None else self._deliver_unread(self._unread)
+            if missing is not None:
                 return missing
             is_waiting = self._run_turn(must_yield)
             if self._loop.rejected is not None:
@@ -162,7 +179,8 @@ class Program(Recorder):
                 self.stop(decision)
             elif decision is not None or self.replay.has_running_calls:
                 return decision
-            elif self.code.has_returned:  # its other tasks ignore their cancellation
+            # The function has ended, and its other tasks ignore their cancellation.
+            elif self.code.has_returned:
                 return self.replay.decide_finish() or self._finished()
             else:
                 return self._not_a_step(self._loop.where_stuck())
@@ -173,13 +191,15 @@ class Program(Recorder):
     def _run_turn(self, must_yield: Callable[[], bool]) -> bool:
         """Run the code until it waits, and request its timers. Returns False for a break."""
         loop = self._loop
-        while not (is_waiting := self.code.run_turn()):
-            if loop.batches % _BATCHES_PER_BREAK == 0 or must_yield():
+        while True:
+            is_waiting = self.code.run_turn()
+            if is_waiting or loop.batches % _BATCHES_PER_BREAK == 0 or must_yield():
                 break
         self.head.needs_0_4 |= loop.needs_0_4
         if is_waiting and loop.new_timers:
-            timers, loop.new_timers = sorted(loop.new_timers.values()), {}
-            self.replay.request_timers([each.call for each in timers if each.call])
+            timers = sorted(loop.new_timers.values())
+            loop.new_timers = {}
+            self.replay.request_timers([timer.call for timer in timers if timer.call])
         return is_waiting
 
     def deliver(self, call: JobCall) -> None:
@@ -198,15 +218,18 @@ class Program(Recorder):
             if record.status == "failed":
                 call.future.set_exception(self.failures.mark(record, _raisable(load_error(data))))
             elif call.kind == "event":
-                call.value = data  # in case it is lost
+                # The event is kept in case the code is cancelled before it handles it: see
+                # `LostEvents`.
+                call.value = data
                 hint = call.subject.types[record.event_name or call.name]
                 call.future.set_result(values.load_as(data, hint))
             else:
-                call.future.set_result(values.load(data) if data else None)
+                result = values.load(data) if data else None
+                call.future.set_result(result)
         except ValueError as error:
             unreadable = error if isinstance(error, CodecError) else CodecError(str(error))
-            what = f"the result of step {call.name!r} cannot be read"
-            self._pause = pause_for(unreadable, what, call.name)
+            description = f"the result of step {call.name!r} cannot be read"
+            self._pause = pause_for(unreadable, description, call.name)
             self._loop.is_unwinding = True
 
     def _deliver_unread(self, call: JobCall) -> ReadResult | None:
@@ -231,11 +254,12 @@ class Program(Recorder):
             self.code.close()
         self.unawaited.close()
 
-    def _not_a_step(self, what: str) -> Pause:
+    def _not_a_step(self, description: str) -> Pause:
         advice = "make it a step with @flow or flows.step"
-        return Pause("not-a-step", None, f"{what}, which is not a step; {advice}")
+        return Pause("not-a-step", None, f"{description}, which is not a step; {advice}")
 
     def _finished(self) -> Finished:
+        """Return how the job has ended. Errors of cleanup that no code has received fail it too."""
         code = self.code
         assert code.main is not None
         if not code.is_stopped:
@@ -243,11 +267,12 @@ class Program(Recorder):
         result = error = None
         try:
             result = code.main.result()
-        except BaseException as raised:  # noqa: BLE001  # of the job, not of this code
+        except BaseException as raised:  # noqa: BLE001  # This is the job's own error.
             error = raised
         timer = self.last_timer
         if timer and isinstance(error, TimeoutError) and not any(self.failures.causes_of([error])):
-            self.failures.mark(timer, error)  # so that a `resume` starts it again
+            # The timer is marked as the cause, so that a `resume` starts it again.
+            self.failures.mark(timer, error)
         hidden = self.failures.still_hidden(is_stopped=code.is_stopped)
         errors = [error, *hidden] if isinstance(error, Exception) else hidden
         if not errors:
@@ -267,6 +292,7 @@ class Program(Recorder):
         return error_of_run(error, self._flow)
 
     def _calls_among(self, causes: Causes) -> Causes:
+        """Return the causes without backoffs. Those get their `exhaustion`, and are stored."""
         calls, backoffs = self.failures.take_backoffs(causes)
         self.replay.exempted += backoffs
         return calls
@@ -292,7 +318,8 @@ class Program(Recorder):
     async def step(self, flow: Flow[Any, Any], arguments: CallArguments) -> Any:
         """Run the flow of a `flows.step`."""
         is_one_input = not flow._is_function and len(arguments.args) == 1 and not arguments.kwargs
-        return await self._call(flow, arguments.args[0] if is_one_input else arguments)
+        value = arguments.args[0] if is_one_input else arguments
+        return await self._call(flow, value)
 
     def note_closure(self, result_hint: Any) -> None:
         """Allow the classes of the result of a `flows.record`."""
@@ -326,7 +353,9 @@ class Program(Recorder):
 
     def digest(self, name: str, flow: Flow[Any, Any], value: Any) -> bytes:
         """Return the digest of a step's input, or pause the job."""
-        if (first := self._first) is not None:
+        first = self._first
+        if first is not None:
+            # That step is running already and may have changed its input, so its digest is reused.
             self._first = None
             return first.digest
         try:
@@ -357,7 +386,8 @@ class Program(Recorder):
         call.watches = tuple(watch for watch in position.watches if not watch.has_lost)
         if kind in ("step", "child"):
             call.context = copy_context()
-            if position.is_retried:  # the records count the attempts of a step
+            # In a job, the records count the attempts of a step, so the context must not.
+            if position.is_retried:
                 call.context.run(earlier_attempts.set, 0)
         if record is None:
             self.replay.number(call)
@@ -403,21 +433,22 @@ class Program(Recorder):
         raise Unwind
 
 
-def enter_job(head: Head, given: JobInput) -> None:
+def enter_job(head: Head, job_input: JobInput) -> None:
     """Set the context variables of a job's code and steps. Raises `CodecError`."""
-    if given.context is not None:
-        context_variable.set(FlowContext(values.load_as(given.context, Any)))
+    if job_input.context is not None:
+        context_variable.set(FlowContext(values.load_as(job_input.context, Any)))
     current_caller.set(head.caller)
-    current_trace.set(None if head.span is None else _trace_of(head.span, given))
+    trace = None if head.span is None else _trace_of(head.span, job_input)
+    current_trace.set(trace)
     current_step.set(StepInfo(head.id, None, head.key))
     running_function.set(RunningFunction(head.flow))
     earlier_attempts.set(0)
 
 
-def _trace_of(span: list[Any], given: JobInput) -> TraceContext:
+def _trace_of(span: list[Any], job_input: JobInput) -> TraceContext:
     trace = JobSpan.of(span).context()
-    if given.trace:
-        trace.state, trace.baggage = given.trace[1:3]
+    if job_input.trace:
+        trace.state, trace.baggage = job_input.trace[1:3]
     return trace
 
 
@@ -439,7 +470,7 @@ def _raisable(error: Exception) -> Exception:
     return wrapped
 
 
-# Finds the one call of a job whose flow is a plain function, without running a `Program`.
+# --- jobs of a single step ---
 
 
 class SingleStep(NamedTuple):
@@ -448,25 +479,25 @@ class SingleStep(NamedTuple):
     step: Step
     has_built_in_hints: bool
 
-    def may_run_user_code(self, given: JobInput) -> bool:
+    def may_run_user_code(self, job_input: JobInput) -> bool:
         """Return whether reading an input may call the application's validators or classes."""
-        if given.context and values.has_classes(given.context):
+        if job_input.context and values.has_classes(job_input.context):
             return True
-        if values.is_validated(given.value):
-            return not values.loads_plainly(given.value)
-        return not self.has_built_in_hints or values.has_classes(given.value)
+        if values.is_validated(job_input.value):
+            return not values.loads_plainly(job_input.value)
+        return not self.has_built_in_hints or values.has_classes(job_input.value)
 
     def first_call(
-        self, flow: Flow[Any, Any], head: Head, given: JobInput, context: Context
+        self, flow: Flow[Any, Any], head: Head, job_input: JobInput, context: Context
     ) -> JobCall | None:
         """Return the call that the job's program would make, in `context`. Returns None if the
         input has a fault, which the program then reports.
         """
         step = self.step
         try:
-            value = context.run(values.load_input, given.value, flow)
-            context.run(enter_job, head, given)
-            digest = self._digest_of(value, head, given)
+            value = context.run(values.load_input, job_input.value, flow)
+            context.run(enter_job, head, job_input)
+            digest = self._digest_of(value, head, job_input)
         except BaseException:  # noqa: BLE001  # a validator may even call `sys.exit`
             return None
         position = Position(_ABSENT, head.nonce.hex())
@@ -478,15 +509,18 @@ class SingleStep(NamedTuple):
         context.run(current_step.set, StepInfo(head.id, call.key.text, head.key))
         return call
 
-    def _digest_of(self, value: Any, head: Head, given: JobInput) -> bytes:
+    def _digest_of(self, value: Any, head: Head, job_input: JobInput) -> bytes:
         """Return the digest of the step's input. It has to be the one that a replay computes.
 
-        That of the submit is the same for a value without classes, if both processes digest the
-        value as a whole. The digest of an object depends on the defaults of its class, which a
-        deploy may have changed since. A fork, which has `any_version`, has no digest of its input.
+        The digest that the submit has stored can be reused for a value without classes, if both
+        processes digest the value as a whole. The digest of an object depends on the defaults of
+        its class, which a deploy may have changed since. A fork, which has `any_version`, has no
+        digest of its input.
         """
         is_one_value = len(head.digests) == 1 and not head.any_version
-        is_data = values.is_stored_as_validated(given.value) and not values.has_classes(given.value)
+        is_data = values.is_stored_as_validated(job_input.value) and not values.has_classes(
+            job_input.value
+        )
         if is_one_value and is_data and is_digested_whole(self.step.flow, value):
             return head.digests[0]
         return input_digest(self.step.flow, value)
@@ -494,12 +528,15 @@ class SingleStep(NamedTuple):
 
 def single_step_of(flow: Flow[Any, Any]) -> SingleStep | None:
     """Return the step of a function, or of a `retry` of one, unless it has to wait for limits."""
-    known = vars(flow)
-    if _CACHE not in known:
+    attributes = vars(flow)
+    if _CACHE not in attributes:
         step = only_step_of(flow)
-        known[_CACHE] = step and SingleStep(step, _has_built_in_hints(step.flow))
-    found: SingleStep | None = known[_CACHE]
-    return found
+        if step is None:
+            attributes[_CACHE] = None
+        else:
+            attributes[_CACHE] = SingleStep(step, _has_built_in_hints(step.flow))
+    single: SingleStep | None = attributes[_CACHE]
+    return single
 
 
 def _has_built_in_hints(flow: Flow[Any, Any]) -> bool:
@@ -512,4 +549,5 @@ def _has_built_in_hints(flow: Flow[Any, Any]) -> bool:
 
 
 def _is_built_in(hint: Any) -> bool:
-    return (get_origin(hint) or hint) in _BUILT_IN and all(map(_is_built_in, get_args(hint)))
+    origin = get_origin(hint) or hint
+    return origin in _BUILT_IN and all(map(_is_built_in, get_args(hint)))

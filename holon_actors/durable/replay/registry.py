@@ -1,4 +1,15 @@
-"""The flows that an engine runs jobs of."""
+"""The flows that an engine runs jobs of, and which of them a stored job means.
+
+A job's row has only the name and the version of its flow. `Registry` maps those back to a flow, and
+rejects two different flows that would share them. An engine knows flows in three ways:
+
+- *Registered* flows were passed to the engine, and are announced in its lease.
+- *Fallbacks* are flows that registered ones start as children. The engine runs their jobs only
+  while no engine has them registered.
+- *Imported* flows were found in a worker's modules. They are fallbacks of the lowest rank.
+
+In each case the engine runs a flow only if it has the labels that the flow requires.
+"""
 
 from __future__ import annotations
 
@@ -22,20 +33,18 @@ AnyFlow = Flow[Any, Any]
 
 
 class Registry:
-    """Flows by name and version. Raises `ConfigError` for one that cannot run as a job.
+    """Flows by name and version. Raises `ConfigError` for a flow that cannot run as a job.
 
-    The flows that registered ones start as children are *fallbacks*: the engine runs them while no
-    engine has them registered. So are the flows that a worker's modules import.
-
-    A job has only the name and the version of its flow, so these stand for one flow: the registered
-    one, or else the first child.
+    A name and a version stand for one flow: the registered one, or else the first child that a job
+    has started.
     """
 
     def __init__(
         self, flows: Flows = (), labels: Iterable[str] = (), *, is_exclusive: bool = False
     ) -> None:
         self.labels = frozenset(labels)
-        self._is_exclusive = is_exclusive  # it runs only flows that require one of its labels
+        # An exclusive engine runs only flows that require one of its labels.
+        self._is_exclusive = is_exclusive
         loop = running_loop()
         # True in a simulation, and set by a `TestEngine`. A fake may then stand in for a flow.
         self.is_in_test = loop is not None and is_simulated(loop)
@@ -43,13 +52,17 @@ class Registry:
         # The flows that the engine may not run, each with the labels that it lacks, if any.
         self.missing_labels: dict[str, list[str]] = {}
         self.on_change: Callable[[], None] = lambda: None
-        self.warned_schedules: set[str] = set()  # their time replaces a default
+        # The schedules that were warned of, because their time replaces a default of the flow.
+        self.warned_schedules: set[str] = set()
         self._runnable: dict[str, dict[str | None, AnyFlow]] = {}
-        self._runnable_names: tuple[str, ...] | None = None  # as each poll asks for them
+        # The keys of `_runnable` are cached, because each poll asks for them.
+        self._runnable_names: tuple[str, ...] | None = None
         self._fallbacks: dict[str, dict[str | None, AnyFlow]] = {}
-        self.imported: dict[str, dict[str | None, AnyFlow]] = {}  # other fallbacks come first
-        self._known: dict[tuple[str, str | None], AnyFlow] = {}  # also those that lack labels
-        self._children: dict[tuple[str, str | None], AnyFlow] = {}  # the first that a job started
+        self.imported: dict[str, dict[str | None, AnyFlow]] = {}
+        # Registered flows and fallbacks, including those that the engine lacks labels for.
+        self._known: dict[tuple[str, str | None], AnyFlow] = {}
+        # The first flow of each name and version that a job has started as a child.
+        self._children: dict[tuple[str, str | None], AnyFlow] = {}
         self._aliases: dict[str, AnyFlow | None] = {}  # None if several flows have the name
         self._names: dict[AnyFlow, str] = {}
         for served in self.catalog:
@@ -57,7 +70,7 @@ class Registry:
 
     def add(self, name: str | None, flow: Any) -> None:
         """Register a flow or function, unless it is registered."""
-        if not any(each.flow is flow and name in (None, each.name) for each in self.catalog):
+        if not any(entry.flow is flow and name in (None, entry.name) for entry in self.catalog):
             served = self.catalog.add(name, flow)
             self._take(served.name, served.flow)
             self.on_change()
@@ -88,13 +101,16 @@ class Registry:
         flow without a name gets `spare_name`.
         """
         function = flow.body.wrapped_function
-        for each in self.catalog:
-            if each.flow is flow:
-                return each.name
-        for each in self.catalog if flow._is_function else ():
-            is_copy = each.flow.body.wrapped_function is function and each.flow.meta == flow.meta
-            if is_copy and is_same_flow(each.flow, flow):
-                return each.name
+        for served in self.catalog:
+            if served.flow is flow:
+                return served.name
+        if flow._is_function:
+            for served in self.catalog:
+                is_copy = (
+                    served.flow.body.wrapped_function is function and served.flow.meta == flow.meta
+                )
+                if is_copy and is_same_flow(served.flow, flow):
+                    return served.name
         name = spare_name if flow.meta.name in (flow.body.kind, "<lambda>") else flow.meta.name
         self.add(name, flow)
         return name
@@ -112,29 +128,35 @@ class Registry:
 
     def _may_run(self, flow: AnyFlow) -> bool:
         required = _own_labels(flow)
-        return required <= self.labels and (bool(required) or not self._is_exclusive)
+        if self._is_exclusive and not required:
+            return False
+        return required <= self.labels
 
     def find_fallbacks(self) -> None:
         """Add the flows that the code of the registered ones may start as children."""
         pending = [served.flow for served in self.catalog]
-        seen = set()
+        visited = set()
         while pending:
-            for stage in (each for each in stages_of(pending.pop()) if each not in seen):
-                seen.add(stage)
+            for stage in stages_of(pending.pop()):
+                if stage in visited:
+                    continue
+                visited.add(stage)
                 if isinstance(stage.body, ChildBody):
                     self.add_fallback(stage.body.flow)
                 elif stage.meta.durable and not stage.body.parts:
                     named, starts_children = flows_named_in(stage.body.wrapped_function)
                     pending += named
-                    for each in named if starts_children else ():
-                        self.add_fallback(each)
+                    if starts_children:
+                        for possible_child in named:
+                            self.add_fallback(possible_child)
 
     def add_fallback(self, flow: AnyFlow) -> None:
         """Run jobs of a flow while no engine has it registered."""
-        name, version = flow.meta.name, flow.meta.version
-        known = self._known.setdefault((name, version), flow)
-        if self._may_run(known):
-            self._fallbacks.setdefault(name, {}).setdefault(version, known)
+        name = flow.meta.name
+        version = flow.meta.version
+        first = self._known.setdefault((name, version), flow)
+        if self._may_run(first):
+            self._fallbacks.setdefault(name, {}).setdefault(version, first)
 
     def add_imported(self, flow: AnyFlow) -> None:
         """Like `add_fallback`, but the name stays free for any other flow."""
@@ -148,33 +170,41 @@ class Registry:
         return [name for name in self._fallbacks | self.imported if name not in self._runnable]
 
     def check_child(self, flow: AnyFlow) -> None:
-        """Raise `ConfigError` if a child job would run another flow than the one that it is of."""
+        """Raise `ConfigError` if a child job of `flow` would run another flow of the same name."""
         self._check_name(flow)
-        if not is_same_flow(
-            self._children.setdefault((flow.meta.name, flow.meta.version), flow), flow
-        ):
+        first = self._children.setdefault((flow.meta.name, flow.meta.version), flow)
+        if not is_same_flow(first, flow):
             raise _name_conflict(flow)
 
     def _check_name(self, flow: AnyFlow) -> None:
-        """In a test, a registered flow may stand in for one that is defined elsewhere."""
-        known = self._known.get((flow.meta.name, flow.meta.version), flow)
-        is_stand_in = known in self._names and (
-            implements(known, flow) or (self.is_in_test and not have_one_source(known, flow))
-        )
-        if not is_stand_in and not is_same_flow(known, flow):
+        """Raise `ConfigError` if the flow's name and version belong to another flow.
+
+        A registered flow may stand in for one that it wraps or implements. In a test it may stand
+        in for any flow that is defined elsewhere.
+        """
+        existing = self._known.get((flow.meta.name, flow.meta.version), flow)
+        if existing in self._names:
+            if implements(existing, flow):
+                return
+            if self.is_in_test and not have_one_source(existing, flow):
+                return
+        if not is_same_flow(existing, flow):
             raise _name_conflict(flow)
 
     @property
     def flow_versions(self) -> list[list[Any]]:
         """The names and versions for the engine's lease."""
-        return [[name, each] for name, versions in self._runnable.items() for each in versions]
+        pairs: list[list[Any]] = []
+        for name, versions in self._runnable.items():
+            pairs += [[name, version] for version in versions]
+        return pairs
 
     def names(self, peers: Peers) -> tuple[str, ...]:
         """Return the flows of which the engine may run jobs."""
         if self._runnable_names is None:
             self._runnable_names = tuple(self._runnable)
-        others = (name for name in self.fallback_names if not peers.has(name))
-        return self._runnable_names + tuple(others)
+        fallbacks = (name for name in self.fallback_names if not peers.has(name))
+        return self._runnable_names + tuple(fallbacks)
 
     def is_unknown(self, name: str) -> bool:
         """Return whether no flow is registered under a name."""
@@ -190,10 +220,10 @@ class Registry:
         """
         if not callable(flow):
             return None
-        made = to_flow(flow)
-        name = self.registered_name(made)
+        as_flow = to_flow(flow)
+        name = self.registered_name(as_flow)
         if name is None:
-            self._check_name(made)
+            self._check_name(as_flow)
         return name
 
     def flow_of(self, head: Head, peers: Peers) -> AnyFlow | None:
@@ -206,16 +236,16 @@ class Registry:
         if versions is None:
             return None if peers.has(name) else self._fallback_for(name, version)
         if len(versions) == 1:
-            ((own, flow),) = versions.items()
-            if peers.has_only(name, own):
+            ((own_version, flow),) = versions.items()
+            if peers.has_only(name, own_version):
                 return flow
-        at = peers.version_for(name, version, list(versions))
-        return None if at is None else list(versions.values())[at]
+        index = peers.version_for(name, version, list(versions))
+        return None if index is None else list(versions.values())[index]
 
     def _fallback_for(self, name: str, version: bytes) -> AnyFlow | None:
         versions = self.imported.get(name, {}) | self._fallbacks.get(name, {})
-        for each, flow in versions.items():
-            if keys.version(each, is_any=False) == version:
+        for candidate, flow in versions.items():
+            if keys.version(candidate, is_any=False) == version:
                 return flow
         return next(iter(versions.values()), None)
 
@@ -234,8 +264,10 @@ def _own_labels(flow: AnyFlow) -> frozenset[str]:
     if not any(isinstance(stage.body, ChildBody) for stage in stages_of(flow)):
         return labels_of(flow)
     parts = [part.flow for part in flow.body.parts]
-    given = frozenset(flow.meta.requires).difference(*(part.meta.requires for part in parts))
-    return given.union(*map(_own_labels, parts))
+    of_composition = frozenset(flow.meta.requires).difference(
+        *(part.meta.requires for part in parts)
+    )
+    return of_composition.union(*map(_own_labels, parts))
 
 
 def flows_named_in(function: Any) -> tuple[list[AnyFlow], bool]:
@@ -244,10 +276,10 @@ def flows_named_in(function: Any) -> tuple[list[AnyFlow], bool]:
     if code is None:
         return [], False
     names = list(names_in(code))
-    found = globals_named(names, function.__globals__)
+    referenced = globals_named(names, function.__globals__)
     for cell in function.__closure__ or ():
         try:
-            found.append(cell.cell_contents)
-        except ValueError:  # not assigned yet
+            referenced.append(cell.cell_contents)
+        except ValueError:  # The variable has not been assigned yet.
             continue
-    return [each for each in found if isinstance(each, Flow)], "child" in names
+    return [value for value in referenced if isinstance(value, Flow)], "child" in names

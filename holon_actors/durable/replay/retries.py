@@ -1,4 +1,13 @@
-"""`flows.retry` in a job: its backoffs are records, and `resume` gives it its attempts again."""
+"""`flows.retry` in a job: its backoffs are records, and `resume` gives it its attempts again.
+
+The records of a long `retry` must not grow with its attempts. So only the first `ATTEMPTS_KEPT`
+attempts keep their records. The backoff after them has the number of failures as its result, and
+each *late attempt* after that has a scope of its own. When a late attempt has failed and its
+backoff is over, its records are deleted and that number is raised, as in an iteration of a loop. So
+a replay runs the first attempts and the last one.
+
+An engine of 0.2.0 finds the records of the last attempt by their names and inputs.
+"""
 
 from __future__ import annotations
 
@@ -33,19 +42,9 @@ from holon_actors.util.loops.asyncio_private import suspended_frames
 
 ATTEMPTS_KEPT = 4
 
-BackoffPlan = Callable[
-    [float], RetryWait
-]  # called when the backoff starts, and so not again in a replay
-
-
-# Keeps the records of a long `retry` from growing with its attempts.
-#
-# The first attempts keep their records. The backoff after them has the number of failures as its
-# result, and each later attempt has a scope of its own. When such an attempt has failed and its
-# backoff is over, its records are deleted and that number is raised, as in an iteration of a loop.
-# So a replay runs the first attempts and the last one.
-#
-# An engine of 0.2.0 finds the records of the last attempt by their names and inputs.
+# Returns the wait before the next attempt. It is called when the backoff starts, and so not again
+# in a replay.
+BackoffPlan = Callable[[float], RetryWait]
 
 
 class LateAttempts:
@@ -61,6 +60,8 @@ class LateAttempts:
         self._backoff = backoff.record
         self._flow = flow
         self._value = value
+        # By idempotency key, the records of the first attempts. They count the starts of deleted
+        # ones.
         self._kept = {record.key: record for record in position.attempts.take_records()}
         self._tasks: set[object] = set()
         self._functions = [
@@ -69,7 +70,8 @@ class LateAttempts:
             if stage.meta.durable and not stage.body.parts
         ]
         self._digest = self._digest_of_input()
-        # A replay skips what a deleted attempt has done to the variables of the job.
+        # A replay would skip what a deleted attempt has done to the job's variables. So nothing is
+        # deleted if a function can reach those.
         self._may_drop = not any(map(_is_defined_by_job, self._functions))
 
     def position_after(self, failed: int) -> Position:
@@ -102,7 +104,7 @@ class LateAttempts:
         return self.position_after(failed)
 
     def _digest_of_input(self) -> bytes | None:
-        """Return what shows whether a durable function changes the input of the retry."""
+        """Return the digest of the retry's input, to notice if a durable function changes it."""
         try:
             return input_digest(self._flow, self._value) if self._functions else None
         except CodecError:
@@ -110,7 +112,7 @@ class LateAttempts:
 
 
 def _is_defined_by_job(function: Any) -> bool:
-    """Return whether a function can use the variables of one that the job is running."""
+    """Return whether a function is a closure within a function that the job is running."""
     if not getattr(function, "__closure__", None):
         return False
     name: str = function.__qualname__
@@ -167,12 +169,16 @@ def retrying(flow: Flow[Any, Any], calls: Sequence[AsyncCall], name: str) -> Asy
         try:
             while True:
                 try:
-                    return await run_at(retry.position, call, readers.next() if readers else value)
+                    attempt_input = readers.next() if readers else value
+                    return await run_at(retry.position, call, attempt_input)
                 except Exception as error:
                     plan = retry.plan_after(error)
-                    if plan is None or (readers and not readers.can_repeat(error)):
+                    if plan is None:
                         raise
-                numbers = numbers or AttemptNumbers()  # for a durable function within it
+                    if readers and not readers.can_repeat(error):
+                        raise
+                # A durable function within the retry reads the number of its attempt from this.
+                numbers = numbers or AttemptNumbers()
                 numbers.start_next(await retry.back_off(plan))
         finally:
             if numbers is not None:
@@ -195,7 +201,7 @@ class _Retry:
         self._is_cancelled = watch_cancellations()
         self._failed = 0
         self._uncounted = 0  # see `JobRecord.uncounted`
-        self._backoff: JobRecord | None = None  # the last one that is never deleted
+        self._backoff: JobRecord | None = None  # The latest backoff whose record is never deleted.
         self._late: LateAttempts | None = None
 
     def plan_after(self, error: Exception) -> BackoffPlan | None:
@@ -221,11 +227,13 @@ class _Retry:
             await run_at(self.position, partial(self._wait, plan), None)
             self.position = await self._late.drop_failed(failed)
         else:
-            backoff, stored = await self._wait(plan, failed if failed >= ATTEMPTS_KEPT else None)
+            to_store = failed if failed >= ATTEMPTS_KEPT else None
+            backoff, stored = await self._wait(plan, to_store)
             assert backoff.record is not None
             self._backoff = backoff.record
             self._uncounted = max(self._uncounted, backoff.record.uncounted)
-            if stored is not None:  # a backoff that 0.2.0 has finished has no result
+            # Early backoffs have no result, and neither has any that Holon 0.2.0 has finished.
+            if stored is not None:
                 self._failed = stored
                 self.position.program.replay.starts.add(backoff.record)
                 self._late = LateAttempts(self.position, backoff, self._flow, self._value)

@@ -3,6 +3,10 @@
 A durable function may build a flow again for each call, and a module may be reloaded, so identity
 is too strict. Flows are the same if they have the same functions, with equal captured values, in
 the same composition. Their options do not count.
+
+The module also answers two related questions: whether one flow `implements` another, so that it may
+run its jobs, and whether the module that a job was submitted from `defines_another` flow of the
+same name.
 """
 
 from __future__ import annotations
@@ -25,6 +29,7 @@ from holon_actors.flows.resources import Resource
 from holon_actors.serving.catalog import module_of
 
 _PLAIN = (str, bytes, int, bool, type(None))
+# Combinators of these kinds pass on the result of their first part.
 _GUARDS = (
     "retry",
     "timeout",
@@ -35,6 +40,7 @@ _GUARDS = (
     "fallback",
     "on_error",
 )
+# Stages of these kinds pass on their input.
 _CHECKS = ("tap", "validate")
 
 
@@ -43,10 +49,11 @@ def is_same_flow(first: Flow[Any, Any], second: Flow[Any, Any]) -> bool:
     such as connections, are equal only to themselves.
     """
     pending: list[tuple[Any, Any]] = [(first.body, second.body)]
-    seen: dict[tuple[int, int], object] = {}  # holds the pairs, so that their ids stay in use
+    # The values keep the compared pairs alive, so that their ids stay unique.
+    compared: dict[tuple[int, int], object] = {}
     while pending:
         one, other = pair = pending.pop()
-        if one is other or (id(one), id(other)) in seen or _is_redefined(one, other):
+        if one is other or (id(one), id(other)) in compared or _is_redefined(one, other):
             continue
         if type(one).__qualname__ != type(other).__qualname__:
             return False
@@ -54,21 +61,26 @@ def is_same_flow(first: Flow[Any, Any], second: Flow[Any, Any]) -> bool:
             if one != other:
                 return False
             continue
-        seen[id(one), id(other)] = pair
+        compared[id(one), id(other)] = pair
         try:
             pending += zip(_parts_of(one), _parts_of(other), strict=True)
-        except Exception:  # noqa: BLE001  # their sizes differ, or an object hides its state
+        except Exception:  # noqa: BLE001  # The sizes differ, or an object hides its state.
             return False
     return True
 
 
-def implements(known: Flow[Any, Any], wanted: Flow[Any, Any]) -> bool:
-    """Return whether a flow only wraps another, as `retry` does, or the other is only a stub."""
-    function: Any = wanted.body.function if isinstance(wanted.body, FunctionBody) else None
-    for layer in _layers_of(known):
+def implements(registered: Flow[Any, Any], requested: Flow[Any, Any]) -> bool:
+    """Return whether `registered` only wraps `requested`, as `retry` does, or `requested` is only a
+    stub.
+    """
+    function: Any = requested.body.function if isinstance(requested.body, FunctionBody) else None
+    for layer in _layers_of(registered):
         outer: Any = layer.body.wrapped_function
-        inner = outer and inspect.unwrap(outer, stop=lambda each: each is function)
-        if (inner is not None and inner is function) or is_same_flow(layer, wanted):
+        if outer is not None:
+            inner = inspect.unwrap(outer, stop=lambda wrapper: wrapper is function)
+            if inner is not None and inner is function:
+                return True
+        if is_same_flow(layer, requested):
             return True
     with suppress(OSError, SyntaxError, TypeError):
         return _is_stub(ast.parse(dedent(inspect.getsource(function))).body[0])
@@ -77,8 +89,9 @@ def implements(known: Flow[Any, Any], wanted: Flow[Any, Any]) -> bool:
 
 def _layers_of(flow: Flow[Any, Any]) -> list[Flow[Any, Any]]:
     """Return a flow and those within it whose result it passes on."""
-    parts = [each.flow for each in flow.body.parts if each.flow.body.kind not in _CHECKS]
-    passes_on = flow.body.kind in _GUARDS or (flow.body.kind == "pipe" and len(parts) == 1)
+    parts = [part.flow for part in flow.body.parts if part.flow.body.kind not in _CHECKS]
+    is_pipe_of_one = flow.body.kind == "pipe" and len(parts) == 1
+    passes_on = flow.body.kind in _GUARDS or is_pipe_of_one
     return [flow, *_layers_of(parts[0])] if parts and passes_on else [flow]
 
 
@@ -86,28 +99,42 @@ def _is_stub(definition: ast.stmt) -> bool:
     """Return whether a function only declares its types, for a client without its code."""
     if not isinstance(definition, ast.FunctionDef | ast.AsyncFunctionDef):
         return False
-    if any(not _is_flow(each) for each in definition.decorator_list):  # it may supply the code
-        return False
-    body = definition.body[ast.get_docstring(definition) is not None :]
-    return all(ast.unparse(each).startswith(("...", "raise NotImplementedError")) for each in body)
+    if not all(map(_is_flow, definition.decorator_list)):
+        return False  # Another decorator may supply the code.
+    body = definition.body
+    if ast.get_docstring(definition) is not None:
+        body = body[1:]
+    placeholders = ("...", "raise NotImplementedError")
+    return all(ast.unparse(statement).startswith(placeholders) for statement in body)
 
 
-def defines_another(module: str, own: Flow[Any, Any], name: str) -> bool:
-    """Return whether a module still has a flow of this name, which `own` neither copies nor wraps.
+def defines_another(module: str, flow: Flow[Any, Any], name: str) -> bool:
+    """Return whether a module still has a flow of this name, which `flow` neither copies nor wraps.
     It reads their source, as a name from the store must not cause an import.
     """
-    copies = (_definition_in(each, name) for each in map(module_of, _layers_of(own)) if each)
+    copies = (
+        _definition_in(layer_module, name)
+        for layer_module in map(module_of, _layers_of(flow))
+        if layer_module
+    )
     return _definition_in(module, name) not in (None, *copies)
 
 
 def _definition_in(module: str, name: str) -> str | None:
+    """Return the syntax tree of a flow's definition in a module as a string, or None if there is no
+    definition or only a stub.
+    """
     path = module.replace(".", "/").lstrip("/")
-    files = [Path(root, path + end) for root in sys.path for end in ("/__init__.py", ".py")]
+    files = []
+    for root in sys.path:
+        files += [Path(root, f"{path}/__init__.py"), Path(root, f"{path}.py")]
     for file in filter(None, [getattr(sys.modules.get(module), "__file__", None), *files]):
         with suppress(OSError, SyntaxError, ValueError):
             statements = ast.parse(Path(file).read_bytes()).body
-            named = (each for each in statements if _flow_name(each) == name)
-            return next((ast.dump(each) for each in named if not _is_stub(each)), None)
+            named = (statement for statement in statements if _flow_name(statement) == name)
+            return next(
+                (ast.dump(statement) for statement in named if not _is_stub(statement)), None
+            )
     return None
 
 
@@ -116,13 +143,17 @@ def _flow_name(statement: ast.stmt) -> object:
     calls = [statement.value] if isinstance(statement, ast.Assign) else []
     for call in getattr(statement, "decorator_list", calls):
         if _is_flow(call):
-            names = [each.value for each in getattr(call, "keywords", ()) if each.arg == "name"]
+            names = [
+                keyword.value for keyword in getattr(call, "keywords", ()) if keyword.arg == "name"
+            ]
             return getattr(names[0], "value", None) if names else getattr(statement, "name", None)
     return None
 
 
 def _is_flow(call: ast.expr) -> bool:
-    return ast.unparse(getattr(call, "func", call)).rpartition(".")[2] == "flow"
+    function = ast.unparse(getattr(call, "func", call))
+    *_, name = function.split(".")
+    return name == "flow"
 
 
 def have_one_source(first: Flow[Any, Any], second: Flow[Any, Any]) -> bool:
@@ -136,9 +167,10 @@ def _sources_of(flow: Flow[Any, Any]) -> set[object]:
         function: Any = body.function if isinstance(body, FunctionBody) else None
         function = function.func if isinstance(function, partial) else function
         function = getattr(function, "__func__", function)
-        sources.add(
-            _location_of(function) if isinstance(function, FunctionType) else type(function)
-        )
+        if isinstance(function, FunctionType):
+            sources.add(_location_of(function))
+        else:
+            sources.add(type(function))
     return sources
 
 
@@ -185,12 +217,14 @@ def _parts_of(value: Any) -> list[Any]:
 
 def _local_members(cls: type) -> list[Any]:
     """Return the methods and constants of a class that a function has defined."""
-    members = vars(cls).items() if "<locals>" in cls.__qualname__ else ()
-    return [
-        (name, member)
-        for name, member in members
-        if isinstance(member, FunctionType) or (type(member) in _PLAIN and name[:2] != "__")
-    ]
+    if "<locals>" not in cls.__qualname__:
+        return []
+    members = []
+    for name, member in vars(cls).items():
+        is_constant = type(member) in _PLAIN and not name.startswith("__")
+        if is_constant or isinstance(member, FunctionType):
+            members.append((name, member))
+    return members
 
 
 def _state_of(value: Any) -> list[Any]:
@@ -206,4 +240,4 @@ def _state_of(value: Any) -> list[Any]:
     state = value.__reduce_ex__(4)
     if isinstance(state, str):  # the name of a global
         return [state, getattr(value, "__module__", None), getattr(value, "__wrapped__", None)]
-    return [list(each) if isinstance(each, Iterator) else each for each in state]
+    return [list(part) if isinstance(part, Iterator) else part for part in state]

@@ -1,5 +1,8 @@
-"""`flows.submit` as a step. A replay matches it by the flow, the input, the id and the key, so a
-change of its other options does not pause a job.
+"""Runs `flows.submit` as a step, so that a replay does not submit the job again.
+
+The step's result is the id of the new job. A replay matches the step by the flow, the input, the id
+and the key, so a change of its other options does not pause a job. `host.operations.SubmitOnce`
+stores the job.
 """
 
 from __future__ import annotations
@@ -33,12 +36,17 @@ class Submission:
 async def submit_as_step(submission: Submission) -> str:
     """Return the id of the submitted job."""
     target = submission.target
-    known = None if isinstance(target, str) else to_flow(target)
-    step = _step_for(target if known is None else step_name(known))
+    if isinstance(target, str):
+        target_flow = None
+        step = _step_for(target)
+    else:
+        target_flow = to_flow(target)
+        step = _step_for(step_name(target_flow))
     program = current_position.get().program
-    names = (submission.options[each] for each in ("id", "key"))
-    data = plain_form(known, submission.data)
-    identity = [data, *(each if isinstance(each, str) else None for each in names)]
+    identity = [plain_form(target_flow, submission.data)]
+    for option in ("id", "key"):
+        value = submission.options[option]
+        identity.append(value if isinstance(value, str) else None)
     digest = program.digest(step.name, step.flow, identity)
     call = program.request("step", step.name, digest, step, submission, has_effects=True)
     job_id: str = await program.result_of(call)
