@@ -1,4 +1,10 @@
-"""Replays a job against a flow without running it, to see whether it would pause."""
+"""Replays a job against a flow without running it, to see whether it would pause.
+
+After a deploy, a job may no longer match its flow's code. A *dry run* finds that out without
+claiming the job: it feeds the job's records to the code until the code has caught up with them, or
+would pause. Only *harmless* calls are carried out on the way, which are pure steps and new sleeps,
+and such a sleep ends at once.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +38,8 @@ from holon_actors.runtime import Engine
 from holon_actors.runtime.submission import submit_valid
 from holon_actors.storage.store import Row
 
-_ONE_READ = 1_000  # fewer records are one snapshot
+# Fewer records than this come from one snapshot. With more, the job may change in between.
+_ONE_READ = 1_000
 
 
 async def check_job(
@@ -44,14 +51,16 @@ async def check_job(
     """
     read = connection.get
     while True:
-        before, given = await read([keys.head(head.id), keys.job_input(head.id)])
-        if given is None:
+        before, input_row = await read([keys.head(head.id), keys.job_input(head.id)])
+        if input_row is None:
             return None
         records = await read_records(connection, head.id)
-        if len(records) >= _ONE_READ and await read([keys.head(head.id)]) != [before]:
-            continue
+        if len(records) >= _ONE_READ:
+            (after,) = await read([keys.head(head.id)])
+            if after != before:
+                continue
         results = LargeResults(connection, head.id, records)
-        program = Program(flow, head, JobInput.of(given.value), records, context)
+        program = Program(flow, head, JobInput.of(input_row.value), records, context)
         try:
             with suppress(_Outdated):
                 return await _DryRun(program, engine, head, results, read).run()
@@ -65,6 +74,8 @@ class _Outdated(Exception):
 
 @dataclass(eq=False, repr=False)
 class _DryRun:
+    """One dry run of a job. `run` raises `_Outdated` if the job has changed meanwhile."""
+
     _program: Program
     _engine: Engine
     _head: Head
@@ -81,14 +92,16 @@ class _DryRun:
                 return event
             if isinstance(event, Finished):
                 return self._pause_for_input(event.error)
+            pause = None
             if isinstance(event, Start):
                 if program.replay.is_complete:
                     return None
                 self._harmless += [call for call in event.calls if _is_harmless(call)]
             elif isinstance(event, ReadResult):
-                if (pause := await self._read_results(event)) is not None:
-                    return pause
-            elif event is None and (pause := await self._next_result()) is not None:
+                pause = await self._read_results(event)
+            elif event is None:
+                pause = await self._next_result()
+            if pause is not None:
                 return pause
 
     async def _read_results(self, needed: ReadResult) -> Pause | None:
@@ -111,6 +124,9 @@ class _DryRun:
         return None
 
     async def _next_result(self) -> Pause | None:
+        """Carry out a harmless call, and deliver its result. If there is none, the code is
+        stuck.
+        """
         if not self._harmless:
             owed = self._program.replay.first_owed
             name = None if owed is None else owed.name
@@ -123,7 +139,7 @@ class _DryRun:
             record.data = await self._data_of(call)
         except CodecError as error:
             return pause_for(error, f"the result of step {call.name!r}", call.name)
-        except Exception as error:  # noqa: BLE001  # the outcome of the step
+        except Exception as error:  # noqa: BLE001  # The error is the step's outcome.
             record.status = "failed"
             record.data = dump_error(error)
         if not call.future.done():
@@ -144,5 +160,6 @@ class _DryRun:
 
 def _is_harmless(call: JobCall) -> bool:
     if call.kind in ("sleep", "backoff"):
-        return call.record is None and call.name != "timer"  # which may be a time limit
+        # A timer that is no sleep may be a time limit, which must not expire.
+        return call.record is None and call.name != "timer"
     return not call.has_effects and call.kind != "timeout"

@@ -1,8 +1,12 @@
 """Finds the job whose own code crashes the process, among all that were in memory at the time.
 
-A job counts the crashes of its owners until its code has got past the point where it was. See
-`claiming.slots` for what follows. A crash is blamed on a job only while its code runs or
-replays. Other jobs, and these once they have got past that point, make no further commit.
+A job counts the crashes of its owners until its code has got past the point where it was. From
+`CRASHES_TO_ISOLATE` crashes on, its code runs only while it holds the engine's one slot for such
+code (see `claiming.slots`). Before the code runs, the job commits a raised `Head.code_crashes`, and
+afterwards it resets that count. So a crash leaves the count raised only in the job whose code was
+running. With `POISON_BLAMES` such crashes, the job is paused.
+
+Jobs without crashes, and these once they have got past that point, make no further commit.
 """
 
 from __future__ import annotations
@@ -35,7 +39,8 @@ class CrashGuard:
         self._interrupted = {record for record in records if record.status == "interrupted"}
         self._has_replayed = False
         self._entering: asyncio.Task[None] | None = None
-        self._release: Release | None = None  # from the commit of its count on
+        # Frees the slot. It is set from when the raised count is being committed.
+        self._release: Release | None = None
         self._may_run = False
 
     def pause(self) -> Pause | None:
@@ -60,6 +65,7 @@ class CrashGuard:
         return False
 
     async def _enter(self) -> None:
+        """Wait for the slot, and commit the raised count."""
         head = self._head
         self._release = await self._services.crashed_code.enter(head.code_crashes)
         head.code_crashes += 1
@@ -70,8 +76,8 @@ class CrashGuard:
         self._wake()
 
     def note_waiting(self, operations: Operations) -> bool:
-        """Note that the code has received all that there is. Returns True if it has got past the
-        point of the last crash, which may be behind a step that was in flight.
+        """Note that the code has received all results so far. Returns True if it has got past the
+        point of the last crash. That point may lie after a step that was in flight.
         """
         self._has_replayed = True
         self.leave()

@@ -1,4 +1,13 @@
-"""Takes the output and the progress of a running job, from any thread, for its journal."""
+"""Takes the output and the progress of a running job, from any thread, for its journal.
+
+`flows.emit` and `flows.set_progress` pass their values to a *sink*. The sink of the durable
+function is `JobOutput`, and each attempt of a step has a `StepOutput`. Values collect for a moment,
+and are then written with the job's next commit: see `rows.output_rows`.
+
+Both kinds of code may run again. A replay of the function repeats its calls, which are recognized
+by their position and ignored. A new attempt of a step emits new values with a higher attempt
+number, by which readers know to drop those of the earlier attempt.
+"""
 
 from __future__ import annotations
 
@@ -15,8 +24,10 @@ from holon_actors.durable.rows import OutputBuffer, OutputState, Source
 from holon_actors.flows.job_output import Retries, current_retries, current_sink
 from holon_actors.flows.running import earlier_attempts
 
-_WRITE_DELAY_S = 0.1  # in which values collect; with a commit and a reader's poll, below 0.5 s
+# Values collect for this long. With a commit and a reader's poll, they arrive within 0.5 s.
+_WRITE_DELAY_S = 0.1
 _STEP_KEY_CHARACTERS = 12
+# Beyond this size, the values of a step are not repeated after a `retry` within it.
 _REPEATED_BYTES = 256 << 10
 _FUNCTION = Source(step=None, attempt=1)
 
@@ -32,27 +43,32 @@ class JobOutput:
     _job_id: str
     _loop: asyncio.AbstractEventLoop
     _context: Context
-    _write: Callable[[], None] | None  # None once nothing is stored any more
-    has_values: bool = False  # or has had; the journal of another job need not ask
+    # Starts a write of the job. None once nothing is stored any more.
+    _write: Callable[[], None] | None
+    # True from the first value on. Until then, the journal need not ask for rows.
+    has_values: bool = False
     _replay: Replay | None = None
     _state: OutputState | None = None
-    _made_buffer: OutputBuffer | None = None
+    _lazy_buffer: OutputBuffer | None = None
     _position: tuple[int, int] = (0, 0)
-    _lock: threading.RLock = field(init=False)  # a signal handler may emit
+    # The lock is reentrant, because a signal handler may emit.
+    _lock: threading.RLock = field(init=False)
     _loop_thread: int = field(init=False)
     _is_write_due: bool = False
     _timer: asyncio.TimerHandle | None = None
-    _has_caught_up: threading.Event | None = None  # while threads wait for the store
+    # Threads that wait for the store wait for this event.
+    _has_caught_up: threading.Event | None = None
 
     def __post_init__(self) -> None:
-        self._lock, self._loop_thread = threading.RLock(), threading.get_ident()
+        self._lock = threading.RLock()
+        self._loop_thread = threading.get_ident()
 
     @property
     def _buffer(self) -> OutputBuffer:
         with self._lock:
-            if self._made_buffer is None:
-                self._made_buffer = OutputBuffer(self._job_id, self._state or OutputState())
-            return self._made_buffer
+            if self._lazy_buffer is None:
+                self._lazy_buffer = OutputBuffer(self._job_id, self._state or OutputState())
+            return self._lazy_buffer
 
     @property
     def is_full(self) -> bool:
@@ -75,7 +91,8 @@ class JobOutput:
         """Take what earlier runs have stored, before the job's code runs."""
         self._replay = replay
         self._state = state
-        if state is not None:  # `resume` or a loop may have removed the record with this number
+        # A `resume` or a loop may have deleted the record with this number, which must stay unused.
+        if state is not None:
             replay.skip_numbers(state.order)
 
     def redirect(self, write: Callable[[], None]) -> None:
@@ -96,7 +113,8 @@ class JobOutput:
     def emit(self, value: object) -> None:
         """See `flows.emit`."""
         data = OutputCodec.dump(value, "emit")
-        if (position := self._new_position()) is not None:
+        position = self._new_position()
+        if position is not None:
             if self.is_full:
                 raise OutputCodec.full_error()
             self.add(_FUNCTION, data)
@@ -105,7 +123,8 @@ class JobOutput:
     def set_progress(self, value: object) -> None:
         """See `flows.set_progress`."""
         data = OutputCodec.dump(value, "set_progress")
-        if (position := self._new_position()) is not None:
+        position = self._new_position()
+        if position is not None:
             self.add_progress(data)
             self._buffer.note_call(position)
 
@@ -120,7 +139,7 @@ class JobOutput:
         self._position = (order, calls + 1) if last_order == order else (last_order, 1)
         return None if self._buffer.is_repeated(self._position) else self._position
 
-    # --- for it and for steps ---
+    # --- for the durable function and for steps ---
 
     @property
     def extra_attempts(self) -> int:
@@ -256,16 +275,19 @@ class StepOutput:
 
 
 class _ShownValues:
-    """The values of a step that a reader has. It drops all of them at a higher attempt, so after a
-    `retry` within the step, those from outside of that retry are repeated.
+    """The values of one attempt of a step that a reader still has.
+
+    A reader drops all values of a step when it sees a higher attempt. So after a `retry` within the
+    step, the values that were emitted outside of that retry are emitted again.
     """
 
     def __init__(self, source: Source, retries: Retries) -> None:
         self.source = source
-        self._attempts: dict[str, int] = {}  # by retry
+        self._attempts: dict[str, int] = {}  # The latest attempt of each retry.
+        # The retries that all values so far were emitted in.
         self._around_all = {retry for retry, _ in retries}
         self._values: list[tuple[bytes, Retries]] = []
-        self._size = 0  # with the repeated values, which must not multiply the output
+        self._size = 0  # This includes repeated values, so that they cannot multiply the output.
 
     def add(self, data: bytes, retries: Retries) -> list[bytes]:
         """Return what to emit for a new value."""
@@ -273,12 +295,16 @@ class _ShownValues:
         self._around_all.intersection_update(dict(retries))
         for retry, attempt in retries:
             ahead = attempt - self._attempts.setdefault(retry, attempt)
-            if ahead < 0:  # of a thread that has lost to a timeout
+            # The value is of an earlier attempt, whose thread has lost to a timeout and still runs.
+            if ahead < 0:
                 return []
             self._attempts[retry] = attempt
-            if ahead and (self._size <= _REPEATED_BYTES or retry in self._around_all):
+            may_repeat = self._size <= _REPEATED_BYTES or retry in self._around_all
+            if ahead and may_repeat:
                 self.source = self.source._replace(attempt=self.source.attempt + ahead)
-                self._values = [each for each in self._values if retry not in dict(each[1])]
+                self._values = [
+                    (value, within) for value, within in self._values if retry not in dict(within)
+                ]
                 emitted = [*(value for value, _ in self._values), data]
         self._size += sum(map(len, emitted))
         self._values.append((data, retries))

@@ -1,8 +1,15 @@
 """A job that an engine owns: advances its code, and decides when to release it.
 
-All decisions are made in `_advance`, which runs after anything has happened and never waits. It
-gives the code one result at a time. What the code then asks for is written together with that
-result, so a step costs one commit.
+Anything that happens to the job, such as a finished step, a timer or a message, only calls `wake`.
+All decisions are then made in `_advance`, which never waits. It gives the code one result at a
+time. What the code then asks for is written together with that result, so a step costs one commit.
+
+A job does not stay in memory while it waits for long. It is *released*: its last write gives up the
+ownership, and leaves it in the queue, in the wait list of a limit, or waiting for a timer or a
+message. Any engine may then claim and replay it. A job is *dropped* when it is removed from memory,
+after its last write or because another engine has taken it over.
+
+`_TRANSITIONS` has the states of a run. `Inbox` reads what others have sent to the job.
 """
 
 from __future__ import annotations
@@ -38,9 +45,9 @@ from holon_actors.durable.replay import Finished, JobCall, Pause, Permit, Progra
 from holon_actors.durable.rows import JobInput, JobRecord, JobRows, Outcome, OutputState, life_cycle
 from holon_actors.flows import Flow
 
-LINGER_S = 50.0  # for which a waiting job stays in memory
+LINGER_S = 50.0  # A job that only waits stays in memory for this long.
 
-_EXIT_S = 1.0  # for the steps that a shutdown stops
+_EXIT_S = 1.0  # Steps that a shutdown has stopped get this long to exit.
 _RESULTS_PER_TURN = 200
 
 _State = Literal["running", "finishing", "releasing", "leaving", "closing", "closed", "gone"]
@@ -55,7 +62,8 @@ _TRANSITIONS: dict[_State, dict[_Event, _State]] = {
     # No further step starts, as the engine shuts down or needs the memory.
     "releasing": {"finish": "leaving", "close": "closing", "drop": "gone"},
     "leaving": {"close": "closing", "drop": "gone"},  # both finishing and releasing
-    "closing": {"write": "closed", "drop": "gone"},  # without code; steps may be in flight
+    # The code is unwound, but steps may still be in flight.
+    "closing": {"write": "closed", "drop": "gone"},
     "closed": {"drop": "gone"},  # the last write is in flight
     "gone": {},
 }
@@ -68,15 +76,20 @@ class _Recipient(RunningJob, Protocol):
 
 
 class Inbox:
-    """Gives `waits` the rows and the store's time, with one read in flight at most."""
+    """Reads a job's inbox, and gives `waits` its rows and the store's time. At most one read is in
+    flight.
+    """
 
     def __init__(self, run: _Recipient, services: JobServices, waits: Waits) -> None:
-        self.is_unread = False  # it may have rows from before this run
+        # True until the first read, if the inbox may have rows from before this run.
+        self.is_unread = False
         self.reading: asyncio.Task[None] | None = None
-        self._run: _Recipient = weakref.proxy(run)  # a job is freed without the garbage collector
+        # The reference is weak, so that a job is freed without the garbage collector.
+        self._run: _Recipient = weakref.proxy(run)
         self._services = services
         self._waits = waits
-        self._markers: dict[bytes, None] = {}  # they announce new rows
+        # The keys of the inbox markers that have announced new rows.
+        self._markers: dict[bytes, None] = {}
         self._must_read = False
         self._timer: Cancellable | None = None
         self._timer_for: tuple[str, float | None] = ("due", None)
@@ -102,7 +115,9 @@ class Inbox:
 
     async def _read(self, run: _Recipient) -> None:
         waits = self._waits
-        if not await run.journal.durable():  # so that it does not find what was taken already
+        # The deletions of rows that were taken must be committed first, or the read would find
+        # them.
+        if not await run.journal.durable():
             return
         self._must_read = False
         markers = list(self._markers)
@@ -122,17 +137,20 @@ class Inbox:
         run.wake()
 
     def set_timer(self, due: float | None, waiting_since: float | None) -> None:
-        """Read when a timer is `due`, so that the store's clock decides, or else before a waiting
-        job leaves memory.
+        """Plan the next read. It is made when a timer is `due`, so that the store's clock decides.
+        If a waiting job would leave memory before that, the read is made just before it leaves.
         """
         connection = self._services.connection
-        lingers = waiting_since is not None and (due is None or due > connection.now() + LINGER_S)
-        wanted = ("lingering", waiting_since) if lingers else ("due", due)
+        lingers = False
+        if waiting_since is not None:
+            lingers = due is None or due > connection.now() + LINGER_S
+        purpose = ("lingering", waiting_since) if lingers else ("due", due)
         if self._timer is not None:
-            if wanted == self._timer_for:
+            if purpose == self._timer_for:
                 return
             self._timer.cancel()
-        self._timer, self._timer_for = None, wanted
+        self._timer = None
+        self._timer_for = purpose
         if self.reading is None and lingers:
             self._timer = connection.call_later(LINGER_S, self._on_timer, self._services.context)
         elif self.reading is None and due is not None:
@@ -161,24 +179,30 @@ class JobRun:
         self.head = rows.head
         self.journal = Journal(services.connection, rows, self._written, services.context)
         self.operations = Operations(self, services, runner.create)
-        self.permits: dict[Permit, None] = {}  # of compositions
-        self.new_steps = 0  # whose tasks have not run yet
+        # The permits of compositions that the job's steps hold or wait for.
+        self.permits: dict[Permit, None] = {}
+        self.new_steps = 0  # The number of steps whose tasks have not run yet.
         self.needing_slots = 0  # steps that hold a slot of the engine, or wait for nothing else
         self._flow = flow
         self._program: Program | None = None
         self._large_results: LargeResults | None = None
         self._reading_results: asyncio.Task[None] | None = None
-        self._crash_guard: CrashGuard | None = None  # until it is past the point of a crash
+        # Only a job that has crashed has a guard, until it is past the point of the crash.
+        self._crash_guard: CrashGuard | None = None
         self._is_scheduled = False
         self._state: _State = "running"
-        self._possible = _TRANSITIONS[self._state]  # by event
-        self._reason: _Reason = "released"  # why it is finishing or closing
-        self.is_undisturbed = True  # it has not been woken or dropped
+        # The events that the current state accepts, each with the next state. Code asks for an
+        # event here to cover several states: "finish" is possible while the job's code has not
+        # finished, and "release" while the job may start steps.
+        self._possible = _TRANSITIONS[self._state]
+        self._reason: _Reason = "released"  # Why the job is finishing or closing.
+        self.is_undisturbed = True  # True until the job is first woken or dropped.
         self._inbox = Inbox(self, services, self.operations.waits)
         self._exit_timer: Cancellable | None = None
         self._waiting_since: float | None = None
-        self._limit_wait: LimitWait | None = None  # while all its steps wait for limits
-        self._held_by: str | None = None  # the limit for which it is released
+        # This is set while all the job's steps wait for limits.
+        self._limit_wait: LimitWait | None = None
+        self._held_by: str | None = None  # The limit for which the job is being released.
         self._outcome: Outcome | None = None
 
     def _move(self, event: _Event, reason: _Reason | None = None) -> bool:
@@ -197,18 +221,20 @@ class JobRun:
 
     @property
     def is_advancing(self) -> bool:
-        """True if its code is about to run."""
+        """True if the job's code is about to run."""
         return self._is_scheduled and self._state != "gone"
 
     @property
     def due(self) -> float | None:
-        """The time of its next timer, or of its deadline."""
+        """The time of the job's next timer, or of its deadline if that comes first."""
         due = self.operations.waits.due
         deadline = None if self.head.stopping else self.head.deadline
-        return due if deadline is None else deadline if due is None else min(due, deadline)
+        if due is None:
+            return deadline
+        return due if deadline is None else min(due, deadline)
 
     def is_released_within(self, seconds: float) -> bool:
-        """Return whether it leaves memory if it only waits for that much longer."""
+        """Return whether the job leaves memory if it only waits for `seconds` more."""
         since = self._waiting_since
         waited_s = 0.0 if since is None else self._services.connection.local_time() - since
         return since is not None and not self.operations.steps and waited_s + seconds >= LINGER_S
@@ -219,25 +245,27 @@ class JobRun:
         """Commit the claim, read the job's rows, and start its code."""
         connection = self._services.connection
         job_id = self.head.id
-        self.head.crashes += self.head.has_crashed  # with the claim, as no other commit may follow
+        # The crash is counted with the claim, because the process may crash again before another
+        # commit.
+        self.head.crashes += self.head.has_crashed
         is_claimed = self.journal.durable()
         self.journal.flush()
         if not await is_claimed:
             return
         try:
-            given, records, output = await read_job(connection, self._services.reads, job_id)
+            job_input, records, output = await read_job(connection, self._services.reads, job_id)
             self._large_results = LargeResults(connection, job_id, records)
             await self._large_results.read_failed_cleanup()
             await self._services.receipts.close_interrupted(self.head, records)
-            assert given is not None or self._state == "gone"
-            if given is not None:
-                self.start(given, records, output, is_unread=True)
+            assert job_input is not None or self._state == "gone"
+            if job_input is not None:
+                self.start(job_input, records, output, is_unread=True)
         except Exception as error:  # noqa: BLE001  # a damaged row must not stop other jobs
             self.pause(Pause("codec", None, f"its rows cannot be read: {error}"))
 
     def start(
         self,
-        given: JobInput,
+        job_input: JobInput,
         records: list[JobRecord],
         output: OutputState | None,
         *,
@@ -248,12 +276,15 @@ class JobRun:
         if self.is_closing:
             return
         self._inbox.is_unread = is_unread
-        self.journal.note_interruptions([] if first else records)
-        if (pause := self._services.note_start(self.head, given, self._flow)) is not None:
+        # With `first`, the only record is that of a step which is still running here.
+        earlier_records = [] if first else records
+        self.journal.note_interruptions(earlier_records)
+        pause = self._services.note_start(self.head, job_input, self._flow)
+        if pause is not None:
             self.pause(pause)
             return
         context = self.journal.output.added_to(self._services.context)
-        self._program = Program(self._flow, self.head, given, records, context, first)
+        self._program = Program(self._flow, self.head, job_input, records, context, first)
         self._program.unawaited.finds_lines = self._services.registry.is_in_test
         self.journal.replay = self._program.replay
         self.journal.output.start(self._program.replay, output)
@@ -261,14 +292,15 @@ class JobRun:
         self.operations.waits.takes_events = any(record.kind == "event" for record in records)
         if self.head.crashes:
             self._crash_guard = CrashGuard(self._services, self.journal, records, self.wake)
-            if (pause := self._crash_guard.pause()) is not None:
+            pause = self._crash_guard.pause()
+            if pause is not None:
                 self._crash_guard = None
                 self.pause(pause)
         self.wake()
 
-    def continue_with(self, given: JobInput, step: StartedStep) -> None:
+    def continue_with(self, job_input: JobInput, step: StartedStep) -> None:
         """Start the code of a job whose first step is in flight."""
-        self.start(given, [step.record], None, first=step.call)
+        self.start(job_input, [step.record], None, first=step.call)
         assert self._program is not None
         self.operations.adopt(self._program, step)
 
@@ -279,7 +311,8 @@ class JobRun:
         self.is_undisturbed = False
         if not self._is_scheduled and self._state != "gone":
             self._is_scheduled = True
-            context = self._services.context.copy()  # the validators of events run in it
+            # The context is copied, because the application's validators of events run in it.
+            context = self._services.context.copy()
             self._services.connection.loop.call_soon(self._on_wake, context=context)
 
     def _on_wake(self) -> None:
@@ -296,7 +329,9 @@ class JobRun:
         """Note a marker that the job's inbox has a new row. The job deletes it after its read."""
         if self._state == "gone" or not self._inbox.add_marker(key):
             return
-        if self._state == "closing":  # it waits for a step; the write fails if it was terminated
+        # A closing job reads no inbox while it waits for a step. So it writes its row instead,
+        # which fails if the job was terminated.
+        if self._state == "closing":
             self.journal.rows.is_changed = True
         self.wake()
 
@@ -323,7 +358,9 @@ class JobRun:
         self.wake()
 
     def pause(self, pause: Pause) -> None:
-        """Pause the job when its steps in flight have finished."""
+        """Pause the job when its steps in flight have finished. A job that was cancelled while it
+        was paused is finished instead, without its cleanup.
+        """
         if not self.head.may_skip_cleanup:
             self._move("close", pause)
         elif "finish" in self._possible:
@@ -358,7 +395,8 @@ class JobRun:
 
     def leave_full_engine(self, held_by: str) -> None:
         """Release the job if none of its steps runs, and another engine has a free slot."""
-        leases, head = self._services.leases, self.head
+        leases = self._services.leases
+        head = self.head
         is_running = any(step.has_started for step in self.operations.steps.values())
         is_within_limit = head.has_started and any(permit.release for permit in self.permits)
         if is_running or is_within_limit or "release" not in self._possible:
@@ -412,11 +450,13 @@ class JobRun:
         self._runner.remove(self)
 
     def _written(self, has_sent_message: bool) -> None:
+        """Continue after a write of the job has been applied or rejected."""
         if has_sent_message:
             self._runner.poll_soon()
         if self.journal.is_fenced:
             is_active = self._program is not None and self._state not in ("closed", "gone")
-            if is_active and self.journal.has_effects:  # else it may only have been replaced
+            # A job without effects may only have been replaced, which is no cause for a warning.
+            if is_active and self.journal.has_effects:
                 self._services.report.job_lost(self.head)
             self.drop()
         elif self._state == "closed" and self.journal.is_idle:
@@ -434,6 +474,9 @@ class JobRun:
     # --- decisions ---
 
     def _advance(self) -> None:
+        """Do all that is possible now: run the code or close the job, and then write the
+        changes.
+        """
         self._is_scheduled = False
         if self._state in ("closed", "gone"):
             return
@@ -446,13 +489,15 @@ class JobRun:
                     self._move("close", "released")
             if self.is_closing:
                 self._close()
-        except Exception:  # noqa: BLE001  # it must not stop other jobs
+        except Exception:  # noqa: BLE001  # The error must not stop other jobs.
             _log.exception("job %r is dropped after an internal error", self.head.id)
-            self.drop()  # it is recovered through its ownership row
+            # The store still names this engine as the owner, so `Takeover` queues the job again.
+            self.drop()
             return
         if not self._is_on_way_to_limit():
             self._services.wait_list_jobs.order.stop_waiting_for(self.head)
-        if not self.new_steps:  # else their starts can share the commit
+        # New steps wake the job again, and their starts can then share the commit.
+        if not self.new_steps:
             self.journal.flush()
 
     def _is_on_way_to_limit(self) -> bool:
@@ -464,11 +509,13 @@ class JobRun:
         return self._inbox.reading is not None
 
     def _run_code(self, program: Program) -> None:
+        """Advance the code until it has to wait, or until other jobs should get the event loop."""
         operations = self.operations
         is_over = self._services.time_slice.is_over
         for _ in range(_RESULTS_PER_TURN):
             event = program.advance(is_over) if "finish" in self._possible else None
             operations.take_changes(program)
+            # The string is `BUSY`: the program has more to do, after a break.
             if isinstance(event, str):
                 break
             if isinstance(event, ReadResult):
@@ -491,14 +538,14 @@ class JobRun:
                 return
             if is_over():
                 break
-        self.head.status = "running"  # so that a shutdown queues it
+        self.head.status = "running"  # A shutdown queues a job that is not "waiting".
         self.wake()
 
     def _has_finished(self) -> bool:
         return "finish" not in self._possible and self.operations.has_finished
 
     def _read_results_soon(self, needed: ReadResult) -> None:
-        self.head.status = "running"  # so that a shutdown queues it
+        self.head.status = "running"  # A shutdown queues a job that is not "waiting".
         if self._reading_results is None:
             self._reading_results = self._services.tasks.spawn(self._read_results(needed))
 
@@ -512,6 +559,7 @@ class JobRun:
         self.wake()
 
     def _note_caught_up(self, program: Program) -> None:
+        """Once the replay is complete, bind the job to the version of the flow that it now runs."""
         if program.replay.is_complete:
             head = self.head
             head.is_forced = head.any_version = False
@@ -529,11 +577,14 @@ class JobRun:
             return True
         inbox = self._inbox
         inbox.catch_up()
-        if inbox.reading is None and (waits.calls or waits.read_at) and self._take_next(program):
+        may_have_result = waits.calls or waits.read_at
+        if inbox.reading is None and may_have_result and self._take_next(program):
             return True
         if inbox.is_unread or "release" not in self._possible:
             return False
-        return operations.launch() and bool(operations.results or self.is_closing)
+        if not operations.launch():
+            return False
+        return bool(operations.results) or self.is_closing
 
     def _take_next(self, program: Program) -> bool:
         """Act on the earliest thing that the last read has shown."""
@@ -541,11 +592,15 @@ class JobRun:
         waits = self.operations.waits
         result = waits.peek()
         deadline = None if head.stopping else head.deadline
-        if deadline is not None and deadline <= min(waits.read_at, (result or [deadline])[0]):
-            head.stopping = "timeout"
-        elif result is None or not self._may_take(program, result):
+        if deadline is not None and deadline <= waits.read_at:
+            is_deadline_first = result is None or deadline <= result.at
+            if is_deadline_first:
+                head.stopping = "timeout"
+                return True
+        if result is None or not self._may_take(program, result):
             return False
-        elif (call := self.operations.record(result)) is not None:
+        call = self.operations.record(result)
+        if call is not None:
             self._deliver(program, call)
         return True
 
@@ -579,7 +634,9 @@ class JobRun:
         is_settled = is_waiting and not is_reading and not operations.steps
         if is_waiting:
             self._free_permits()
-        must_leave = not ("release" in self._possible or is_busy or (is_waiting and is_reading))
+        # A job that is being released leaves as soon as no step and no read keeps it here.
+        awaits_read = is_waiting and is_reading
+        must_leave = "release" not in self._possible and not is_busy and not awaits_read
         if must_leave or (is_settled and self._has_waited_enough(due, now)):
             self._move("close", "released")
         else:
@@ -608,11 +665,16 @@ class JobRun:
             self.release(limit)
 
     def _has_waited_enough(self, due: float | None, now: float) -> bool:
+        """Return whether a waiting job leaves memory: after `LINGER_S`, or at once if it waits only
+        for timers that are further away than that.
+        """
         assert self._waiting_since is not None
         is_far = due is not None and due > self._services.connection.now() + LINGER_S
         is_long = now - self._waiting_since >= LINGER_S
         waits = self.operations.waits
-        return is_long or (is_far and waits.has_only_timers and waits.peek() is None)
+        if is_long:
+            return True
+        return is_far and waits.has_only_timers and waits.peek() is None
 
     # --- closing ---
 
@@ -620,14 +682,16 @@ class JobRun:
         """Close the code, and make the last write when the steps in flight have finished."""
         operations = self.operations
         self.close_code()
-        if operations.is_busy:  # other jobs must not wait for its steps
+        if operations.is_busy:  # Other crashed jobs must not wait for this job's steps.
             self._leave_crash_guard()
         for step in operations.steps.values():
             step.hold_back()
         self._services.capacity.note_use(self.head, self.needing_slots)
         self._runner.note_waiting(self, is_waiting=False)
+        # A job that is terminated does not wait for its steps.
         is_terminated = self._reason == "terminated"
-        if not (operations.children.is_busy if is_terminated else operations.is_busy):
+        is_busy = operations.children.is_busy if is_terminated else operations.is_busy
+        if not is_busy:
             self._close_rows()
 
     def close_code(self) -> None:
@@ -647,6 +711,7 @@ class JobRun:
         self.permits.clear()
 
     def _close_rows(self) -> None:
+        """Prepare the job's last write in this engine: it finishes, pauses or is released."""
         if not self._move("write"):
             return
         journal = self.journal
@@ -668,6 +733,9 @@ class JobRun:
         journal.rows.is_changed = True
 
     def _release_rows(self, now: float) -> None:
+        """Leave the job in the wait list of a limit, in the queue, or waiting for a timer or
+        message.
+        """
         operations = self.operations
         waits = self.operations.waits
         is_behind = self._inbox.is_behind

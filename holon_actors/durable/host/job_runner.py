@@ -1,4 +1,16 @@
-"""Keeps the jobs that an engine owns in memory, and connects them with claiming."""
+"""Keeps the jobs that an engine owns in memory, and connects them with claiming.
+
+`JobRunner` builds all parts that run jobs, and has the table of *runs*: one `JobRun` or
+`SingleStepRun` for each job in memory. Jobs come in through `claim`, which the poller calls, or
+through `create` if this engine stores a new job that it can start at once. In a shutdown, `drain`
+releases them all to other engines.
+
+The engine's other periodic work for jobs is here too:
+
+- `delete_expired` deletes the jobs and rows whose retention is over.
+- `ChangedJobs` continues paused jobs that match this engine's code.
+- `StagedWatcher` applies the calls that applications have made in their own transactions.
+"""
 
 from __future__ import annotations
 
@@ -8,6 +20,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from contextvars import Context
 from functools import partial
+from itertools import compress
 from typing import Any, TypeVar
 
 from holon_actors.durable.claiming import (
@@ -65,36 +78,39 @@ from holon_actors.runtime.monitoring.flow_spans import tracer_of
 from holon_actors.storage.store import Range, Row, Write
 from holon_actors.util.loops.asyncio_private import quiet_shield
 
-_EXPIRED = 200  # in one call
+_EXPIRED = 200  # One call of `delete_expired` handles at most this many rows.
 _EVERY_S = 1.0
-_AGE_S = 5.0  # of what has expired, for each engine
-_STAGED_S = 0.1  # for each newer engine, for which a call from a transaction is left to those
-_LATE_S = 30.0  # by which the commit of a pause may follow its time
+_AGE_S = 5.0  # What has expired is left to each engine for this long, the newest one first.
+_STAGED_S = 0.1  # A staged call is left to each newer engine for this long.
+_LATE_S = 30.0  # The commit of a pause may come this much later than the time in its row.
 
 T = TypeVar("T")
 R = TypeVar("R", JobRun, SingleStepRun)
 
-_WAITING_MAX = 2_000  # jobs in memory; those that have waited longest are released first
-_SHARED_READS = 32  # few, as the input of a job may be large
-_LAST_WRITES_S = 5.0  # for which a shutdown waits for the store
+# At most this many waiting jobs stay in memory. Those that have waited longest are released.
+_WAITING_MAX = 2_000
+_SHARED_READS = 32  # Few reads share one request, because the input of a job may be large.
+_LAST_WRITES_S = 5.0  # A shutdown waits this long for the store.
 
 _STUCK = "the calls from transactions could not be applied"
 
 _log = logging.getLogger("holon_actors.durable")
 
 
-# Deletes the jobs and rows whose retention has expired, and the jobs that are marked for that.
+# --- retention ---
 
 
 def expired_range(connection: StoreConnection, leases: Leases | None, limit: int) -> Range:
-    """Return this engine's range of what has expired. A row passes from one engine to the next as
-    it ages, so that they share the work when there is much, and the oldest takes all the rest.
+    """Return this engine's range of the expiry rows that are due.
+
+    A row passes from one engine to the next as it ages, so that they share the work when there is
+    much. The oldest engine takes all the rest.
     """
     newer = leases.peers.newer_than(leases.engine_id) if leases else 0
     until = connection.now() - newer * _AGE_S
     expired = keys.until(keys.EXPIRIES, until, limit)
     older = leases.peers.leases[: -newer - 1] if leases else []
-    is_oldest = all(each.until <= connection.now() for each in older)
+    is_oldest = all(lease.until <= connection.now() for lease in older)
     start = keys.EXPIRIES + keys.time(until - _AGE_S)
     return expired if is_oldest else expired._replace(start=start)
 
@@ -105,21 +121,30 @@ async def delete_expired(
     """Delete some jobs and rows that have expired. Returns the seconds until the next call."""
     snapshot = await connection.read([expired_range(connection, leases, _EXPIRED)])
     (rows,) = snapshot.rows
-    at = len(keys.EXPIRIES) + 8
-    writes = [
-        Write(row.key, row.stamp, connection.new_row_version(), None, deletes=[row.key[at + 1 :]])
-        for row in rows
-        if row.key[at : at + 1] == b"r"
-    ]
-    writes = [await _renewal(connection, unreadable, each.deletes[0]) or each for each in writes]
+    # After its time, the key of an expiry row has "j" for a job, or "r" and the key of any row.
+    kind_at = len(keys.EXPIRIES) + 8
+    deletions = []
+    job_expiries = []
+    for row in rows:
+        kind = row.key[kind_at : kind_at + 1]
+        if kind == b"r":
+            expired_key = row.key[kind_at + 1 :]
+            row_version = connection.new_row_version()
+            deletions.append(Write(row.key, row.stamp, row_version, None, deletes=[expired_key]))
+        elif kind == b"j":
+            job_expiries.append(row)
+    writes = []
+    for deletion in deletions:
+        renewal = await _renewal(connection, unreadable, deletion.deletes[0])
+        writes.append(renewal or deletion)
     applied = [connection.write(write) for write in writes]
     has_deleted = any(await asyncio.gather(*applied))
-    heads = [keys.head(unpack(row.value)[0]) for row in rows if row.key[at : at + 1] == b"j"]
-    jobs = [
-        job
-        for job in map(unreadable.job_of, await connection.get(heads))
-        if job and job.head.expires_at is not None and job.head.expires_at <= snapshot.now + 1e-5
-    ]
+    heads = await connection.get([keys.head(unpack(row.value)[0]) for row in job_expiries])
+    jobs = []
+    for job in filter(None, map(unreadable.job_of, heads)):
+        expires_at = job.head.expires_at
+        if expires_at is not None and expires_at <= snapshot.now + 1e-5:
+            jobs.append(job)
     if jobs:
         has_deleted |= any(await Deletion(connection, unreadable).delete(jobs))
     return 0.0 if len(rows) == _EXPIRED and has_deleted else Idle(_EVERY_S, timers=[keys.EXPIRIES])
@@ -130,14 +155,20 @@ async def _renewal(connection: StoreConnection, unreadable: Unreadable, key: byt
     if not key.startswith(schedule_rows.STORED):
         return None
     (row,) = await connection.get([key])
-    match row and unpack(row.value):
+    if row is None:
+        return None
+    match unpack(row.value):
+        # This is a reservation: see `schedule_rows.reservation`.
         case [None, _, int(last), name]:
-            wanted = keys.head(job_id_of(name, last))
-            job = unreadable.job_of(*await connection.get([wanted]))
+            head_key = keys.head(job_id_of(name, last))
+            job = unreadable.job_of(*await connection.get([head_key]))
             if job is not None and job.head.status not in FINISHED:
                 now = time_of(connection.now())
                 return schedule_rows.reservation(name, row, now, connection.new_row_version(), last)
     return None
+
+
+# --- jobs that are paused because their flow has changed ---
 
 
 class ChangedJobs:
@@ -151,9 +182,11 @@ class ChangedJobs:
         self._engine = engine
         self._context = context
         self._flows = FlowRanges(keys.CHANGED)
-        self._since = 0.0
-        self._versions: set[tuple[object, ...]] = set()  # of the flows of all engines
-        self._mismatches: dict[tuple[object, ...], float] = {}  # with the time of each
+        self._since = 0.0  # The jobs that paused before this time have been tried.
+        # The names and versions of the flows of all engines, as of the last call.
+        self._versions: set[tuple[object, ...]] = set()
+        # The jobs that are known not to match, each with the time of its check.
+        self._mismatches: dict[tuple[object, ...], float] = {}
 
     def note_mismatch(self, head: Head) -> None:
         """Note that a job does not match the code of this engine."""
@@ -169,9 +202,9 @@ class ChangedJobs:
     async def retry(self) -> float | Idle:
         """Try the jobs that have paused since the last call. Returns the seconds until the next."""
         connection = self._claimer.connection
-        versions = {
-            tuple(each) for lease in self._claimer.leases.peers.leases for each in lease.flows
-        }
+        versions: set[tuple[object, ...]] = set()
+        for lease in self._claimer.leases.peers.leases:
+            versions.update(map(tuple, lease.flows))
         if versions != self._versions:  # older jobs may now be for this engine
             self._versions = versions
             self._since = 0.0
@@ -180,24 +213,27 @@ class ChangedJobs:
         is_complete = True
         flows = self._flows
         flows.set_flows(self._claimer.flow_names())
-        found = None
-        while found is None:
+        # Reading the gaps puts each flow with paused jobs into use. A full gap is read again.
+        while True:
             gaps = await self._claimer.read(flows.gaps())
-            found = flows.take_gaps(gaps.rows)
+            if flows.take_gaps(gaps.rows) is not None:
+                break
         prefixes = flows.in_use.values()
         if not prefixes:
             return Idle(_EVERY_S)
-        ranges = [Range(each + keys.time(since), keys.after(each)) for each in prefixes]
-        firsts = await self._claimer.read([each._replace(limit=1) for each in ranges])
-        for wanted in (each for each, rows in zip(ranges, firsts.rows, strict=True) if rows):
-            async for rows in connection.scan(wanted, 100):
+        ranges = [Range(prefix + keys.time(since), keys.after(prefix)) for prefix in prefixes]
+        firsts = await self._claimer.read([paused._replace(limit=1) for paused in ranges])
+        for paused in compress(ranges, firsts.rows):
+            async for rows in connection.scan(paused, 100):
                 for job in await self._claimer.jobs(unpack(row.value)[0] for row in rows):
                     if job is not None:
                         is_complete &= await self._try(job)
         if is_complete:
             self._since = now - _LATE_S
             self._mismatches = {
-                key: at for key, at in self._mismatches.items() if at > now - 2 * _LATE_S
+                key: checked_at
+                for key, checked_at in self._mismatches.items()
+                if checked_at > now - 2 * _LATE_S
             }
         return Idle(_EVERY_S) if is_complete else _EVERY_S
 
@@ -213,11 +249,16 @@ class ChangedJobs:
         pause = await check_job(self._claimer.connection, self._engine, flow, head, self._context)
         if pause is not None:
             self.note_mismatch(head)
-        elif (claimed := self._claimer.claim(job)) is None:
+            return True
+        claimed = self._claimer.claim(job)
+        if claimed is None:
             return False
-        elif await claimed:
+        if await claimed:
             self._report.continued(head)
         return True
+
+
+# --- the runner ---
 
 
 class JobRunner:
@@ -281,6 +322,7 @@ class JobRunner:
             spans=self._spans,
             retention_s=retention_s,
         )
+        # The runs that only wait, the longest waiting one first.
         self._waiting: dict[Any, None] = {}
         self._is_empty = asyncio.Event()
         self._last_write_deadline: float | None = None
@@ -347,8 +389,10 @@ class JobRunner:
         self._polling.trigger()
 
     def _notification_wait_s(self) -> float:
-        """Only its owner can pass a message to a job, so that does not wait for its duty. Nor does
-        the engine to which the others leave the calls from transactions.
+        """Return how long this engine leaves a notification to the engine on duty.
+
+        It does not wait if one of its jobs waits for a message, because only the owner can pass
+        that on. Nor does it wait if the others leave the staged calls to it.
         """
         wait_s = 0.0 if self.poller.applies_staged_calls else self.leases.notification_wait_s()
         only_sleep = (run.operations.waits.has_only_timers for run in self._waiting)
@@ -377,16 +421,21 @@ class JobRunner:
     def without_slot(self, wait: Awaitable[T]) -> Awaitable[T]:
         """Free the slot of the calling step during a wait, if it is a step of this engine."""
         info = current_step.get()
-        if info is not None and (run := self.runs.get(info.job_id)) is not None:
-            if isinstance(run, SingleStepRun):
-                return run.without_slot(wait)
-            for call, step in run.operations.steps.items():
-                if call.key.text == info.key:
-                    return step.without_slot(wait)
+        run = None if info is None else self.runs.get(info.job_id)
+        if info is None or run is None:
+            return wait
+        if isinstance(run, SingleStepRun):
+            return run.without_slot(wait)
+        for call, step in run.operations.steps.items():
+            if call.key.text == info.key:
+                return step.without_slot(wait)
         return wait
 
     def _running_steps(self) -> list[str]:
-        return [name for run in self.runs.values() for name in _steps_of(run)]
+        names = []
+        for run in self.runs.values():
+            names += _steps_of(run)
+        return names
 
     @property
     def is_draining(self) -> bool:
@@ -404,7 +453,8 @@ class JobRunner:
         flow = self.registry.flow_of(head, self.leases.peers)
         is_next = self.capacity.may_start_now(head.flow) and head.key is None
         if flow is None or not is_next or head.ready_at is None or head.id in self.runs:
-            self._spans.open(head, job.given)  # it may be cancelled before it starts
+            # The job gets its span now, because it may be cancelled before it starts.
+            self._spans.open(head, job.given)
             is_created = await connection.write(job.write(connection.new_row_version()))
             if is_created and flow is not None and head.wake_at is None:
                 self.capacity.has_backlog = True
@@ -414,7 +464,9 @@ class JobRunner:
         job.claim(self.id)
         created = self._start_after_claim(job, flow, job.given, connection)
         try:
-            return await quiet_shield(created)  # or a stored job would wait for its recovery
+            # If the caller's cancellation reached the write, a stored job would wait for its
+            # recovery.
+            return await quiet_shield(created)
         except asyncio.CancelledError:
             if self.is_draining:
                 created.cancel()
@@ -430,24 +482,26 @@ class JobRunner:
         if flow is None or job.head.id in self.runs or not self.capacity.takes_jobs:
             return None
         head = job.head
-        given = None
+        job_input = None
         if head.small_input is not None and life_cycle.is_untouched(head):
             with suppress(ConfigError):
-                given = JobInput.of(head.small_input)
+                job_input = JobInput.of(head.small_input)
         job.claim(self.id)
-        if given is None:
+        if job_input is None:
             run = self._add(JobRun(self, self._services, job, flow))
             self.tasks.spawn(run.load())
             return run.journal.durable()
-        # Code that may crash the process runs only after the claim, by which crashes are counted.
+        # A single step's start shares the commit of the claim, so its input is read before that.
+        # But crashes are counted by claims, so no code of the application may run that early.
         single = single_step_of(flow)
-        is_safe = single is not None and not single.may_run_user_code(given)
-        if is_safe and (quick := self._single_step_run(job, flow, given)) is not None:
-            return self._add(quick).start()
-        return self._start_after_claim(job, flow, given, self.connection)
+        if single is not None and not single.may_run_user_code(job_input):
+            quick = self._single_step_run(job, flow, job_input)
+            if quick is not None:
+                return self._add(quick).start()
+        return self._start_after_claim(job, flow, job_input, self.connection)
 
     def _start_after_claim(
-        self, job: JobRows, flow: Flow[Any, Any], given: JobInput, connection: StoreConnection
+        self, job: JobRows, flow: Flow[Any, Any], job_input: JobInput, connection: StoreConnection
     ) -> asyncio.Future[bool]:
         """Write the claim of a job without records or messages, and then start it."""
         run = self._add(JobRun(self, self._services, job, flow))
@@ -455,27 +509,30 @@ class JobRunner:
             write = job.write(self.connection.new_row_version())
             written = connection.write(write)
         except BaseException:
-            run.drop()  # or it would keep its slot and its id
+            run.drop()  # Otherwise the run would keep its slot and its id.
             raise
         run.journal.written_head = write.value
 
         def start(_: object) -> None:
             if written.cancelled() or written.exception() or not written.result():
                 run.drop()
-            elif run.is_undisturbed and (quick := self._single_step_run(job, flow, given)):
-                run.journal.close()
-                run.operations.close()
-                self.runs[job.head.id] = quick
-                quick.start()
-                self._services.wait_list_jobs.order.stop_waiting_for(job.head)
-            else:
-                run.start(given, [], None)
+                return
+            quick = self._single_step_run(job, flow, job_input) if run.is_undisturbed else None
+            if quick is None:
+                run.start(job_input, [], None)
+                return
+            # The `JobRun` has only held the job's place during the claim.
+            run.journal.close()
+            run.operations.close()
+            self.runs[job.head.id] = quick
+            quick.start()
+            self._services.wait_list_jobs.order.stop_waiting_for(job.head)
 
         written.add_done_callback(start, context=self.context)
         return written
 
     def _single_step_run(
-        self, job: JobRows, flow: Flow[Any, Any], given: JobInput
+        self, job: JobRows, flow: Flow[Any, Any], job_input: JobInput
     ) -> SingleStepRun | None:
         """Return the run of a new job that has one step, if that can start at once."""
         head = job.head
@@ -483,12 +540,15 @@ class JobRunner:
         single = single_step_of(flow)
         if single is None or head.deadline or steps.stand_in or steps.is_in_process(single.step):
             return None
-        if self._services.note_start(head, given, flow) is not None:
+        if self._services.note_start(head, job_input, flow) is not None:
             return None
-        call = single.first_call(flow, head, given, self.context.copy())
-        if call is None or (free_slot := steps.limits.take_free_slot(head)) is None:
+        call = single.first_call(flow, head, job_input, self.context.copy())
+        if call is None:
             return None
-        return SingleStepRun(self, self._services, job, flow, given, call, free_slot)
+        free_slot = steps.limits.take_free_slot(head)
+        if free_slot is None:
+            return None
+        return SingleStepRun(self, self._services, job, flow, job_input, call, free_slot)
 
     def _add(self, run: R) -> R:
         self.runs[run.head.id] = run
@@ -498,13 +558,15 @@ class JobRunner:
         return run
 
     def replace(self, run: JobRun) -> None:
-        """Keep this object for its job from now on."""
+        """Let a `JobRun` take the place of its job's `SingleStepRun`."""
         self.runs[run.head.id] = run
 
     def remove(self, run: OwnedJob) -> None:
         """Forget a job."""
         del self.runs[run.head.id]
-        self.capacity.jobs_left += 1  # a failed claim does not count, see `job_unloaded`
+        # A failed claim does not count for `--max-tasks`. `job_unloaded` counts the jobs that have
+        # run.
+        self.capacity.jobs_left += 1
         self._waiting.pop(run, None)
         self.capacity.note_use(run.head, 0)
         self._services.steps.limits.free_reserved(run.head.id)
@@ -544,7 +606,8 @@ class JobRunner:
         for run in tuple(self.runs.values()):
             run.release()
         if not await self._wait_empty(timeout_s):
-            if busy := sum(bool(_steps_of(run)) for run in self.runs.values()):
+            busy = sum(1 for run in self.runs.values() if _steps_of(run))
+            if busy:
                 _log.warning("the drain timeout has expired: steps of %d job(s) are stopped", busy)
             for run in tuple(self.runs.values()):
                 run.release_now()
@@ -585,7 +648,9 @@ def _steps_of(run: JobRun | SingleStepRun) -> list[str]:
 
 
 class StagedWatcher:
-    """A `Watcher` of the poller. It works beside the polls, so that many calls delay no claim."""
+    """Applies the staged calls that polls find: see `rows.staged_rows`. It is a `Watcher` of the
+    poller, and works in a task of its own, so that many calls delay no claim.
+    """
 
     timers: Sequence[bytes] = ()
 
@@ -602,16 +667,18 @@ class StagedWatcher:
     def ranges(self) -> list[Range]:
         """Return what the next poll reads for it."""
         calls = self._calls.next_range()
-        if newer := self._leases.peers.newer_than(self._leases.engine_id):
+        newer = self._leases.peers.newer_than(self._leases.engine_id)
+        if newer:
             until = self._connection.now() - newer * _STAGED_S
             calls = calls._replace(end=calls.start + keys.time(until))
         return [] if self._is_busy else [calls]
 
     def note_rows(self, rows: Sequence[Sequence[Row]]) -> None:
         """Take the rows of those ranges."""
-        for found in rows:
-            before, self._last_keys = self._last_keys, {row.key for row in found}
-            if before - self._last_keys:
+        for calls in rows:
+            before = self._last_keys
+            self._last_keys = {row.key for row in calls}
+            if before - self._last_keys:  # Some calls are gone, so there is progress.
                 self._connection.note_success(_STUCK)
         if any(rows):
             self._connection.watch(_STUCK)
@@ -622,7 +689,7 @@ class StagedWatcher:
         try:
             if await self._calls.apply(rows):
                 self._on_applied()
-            else:  # all of them are skipped
+            else:  # All these calls are skipped, so none is stuck.
                 self._connection.note_success(_STUCK)
         except ConfigError as error:
             if str(error) != self._failure:

@@ -1,4 +1,13 @@
-"""Writes the records of a job that an engine owns, and the state in which its code has left it."""
+"""Writes the records of a job that an engine owns, and the state in which its code has left it.
+
+The `Journal` is the only writer of a running job. Changes collect in memory, and `flush` sends them
+as one write, guarded by the job's row. Whoever must not continue before a change is stored, such as
+a step before it runs, awaits `durable`. If a write is rejected, another engine has taken the job,
+and the journal is *fenced*: it never writes again.
+
+A large result has a row of its own. `LargeResults` reads such rows in pages while a replay needs
+them. The functions at the end turn the end of a job's code into its last write.
+"""
 
 from __future__ import annotations
 
@@ -26,6 +35,7 @@ from holon_actors.durable.rows import (
     keys,
     life_cycle,
 )
+from holon_actors.jobs import JobStatus
 from holon_actors.runtime.trace import Span
 from holon_actors.storage.store import Write
 
@@ -33,12 +43,15 @@ if TYPE_CHECKING:
     from holon_actors.runtime.engine import Engine
 
 
-_PAGE_BYTES = 2_000_000  # a larger result has a page of its own
+# A page of large results has at most this size, unless it is a single result.
+_PAGE_BYTES = 2_000_000
 _PAGE_ROWS = 256
-_UNKNOWN_SIZE = 500_000  # of a result that 0.2.0 has recorded
+# The assumed size of a result that Holon 0.2.0 has recorded without its size.
+_UNKNOWN_SIZE = 500_000
 
 RECORDS_MAX = 100_000
-_RAISED_MAX = 8  # the first ones and the last; their tracebacks keep values in memory
+# Only the first errors and the last one are kept, as their tracebacks keep values in memory.
+_RAISED_MAX = 8
 
 
 class LargeResults:
@@ -50,9 +63,9 @@ class LargeResults:
         self._connection = connection
         self._prefix = keys.results(job_id)
         large = (record for record in records if record.is_large)
-        self._ahead = deque(sorted(large, key=lambda each: (each.order or inf, each.seq)))
+        self._ahead = deque(sorted(large, key=lambda record: (record.order or inf, record.seq)))
         self._requested: set[JobRecord] = set()
-        self.page: list[JobRecord] = []  # the last one
+        self.page: list[JobRecord] = []  # The records whose results were read last.
 
     def _plan_page(self, needed: JobRecord) -> list[JobRecord]:
         """Return a record, and those whose results the code will probably need after it."""
@@ -72,8 +85,10 @@ class LargeResults:
     async def read_page(self, needed: JobRecord) -> None:
         """Read a result and the next ones. Raises `CodecError` if its row is missing."""
         for record in self.page:
-            if record.kind != "loop":  # which may have a new result that is not written yet
-                record.data = b""  # in case the code has skipped it
+            # The code may have skipped some results, so they are freed here. A loop keeps its data,
+            # which may be a new result that is not written yet.
+            if record.kind != "loop":
+                record.data = b""
         self.page = self._plan_page(needed)
         await self._read(self.page)
         if not needed.data:
@@ -81,13 +96,15 @@ class LargeResults:
 
     async def read_failed_cleanup(self) -> None:
         """Read the errors of children that the job may fail with although no code receives them."""
-        failed = [each for each in self._ahead if each.failed_in_cleanup and each.order is None]
+        failed = [
+            record for record in self._ahead if record.failed_in_cleanup and record.order is None
+        ]
         if failed:
             await self._read(failed)
 
     async def _read(self, records: Sequence[JobRecord]) -> None:
-        wanted = [self._prefix + keys.number(record.seq) for record in records]
-        rows = await self._connection.get(wanted)
+        result_keys = [self._prefix + keys.number(record.seq) for record in records]
+        rows = await self._connection.get(result_keys)
         for record, row in zip(records, rows, strict=True):
             if row is not None:
                 record.data = row.value
@@ -115,14 +132,17 @@ class Journal:
         self.rows = rows
         self.output = JobOutput(rows.head.id, connection.loop, context, self._write_output)
         self.written_head: bytes | None = None  # the job's row as of the last write
-        self.replay = Replay(())  # that of the job's program, once it has one
+        # This is replaced by the replay of the job's program, once there is one.
+        self.replay = Replay(())
         self.is_fenced = False
-        self.has_effects = not life_cycle.has_no_effects(rows.head)  # as of the last commit
+        # True if the job had started as of the last commit.
+        self.has_effects = not life_cycle.has_no_effects(rows.head)
         self.raised: dict[str, BaseException] = {}  # errors with their tracebacks, by `error_text`
         self._connection = connection
         self._on_write: Callable[[bool], None] | None = on_write
         self._in_flight: asyncio.Future[bool] | None = None
-        self._waiting: list[asyncio.Future[bool]] = []  # for the write in flight
+        # The futures of `durable` that wait for the write in flight, and for the write after it.
+        self._waiting: list[asyncio.Future[bool]] = []
         self._waiting_next: list[asyncio.Future[bool]] = []
 
     @property
@@ -179,6 +199,7 @@ class Journal:
         self._in_flight.add_done_callback(self._written)
 
     def _start(self) -> None:
+        """Note that the job has an effect, and so has started: see `life_cycle`."""
         if not life_cycle.is_in_progress(self.head):
             self.rows.start(self._connection.now())
 
@@ -197,9 +218,11 @@ class Journal:
                 rows.put(key, value)
             return None
         assert self.written_head is not None
-        if life_cycle.move(written := Head.of(self.written_head), "start"):
+        written = Head.of(self.written_head)
+        if life_cycle.move(written, "start"):
             self.written_head = written.packed()
-        expected, rows.row_version = rows.row_version, row_version
+        expected = rows.row_version
+        rows.row_version = row_version
         return Write(keys.head(rows.head.id), expected, row_version, self.written_head, puts)
 
     def fence(self) -> None:
@@ -239,7 +262,8 @@ class Journal:
             self._start()
         record = call.record
         if record is None:
-            seq, now = self.replay.next_number(), self._connection.now()
+            seq = self.replay.next_number()
+            now = self._connection.now()
             record = call.record = record_of(call, seq, now, at_most_once=at_most_once)
             self.replay.add(record)
         elif call.kind == "step":
@@ -277,7 +301,10 @@ class Journal:
     def take_outcome(self, record: JobRecord, outcome: Outcome) -> None:
         """Record the outcome of a child job."""
         record.failed_in_cleanup = outcome.is_error and outcome.in_cleanup
-        (self.fail if outcome.is_error else self.succeed)(record, outcome.data)
+        if outcome.is_error:
+            self.fail(record, outcome.data)
+        else:
+            self.succeed(record, outcome.data)
 
     def _finish(self, record: JobRecord, status: str, data: bytes, error: str) -> None:
         record.status = status
@@ -320,16 +347,17 @@ class Journal:
     def drop_attempts(
         self, backoff: JobRecord, dropped: Mapping[JobRecord, JobRecord | None]
     ) -> None:
-        """Delete the records of failed attempts, for which a backoff stands from now on. Each comes
-        with the record that counts it.
+        """Delete the records of failed attempts, for which a backoff stands from now on. `dropped`
+        maps each to the record that counts its starts from now on, if there is one.
         """
-        for record, kept in dropped.items():
-            if kept is not None:
-                kept.dropped_attempts += record.attempts + record.dropped_attempts
-                self.save(kept)
-            for each in self.replay.drop_attempt(record):
-                self.rows.discard(each)
-        # Or a replay could use their numbers again, and so the ids of their children.
+        for record, counter in dropped.items():
+            if counter is not None:
+                counter.dropped_attempts += record.attempts + record.dropped_attempts
+                self.save(counter)
+            for deleted in self.replay.drop_attempt(record):
+                self.rows.discard(deleted)
+        # Without this, a replay could use the deleted records' numbers again, and so the ids of
+        # their children.
         backoff.last_number = self.replay.next_number()
 
     def stop(self) -> JobRecord:
@@ -373,7 +401,7 @@ def record_of(call: JobCall, seq: int, now: float, *, at_most_once: bool) -> Job
     )
 
 
-# Writes the state in which a job's code has left it: finished, cancelled or paused.
+# --- the end of a job ---
 
 
 def count_job(
@@ -419,7 +447,9 @@ def finish_job(
     if finished.was_cancelled:
         stops = [record for record in records if record.kind == "stop"]
         head.stopping = head.stopping or stops[0].name
-        children = [each for stop in stops for each in _failed_children(records, stop)]
+        children = []
+        for stop in stops:
+            children += _failed_children(records, stop)
         if isinstance(error, Exception):
             causes = causes + children
         elif children:
@@ -434,16 +464,14 @@ def finish_job(
     except CodecError as unstorable:
         pause_job(journal, pause_for(unstorable, "its result", None), now)
         return None
-    if error is not None:  # that of a step has reached the job's code without its frames
+    # A step's original error is preferred, because it reached the job's code without its frames.
+    if error is not None:
         journal.raised.setdefault(error_text(data), error)
-    outcome = rows.finish(
-        "done" if error is None else "failed",
-        data,
-        now,
-        services.retention_s,
-        in_cleanup=finished.has_failed_cleanup or finished.was_cancelled,
-    )
-    _name_causes(head, [] if error is None else causes)
+    status: JobStatus = "done" if error is None else "failed"
+    in_cleanup = finished.has_failed_cleanup or finished.was_cancelled
+    outcome = rows.finish(status, data, now, services.retention_s, in_cleanup=in_cleanup)
+    if error is not None:
+        _name_causes(head, causes)
     head.replaced_seqs = [record.seq for record in finished.causes.replaced] or None
     count_job(services.steps.engine, head, records, error, now, job_input)
     return outcome
@@ -453,7 +481,8 @@ def pause_job(journal: Journal, pause: Pause, now: float) -> None:
     """Pause a job whose steps have finished."""
     journal.note_interruptions(list(journal.replay.records.values()))
     journal.rows.pause(pause.reason, pause.detail, now)
-    _name_causes(journal.head, [] if pause.record is None else [pause.record])
+    if pause.record is not None:
+        _name_causes(journal.head, [pause.record])
     journal.head.step = pause.step
 
 
@@ -468,14 +497,15 @@ async def report_unread_events(services: JobServices, head: Head) -> None:
 def _failed_children(records: Sequence[JobRecord], stop: JobRecord) -> list[JobRecord]:
     """Return the children whose cleanup has failed since the job was cancelled."""
     return [
-        each
-        for each in records
-        if each.failed_in_cleanup and each.order is None
-        if (each.finished_at or 0.0) >= stop.started_at - CLOCKS_DIFFER_S
+        record
+        for record in records
+        if record.failed_in_cleanup and record.order is None
+        if (record.finished_at or 0.0) >= stop.started_at - CLOCKS_DIFFER_S
     ]
 
 
 def _name_causes(head: Head, causes: Sequence[JobRecord]) -> None:
+    """Store in the job's row which records a `resume` has to repeat."""
     if causes:
         first = causes[0]
         head.step_seq = first.seq

@@ -1,5 +1,16 @@
-"""Carries out the calls of one job: starts steps, timers and children, and collects their
-results.
+"""Carries out the calls of one job: starts steps, timers and children, and collects their results.
+
+A call that the replay lets start goes through `Operations` in up to three stages:
+
+1. `accept` takes it. A sleep or a wait for an event gets its record, and joins `Waits`. A step or a
+   child becomes *pending*.
+2. `launch` starts the pending calls, except those that must wait for cancelled work to finish.
+3. When a call has its result in its record, it joins `results`, from where `JobRun` delivers it.
+
+If the code stops waiting for a call, `withdraw` stops what the call has started.
+
+Two kinds of calls store other jobs, and must do so only once despite crashes: `Children` handles
+`flows.child`, and `SubmitOnce` handles `flows.submit`.
 """
 
 from __future__ import annotations
@@ -9,6 +20,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from hashlib import blake2b
+from itertools import chain
 from typing import Any
 
 from holon_transports.errors import CodecError
@@ -63,15 +75,17 @@ from holon_actors.serving.errors import OutcomeUnknown
 from holon_actors.storage.store import ABSENT, Row, Write
 from holon_actors.typed_values.setting_checks import check_encodable
 
+# A step that was in flight during this many crashes is not run again, and its job is paused.
 POISON_CRASHES = 5
 
 
 class Children:
     """The child jobs of a job. `create` stores one.
 
-    A record is written before its child job, so one that is not "waiting" may have none. If such a
-    child is cancelled, it is stored as cancelled. Then it cannot be created any more, and its
-    parent gets an outcome like any other. An "interrupted" record had a child before a `resume`.
+    A child is stored in a write of its own, after its record. The record becomes "waiting" once the
+    child is known to exist, so a record with another status may have no child. If such a child has
+    to be cancelled, it is stored as cancelled. Then it cannot be created any more, and its parent
+    gets an outcome like any other. An "interrupted" record had a child before a `resume`.
     """
 
     def __init__(
@@ -87,9 +101,11 @@ class Children:
         self._waits = waits
         self._create_job = create
         self._creating: dict[JobRecord, None] = {}
-        self._unchecked: dict[JobRecord, None] = {}  # their jobs may be missing, or have finished
+        # The records whose children may be missing, or may have finished without a message.
+        self._unchecked: dict[JobRecord, None] = {}
         self._is_checking = False
-        self._withdrawn: dict[JobRecord, JobCall] = {}  # whose jobs have not finished
+        # The withdrawn calls whose children have not finished yet.
+        self._withdrawn: dict[JobRecord, JobCall] = {}
 
     @property
     def is_busy(self) -> bool:
@@ -108,7 +124,9 @@ class Children:
 
     def load(self, records: Iterable[JobRecord]) -> None:
         """Continue to wait for the children that an earlier owner has cancelled."""
-        for record in (each for each in records if each.child is not None):
+        for record in records:
+            if record.child is None:
+                continue
             self._journal.head.has_children = True
             if record.is_stopping:
                 self._waits.stopping[self._nonce_of(record)] = record
@@ -173,7 +191,9 @@ class Children:
         try:
             if not await self._journal.durable():
                 return
-            is_wanted = not record.is_stopping and (is_new or await self._continue(record))
+            is_wanted = not record.is_stopping
+            if is_wanted and not is_new:
+                is_wanted = await self._continue(record)
             is_created = is_wanted and await self._create_job(job)
             with suppress(ConfigError):
                 await renew_places(self._services.connection, run.head, record)
@@ -192,15 +212,18 @@ class Children:
         force = record.resume_with_force
         may_repeat = record.status != "interrupted" or not record.at_most_once or bool(force)
         if force is not None:
-            with suppress(ConfigError, JobNotFound):  # then the check finds an error
+            # If this fails, `_check` reports the child's error later.
+            with suppress(ConfigError, JobNotFound):
                 await resume_tree(connection, record.child, force=force, parent=self._journal.head)
             record.resume_with_force = None
         rows = await connection.get(self._keys_of(record))
-        return may_repeat and not (any(rows) or record.has_result or record.status == "cancelled")
+        has_existed = any(rows) or record.has_result or record.status == "cancelled"
+        return may_repeat and not has_existed
 
     def _keys_of(self, record: JobRecord) -> list[bytes]:
         """Return the keys of a child, of its outcome, and of the copy of that in the inbox."""
-        head, child = self._journal.head, record.child or ""
+        head = self._journal.head
+        child = record.child or ""
         message = keys.messages(head.id, head.nonce) + self._nonce_of(record)
         return [keys.head(child), keys.outcome(child), message]
 
@@ -243,7 +266,8 @@ class Children:
             self._journal.save(record)
         else:
             self._journal.take_outcome(record, outcome)
-        if (call := self._withdrawn.pop(record, None)) is not None:
+        call = self._withdrawn.pop(record, None)
+        if call is not None:
             call.leave_barriers()
 
     # --- children whose state is not known ---
@@ -262,11 +286,11 @@ class Children:
                 run.wake()
                 if not await is_durable:
                     return
-                records, self._unchecked = list(self._unchecked), {}
-                wanted = [key for record in records for key in self._keys_of(record)]
-                rows = await connection.get(wanted)
-                for at, record in enumerate(records):
-                    await self._check(record, *rows[3 * at : 3 * at + 3])
+                records = list(self._unchecked)
+                self._unchecked = {}
+                rows = await connection.get([*chain.from_iterable(map(self._keys_of, records))])
+                for index, record in enumerate(records):
+                    await self._check(record, *rows[3 * index : 3 * index + 3])
         finally:
             self._is_checking = False
             run.wake()
@@ -274,7 +298,7 @@ class Children:
     async def _check(
         self, record: JobRecord, row: Row | None, outcome: Row | None, message: Row | None
     ) -> None:
-        """Make sure that an outcome of a child arrives."""
+        """Make sure that an outcome of a child arrives. The rows are those of `_keys_of`."""
         connection = self._services.connection
         journal = self._journal
         nonce = self._nonce_of(record)
@@ -283,9 +307,10 @@ class Children:
         self._note_waiting(record)
         head = None if row is None else Head.of(row.value)
         is_own = head is not None and head.nonce == nonce and not head.is_being_deleted
-        # The job may have taken the first copy before a `resume`.
-        if (found := outcome if is_own else message) is not None:
-            journal.rows.send(journal.head.id, journal.head.nonce, nonce, found.value)
+        # The outcome is sent again, as the job may have taken the first copy before a `resume`.
+        outcome_row = outcome if is_own else message
+        if outcome_row is not None:
+            journal.rows.send(journal.head.id, journal.head.nonce, nonce, outcome_row.value)
         elif head is None and record.is_stopping:
             job = cancelled_child(
                 journal.head, record, connection.now(), self._services.retention_s
@@ -304,21 +329,11 @@ class Children:
 
 def _may_not_repeat(flow: Flow[Any, Any]) -> bool:
     """Return whether a flow has a step with `idempotent=False`, or a function that may call one."""
-    return any(
-        stage.meta.at_most_once or (stage.meta.durable and not stage.body.parts)
-        for stage in stages_of(flow)
-    )
-
-
-# Stores the job of a `flows.submit` exactly once.
-#
-# The write that stores the job also puts a *receipt* among the rows of its submitter. That outlives
-# the job, and a later attempt of the step returns the id in it.
-#
-# An engine that has lost the submitter may still have such a write in flight. So the receipt is
-# read after the row that guards the write, and that row has to exist: an absent one would be absent
-# again once the job is deleted. A *placeholder* is put there first: a job that is being deleted,
-# which readers ignore and any engine removes.
+    for stage in stages_of(flow):
+        is_durable_function = stage.meta.durable and not stage.body.parts
+        if stage.meta.at_most_once or is_durable_function:
+            return True
+    return False
 
 
 class _Submitted(Exception):
@@ -326,7 +341,17 @@ class _Submitted(Exception):
 
 
 class SubmitOnce:
-    """One attempt of the step with the idempotency key `step_key`."""
+    """Stores the job of a `flows.submit` exactly once. It is one attempt of the step with the
+    idempotency key `step_key`.
+
+    The write that stores the job also puts a *receipt* among the rows of its submitter. That
+    outlives the job, and a later attempt of the step returns the id in it.
+
+    An engine that has lost the submitter may still have such a write in flight. So the receipt is
+    read after the row that guards the write, and that row has to exist: an absent one would be
+    absent again once the job is deleted. A *placeholder* is put there first: a job that is being
+    deleted, which readers ignore and any engine removes.
+    """
 
     def __init__(self, journal: Journal, services: JobServices, step_key: str) -> None:
         self._journal = journal
@@ -357,7 +382,7 @@ class SubmitOnce:
         name = self._registry.name_of(target)
         job = new_job(job_id, rng.randbytes(16), target, submission.data, name=name)
         check_flow_name("flows.submit(flow)", job.head.flow)
-        check_encodable("flows.submit(id)", job_id)  # it is the step's result
+        check_encodable("flows.submit(id)", job_id)  # The id is stored as the step's result.
         options.apply_to(job.head)
         job.head.tags = with_origin_tags(options.tags, self._journal.head)
         job.writer = self._write
@@ -366,19 +391,25 @@ class SubmitOnce:
     async def _create(self, job: NewJob, options: SubmitOptions) -> Head:
         jobs: JobStore = current_engine.get()._jobs
         while True:
-            with suppress(StoreUnavailable):  # a job waits for its store
+            with suppress(StoreUnavailable):  # A job outlasts an outage, so this retries.
                 return await jobs.create_as(job, options)
 
     async def _check_receipt(self) -> None:
-        """Raise `_Submitted` if there is one, and `ExecutionCancelled` if the job is lost."""
-        own = self._journal.head
-        wanted = [self._receipt, keys.head(own.id)]
-        receipt, row = await self._connection.get(wanted)
+        """Raise `_Submitted` if the step has a receipt, and `ExecutionCancelled` if this engine has
+        lost the submitting job.
+        """
+        submitter = self._journal.head
+        row_keys = [self._receipt, keys.head(submitter.id)]
+        receipt, row = await self._connection.get(row_keys)
         if receipt is not None:
             raise _Submitted(unpack(receipt.value)[0])
         stored = None if row is None else Head.of(row.value)
-        is_owned = stored is not None and (stored.nonce, stored.owner) == (own.nonce, self._owner)
-        if not is_owned or self._journal.is_fenced:  # its receipts may have been deleted
+        is_owned = stored is not None and (stored.nonce, stored.owner) == (
+            submitter.nonce,
+            self._owner,
+        )
+        # The receipts of a lost job may have been deleted, so a missing one proves nothing.
+        if not is_owned or self._journal.is_fenced:
             raise ExecutionCancelled("flows.submit")
 
     async def _write(self, head: Head, write: Write) -> bool:
@@ -400,7 +431,7 @@ class SubmitOnce:
             await self._check_receipt()
         with_receipt = write._replace(puts=[*write.puts, (self._receipt, pack(head.id))])
         self._has_receipt = await self._commit(with_receipt)
-        if not self._has_receipt:  # it may have been applied without a response
+        if not self._has_receipt:  # The write may have been applied although its response was lost.
             await self._check_receipt()
         return self._has_receipt
 
@@ -413,7 +444,8 @@ def _placeholder(head: Head, write: Write, row_version: int) -> Write:
     deleted = replace(head, status="cancelled", expires_at=0.0, tags=None, span=None)
     if write.key == keys.head(head.id):
         return JobRows(deleted).write(row_version)
-    # The row of `if_queued` is deleted with the job that it names, so that is another one.
+    # The guard is the row of `if_queued`, which is deleted with the job that it names. So it names
+    # a placeholder with another id.
     deleted.id = f"{head.id}-{row_version:x}"
     puts = JobRows(deleted).puts(row_version)
     return Write(write.key, ABSENT, row_version, pack(deleted.id), puts)
@@ -430,7 +462,8 @@ class Operations:
         self.pending: dict[JobCall, None] = {}  # calls that have not been launched
         self.steps: dict[JobCall, StepRun] = {}
         self.results: deque[JobCall] = deque()  # recorded, and not yet received by the code
-        self._abandoned: dict[JobCall, None] = {}  # those of `steps` that nothing waits for
+        # The calls among `steps` whose threads have lost, and which nothing waits for.
+        self._abandoned: dict[JobCall, None] = {}
         self._run = run
         self._journal = run.journal
         self._services = services
@@ -458,13 +491,15 @@ class Operations:
         record = call.record
         self._timeouts.note_accepted(call)
         is_new = record is None or record.status in ("cancelled", "interrupted")
+        is_new_timeout = is_new and call.kind == "timeout"
         if record is None and len(self._journal.replay.records) + len(self.pending) >= RECORDS_MAX:
             advice = "use flows.loop, whose finished iterations are discarded, or child jobs"
             self._run.pause(
                 Pause("too-large", call.name, f"it has {RECORDS_MAX:,} records: {advice}")
             )
-        elif (call.kind == "loop" or (call.kind == "timeout" and is_new)) and call.is_blocked:
-            # Or the loop would discard cancelled work, and the wait would use up the time limit.
+        elif (call.kind == "loop" or is_new_timeout) and call.is_blocked:
+            # These wait for cancelled work too. A loop would otherwise discard the records of that
+            # work, and a timeout would spend its time on waiting for it.
             self.pending[call] = None
         elif call.kind == "loop":
             self._checkpoint(call)
@@ -473,7 +508,7 @@ class Operations:
         elif call.kind in ("step", "child"):
             if call.kind == "step" or not self.children.attach(call):
                 self.pending[call] = None
-        elif call.kind == "timeout" and is_new:
+        elif is_new_timeout:
             self._timeouts.add(call)
         else:
             if is_new:
@@ -484,8 +519,10 @@ class Operations:
             self.waits.add(call)
 
     def _due(self, call: JobCall) -> float | None:
+        """Return when a sleep, a backoff or the wait for an event is over, or None for never."""
         connection = self._services.connection
         subject = call.subject
+        until: float | None
         match call.kind:
             case "sleep":
                 seconds = subject.seconds
@@ -497,17 +534,16 @@ class Operations:
             case _:
                 seconds = subject.timeout_s
                 until = None
-        return (
-            until
-            if seconds is None
-            else connection.due_in(seconds)
-            if seconds
-            else connection.now()
-        )
+        if seconds is None:
+            return until
+        return connection.due_in(seconds) if seconds else connection.now()
 
     def _checkpoint(self, call: JobCall) -> None:
-        """Record the start of a loop, or replace the records of an iteration by its result, or
-        those of a failed attempt by the number of failures.
+        """Carry out a "loop" call, which has no work but changes records.
+
+        A loop's first call records its start. Each later one replaces the records of an iteration
+        by that iteration's result. The call of a `retry` replaces the records of a failed attempt
+        by the number of failures.
         """
         journal = self._journal
         record = call.record
@@ -523,13 +559,14 @@ class Operations:
                 return
             if record.kind == "backoff":
                 self._drop_attempts(record, call.subject)
-            for each in journal.replay.finish_iteration(record):
-                journal.rows.discard(each)
-                record.note_dropped(each)
-                has_receipt = each.has_receipt or is_submission(each)
-                if has_receipt and not call.position.is_retried:  # else it may be repeated
+            for inner in journal.replay.finish_iteration(record):
+                journal.rows.discard(inner)
+                record.note_dropped(inner)
+                has_receipt = inner.has_receipt or is_submission(inner)
+                # Within a `retry` the step may be repeated, and then needs its receipt.
+                if has_receipt and not call.position.is_retried:
                     head = journal.head
-                    journal.rows.put(keys.receipt(head.id, head.nonce, each.key), None)
+                    journal.rows.put(keys.receipt(head.id, head.nonce, inner.key), None)
             journal.succeed(record, data)
             record.name = call.name
             record.order = None
@@ -539,8 +576,10 @@ class Operations:
         self, backoff: JobRecord, dropped: Mapping[JobRecord, JobRecord | None]
     ) -> None:
         replay = self._journal.replay
-        every = (each for record in dropped for each in replay.with_iteration(record))
-        uncounted = [each for each in every if dropped.get(each) is None or each.dropped_starts]
+        all_dropped = chain.from_iterable(map(replay.with_iteration, dropped))
+        uncounted = [
+            record for record in all_dropped if dropped.get(record) is None or record.dropped_starts
+        ]
         replay.starts.move_to(backoff, uncounted)
         self._journal.drop_attempts(backoff, dropped)
 
@@ -600,11 +639,15 @@ class Operations:
         self._take_step(step.call)
 
     def _take_step(self, call: JobCall) -> None:
-        """Decide what becomes of a step that is not running."""
+        """Decide what becomes of a step that is not running: its result is delivered, it runs
+        again, or it is over. A withdrawn step runs again only if it has to finish and its outcome
+        is unknown.
+        """
         record = call.record
+        must_finish = record is not None and record.is_stopping and record.may_have_run
         if not call.is_withdrawn and record is not None and record.has_result:
             self.results.append(call)
-        elif not call.is_withdrawn or (record and record.is_stopping and record.may_have_run):
+        elif not call.is_withdrawn or must_finish:
             self.pending[call] = None
         else:
             call.leave_barriers()
@@ -627,13 +670,16 @@ class Operations:
 
     def _keep_event(self, call: JobCall, gives_back: bool) -> None:
         """Put the event of a wait into the inbox again, unless an earlier run has."""
-        record, head = call.record, self._journal.head
+        record = call.record
+        head = self._journal.head
         if record is None or record.event_row is None:
             return
-        (sent_at, suffix), record.event_row = record.event_row, None
+        sent_at, suffix = record.event_row
+        record.event_row = None
         event = Event(record.event_name, call.value, sent_at)
-        # No wait reads the events under the empty name.
-        key = keys.events(head.id, head.nonce, event.name if gives_back else "") + suffix
+        # An event that is only listed as unread goes under the empty name, which no wait reads.
+        name = event.name if gives_back else ""
+        key = keys.events(head.id, head.nonce, name) + suffix
         self._journal.rows.put(key, event.packed())
         self._journal.save(record)
         if gives_back:
@@ -654,7 +700,8 @@ class Operations:
 
     def _withdraw_step(self, call: JobCall) -> None:
         record = call.record
-        must_finish = (call.subject.is_message or call.is_shielded) and not call.is_abandoned
+        is_unstoppable = call.subject.is_message or call.is_shielded
+        must_finish = is_unstoppable and not call.is_abandoned
         if record is not None:
             if must_finish and record.status in ("running", "interrupted"):
                 record.is_stopping = True
@@ -663,14 +710,15 @@ class Operations:
         if step is None:
             self._take_step(call)
             return
-        # If it were interrupted, its outcome would be unknown after a `resume`.
-        may_finish = must_finish or (call.is_left_over and call.subject.at_most_once)
-        if may_finish:
+        # A step with `idempotent=False` is allowed to finish where that is possible. If it were
+        # interrupted, its outcome would be unknown after a `resume`.
+        is_left_over_once = call.is_left_over and call.subject.at_most_once
+        if must_finish or is_left_over_once:
             step.hold_back()
         elif step.can_be_cancelled or call.has_lost:
             step.stop()
         elif call.subject.at_most_once and not self._journal.head.stopping:
-            step.hold_back()  # as above
+            step.hold_back()
         else:
             step.stop_between_stages()
         if call.has_lost and step.is_in_thread:
@@ -692,31 +740,34 @@ class Operations:
                 self._journal.rows.cancel_unfinished([record], self._services.connection.now())
 
     def record(self, result: WaitResult) -> JobCall | None:
-        """Record what has happened, and return the call that has its result by that."""
+        """Record a timer, an event or a child's outcome. Returns the call that now has its
+        result.
+        """
         call = result.call
-        what = result.what
+        content = result.content
         journal = self._journal
         self.waits.take(result)
         if result.key is not None:
             journal.rows.put(result.key, None)
-        if (
-            result.key is not None
-            and (nonce := self.waits.nonce_in(result.key)) in self.waits.stopping
-        ):
-            assert isinstance(what, Outcome)
-            self.children.note_stopped(nonce, what)
-        if call is None or (isinstance(what, Event) and self._reject_if_invalid(call, result)):
+            nonce = self.waits.nonce_in(result.key)
+            if nonce in self.waits.stopping:
+                assert isinstance(content, Outcome)
+                self.children.note_stopped(nonce, content)
+        if call is None:
+            return None
+        if isinstance(content, Event) and self._reject_if_invalid(call, result):
             return None
         record = call.record
         assert record is not None
         self.waits.remove(call)
         self.pending.pop(call, None)
-        if isinstance(what, Event):
+        if isinstance(content, Event):
             assert result.key is not None
-            record.event_name, record.event_row = what.name, [what.sent_at, result.key[-16:]]
-            journal.succeed(record, what.value)
-        elif isinstance(what, Outcome):
-            journal.take_outcome(record, what)
+            record.event_name = content.name
+            record.event_row = [content.sent_at, result.key[-16:]]
+            journal.succeed(record, content.value)
+        elif isinstance(content, Outcome):
+            journal.take_outcome(record, content)
         elif call.kind == "event":
             wait = call.subject
             journal.fail(record, FlowTimeout(f"{wait.made_by}({call.name})", wait.timeout_s))
@@ -726,7 +777,7 @@ class Operations:
 
     def _reject_if_invalid(self, call: JobCall, result: WaitResult) -> bool:
         """Move an event to the invalid ones if it is not valid for the call. Returns True if so."""
-        event = result.what
+        event = result.content
         head = self._run.head
         assert isinstance(event, Event)
         assert result.key is not None
@@ -749,7 +800,10 @@ class Operations:
             return values.dump(call.value)
         if call.kind == "sleep" and call.record is not None:
             return call.record.inline
-        for inner in call.subject[1].calls if call.kind == "timeout" else ():
+        if call.kind != "timeout":
+            return b""
+        _, watch = call.subject
+        for inner in watch.calls:
             is_interrupted = not inner.future.done() and not inner.is_protected_from(call)
             if is_interrupted and _has_started_once(inner):
                 return values.dump(inner.name)
@@ -759,11 +813,15 @@ class Operations:
 def _must_wait(call: JobCall) -> bool:
     """Return whether cancelled work has to finish first, such as the child that a call replaces."""
     record = call.record
-    return call.is_blocked or (call.kind == "child" and record is not None and record.is_stopping)
+    if call.is_blocked:
+        return True
+    return call.kind == "child" and record is not None and record.is_stopping
 
 
 def _has_started_once(call: JobCall) -> bool:
-    if (record := call.record) is None:
+    """Return whether a call must not be repeated, and may have had its effect."""
+    record = call.record
+    if record is None:
         return False
     if call.kind == "child" and call.is_unknown_if_interrupted:
         return True

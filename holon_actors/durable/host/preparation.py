@@ -1,9 +1,14 @@
-"""Opens the resources of steps, and starts their worker processes, before the first job runs."""
+"""Opens the resources of steps, and starts their worker processes, before the first job runs.
+
+Servers and workers do this at their start. So a resource that cannot be opened is reported at once,
+and the first job does not wait for a process.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from itertools import chain
 from typing import Any
 
 from holon_actors.durable.replay import flows_named_in
@@ -20,29 +25,36 @@ async def prepare_steps(engine: Engine, flows: Iterable[AnyFlow], labels: frozen
     """Prepare the steps of flows that an engine with these labels runs. Those of a durable function
     are the flows that it refers to by a plain name. Raises `ResourceError`.
     """
-    seen: set[tuple[AnyFlow, Any]] = set()
-    for step, isolation in (each for flow in flows for each in _steps_of(flow, None, seen)):
+    visited: set[tuple[AnyFlow, Any]] = set()
+    steps = chain.from_iterable(_steps_of(flow, None, visited) for flow in flows)
+    for step, isolation in steps:
         is_in_process = "process" in (isolation, step.settings.isolation)
-        if (is_in_process or summary_of(step).resources) and labels_of(step) <= labels:
-            with suppress(WrongIsolation):  # each job gets that error
+        has_preparation = is_in_process or summary_of(step).resources
+        if has_preparation and labels_of(step) <= labels:
+            with suppress(WrongIsolation):  # Each job of the flow fails with that error.
                 placement = engine._isolations.placement_of(step, isolation)
                 await preparation.prepare(engine._engine_state, step.meta.name, placement)
 
 
 def _steps_of(
-    flow: AnyFlow, inherited: Any, seen: set[tuple[AnyFlow, Any]]
+    flow: AnyFlow, inherited: Any, visited: set[tuple[AnyFlow, Any]]
 ) -> Iterator[tuple[AnyFlow, Any]]:
     """Yield the functions that a flow calls as steps, with inherited isolations."""
-    if isinstance(flow.body, ChildBody) or (flow, inherited) in seen:
+    if isinstance(flow.body, ChildBody) or (flow, inherited) in visited:
         return
-    seen.add((flow, inherited))
-    own = flow.settings.isolation
+    visited.add((flow, inherited))
+    inherits = flow.settings.isolation == "auto"
     if flow.body.parts:
+        isolation = inherited if inherits else flow.settings.isolation
         for part in flow.body.parts:
-            yield from _steps_of(part.flow, inherited if own == "auto" else own, seen)
+            yield from _steps_of(part.flow, isolation, visited)
     elif flow.meta.durable:
         named, starts_children = flows_named_in(flow.body.wrapped_function)
-        for each in () if starts_children else named:  # a child may be for another engine
-            yield from _steps_of(each, None, seen)
+        # Any of the named flows may be a child, which may be for another engine.
+        if not starts_children:
+            for step in named:
+                yield from _steps_of(step, None, visited)
+    elif inherits and inherited != "inline":
+        yield flow, inherited
     else:
-        yield flow, inherited if own == "auto" and inherited != "inline" else None
+        yield flow, None

@@ -34,10 +34,12 @@ from holon_actors.storage.store import ABSENT, Row, Write
 from holon_actors.util.backoff import backoff_s
 from holon_actors.util.user_errors import add_note
 
-# From the receipt to the commit, after which the server ends the session: the lease, within these.
+# The server ends a session that is idle for too long between its receipt and its commit. That time
+# is the engine's lease, but within these bounds.
 _IDLE_MIN_S = 5.0
 _IDLE_MAX_S = 3_600.0
-_ATTEMPTS_MAX = 50  # of a step that is rolled back each time
+_ATTEMPTS_MAX = 50
+_IDLE_TOO_LONG = "25P03"  # The SQLSTATE of a session that was frozen before its commit.
 # Notes on an error, which also reach the engine from a worker process.
 _HAS_COMMITTED = "the step is not repeated, as it has committed by itself despite transaction="
 _READ_ONLY = "the connection is read-only: after a switchover, stop the old server"
@@ -58,7 +60,9 @@ class Committed(NamedTuple):
 
 
 class _OpenReceipt(NamedTuple):
-    """See `OpenReceipt`. It may be sent to a worker process."""
+    """The receipt as the step's code gets it. It implements `OpenReceipt`, and may be sent to a
+    worker process.
+    """
 
     table: SharedTable
     key: bytes
@@ -126,7 +130,9 @@ class Receipts:
             return await attempt()
         try:
             table = await self._connection.foreground.shared_table()
-        except ConfigError:  # it fails the step only if the store works otherwise
+        # The error fails the step only if the store works otherwise. So this waits for a successful
+        # read, and then tries once more.
+        except ConfigError:
             await self._connection.read([])
             table = await self._connection.foreground.shared_table()
         row = await self._reset(head, record, lambda _: is_held_back())
@@ -139,16 +145,19 @@ class Receipts:
 
         try:
             await attempt()
-        except Exception as error:  # it may have lost only the response to its commit
-            if data := (await self._reset(head, record, is_of_another_attempt)).value:
+        except Exception as error:
+            # The attempt may have committed, and have lost only the response.
+            data = (await self._reset(head, record, is_of_another_attempt)).value
+            if data:
                 if not isinstance(error, ExecutionCancelled):
                     _log.exception("job %r: error after step %r committed", head.id, record.name)
                 return Committed(data)
             cause = error.__cause__ if isinstance(error, ResourceError) else None
-            is_late = cause is not None and sqlstate(cause) == "25P03"  # frozen before its commit
+            is_late = cause is not None and sqlstate(cause) == _IDLE_TOO_LONG
             notes = getattr(error, "__notes__", ())
             is_after_check = _AFTER_CHECK in notes
-            if isinstance(error, ConfigError):  # a restart makes the server look like a copy
+            # After a restart, the server looks like a copy of the store's database.
+            if isinstance(error, ConfigError):
                 current = await self._connection.shared_table()
                 is_after_check = current.database != table.database or _READ_ONLY in notes
             may_repeat = record.attempts < _ATTEMPTS_MAX and not record.at_most_once
@@ -160,10 +169,13 @@ class Receipts:
                 delay_s = backoff_s(record.attempts, 0.05, 0.5)
                 await asyncio.sleep(self._connection.rng.uniform(0, delay_s))
                 raise RolledBack from error
-            if cause is not None and sqlstate(cause).startswith("23"):  # a deferred constraint
+            # A deferred constraint has failed at the commit. That is the step's error, not the
+            # resource's.
+            if cause is not None and sqlstate(cause).startswith("23"):
                 raise cause from cause.__cause__
             raise
-        if data := (await self._reset(head, record, is_of_another_attempt)).value:
+        data = (await self._reset(head, record, is_of_another_attempt)).value
+        if data:
             return Committed(data)
         raise ConfigError(
             f"step {record.name!r} has returned, but its transaction was not committed: the"
@@ -171,15 +183,21 @@ class Receipts:
         )
 
     async def close_interrupted(self, head: Head, records: Sequence[JobRecord]) -> None:
-        """Keep the attempts of a job's earlier owner from committing, as after its cleanup."""
-        for record in records if is_shared(self._connection.store) else ():
+        """Keep the attempts of a job's earlier owner from committing later, such as after the job's
+        cleanup has run.
+        """
+        if not is_shared(self._connection.store):
+            return
+        for record in records:
             is_open = record.has_receipt and record.may_have_run and not record.has_result
             if is_open and (await self._reset(head, record, lambda _: False)).value:
-                record.may_have_run = False  # its outcome is known
+                record.may_have_run = False  # The receipt has the step's outcome.
 
     async def _reset(self, head: Head, record: JobRecord, is_kept: Callable[[int], bool]) -> Row:
-        """Return a receipt that has a result, or else give it a new stamp, unless its stamp
-        `is_kept`. Raises `ExecutionCancelled` if the engine has lost the job.
+        """Return the row of a receipt. If it has no result, it first gets a new stamp, so that no
+        earlier attempt can commit, unless `is_kept` returns True for its stamp.
+
+        Raises `ExecutionCancelled` if the engine has lost the job.
         """
         connection = self._connection
         key = keys.receipt(head.id, head.nonce, record.key)

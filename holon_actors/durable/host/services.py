@@ -1,4 +1,12 @@
-"""What the jobs of one engine share."""
+"""What the jobs of one engine share.
+
+Each running job gets one `JobServices`, which holds the engine's parts, and reports to the `Runner`
+that keeps it in memory. Three of those parts are defined here:
+
+- `StepSlots` has the `Engine` on which steps run, and the limits that they wait for.
+- `TimeSlice` keeps jobs from occupying the event loop for too long.
+- `Report` logs what happens to jobs, and counts it for the metrics.
+"""
 
 from __future__ import annotations
 
@@ -40,17 +48,16 @@ from holon_actors.runtime.scoped_calls import reported_to_sentry
 from holon_actors.serving.catalog import module_of
 from holon_actors.util.tracebacks import is_logged, short_text
 
-SLICE_S = 0.05  # in one iteration of the event loop; a commit takes several
-_WOKEN = 64  # for one iteration
+# Jobs get this much time in one iteration of the event loop. A commit takes several iterations.
+SLICE_S = 0.05
+_WOKEN = 64  # One iteration wakes at most this many waiters.
 
-_VERSION = re.compile(r"[._]?v?\d+|[._](old|new|legacy)\b")  # in the name of a module
+# The parts of a module's name that only stand for a version.
+_VERSION = re.compile(r"[._]?v?\d+|[._](old|new|legacy)\b")
 
 T = TypeVar("T")
 
 _log = logging.getLogger("holon_actors.durable")
-
-
-# Where the steps of an engine run, and the slots that they wait for.
 
 
 class StandIn(Protocol):
@@ -80,20 +87,21 @@ class StepSlots:
         """Return whether a step runs in a worker process."""
         try:
             placement = self.engine._isolations.placement_of(step.flow, step.isolation)
-        except WrongIsolation:  # the step fails with it when it is called
+        except WrongIsolation:  # The step fails with this error when it is called.
             return False
         return placement.isolation == "process"
 
 
-# Limits how long turns and replays keep the event loop without a break.
-#
-# Each of them may be short, but hundreds can be ready at once. Without a limit they delay all else
-# on the loop: commits, replies, timers, heartbeats of the actor system, and health checks. They
-# would also cost the lease of an engine whose store no lease keeper can open.
-
-
 class TimeSlice:
-    """The time of one iteration of the event loop. Work that finds it over waits in FIFO order."""
+    """Limits how long turns and replays keep the event loop without a break.
+
+    Each of them may be short, but hundreds can be ready at once. Without a limit they delay all
+    else on the loop: commits, replies, timers, heartbeats of the actor system, and health checks.
+    They would also cost the lease of an engine whose store no lease keeper can open.
+
+    So each iteration of the loop has one slice of time. Work that finds it over waits in FIFO
+    order.
+    """
 
     def __init__(
         self, loop: asyncio.AbstractEventLoop, clock: Callable[[], float], context: Context
@@ -101,7 +109,8 @@ class TimeSlice:
         self._loop = loop
         self._clock = clock
         self._context = context
-        self._deadline = inf if is_simulated(loop) else None  # there, work takes no time
+        # In a simulation work takes no time, so the slice never ends.
+        self._deadline = inf if is_simulated(loop) else None
         self._is_scheduled = False
         self._arrivals = count()
         self._waiting: list[tuple[int, asyncio.Future[bool]]] = []
@@ -118,7 +127,8 @@ class TimeSlice:
         """Return when there is time for more work."""
         arrival = next(self._arrivals)
         is_first = False
-        while self.is_over() and not is_first:  # or new work could always use up the slice
+        # The first waiter continues even if the slice is over, or new work could always use it up.
+        while self.is_over() and not is_first:
             future: asyncio.Future[bool] = self._loop.create_future()
             heappush(self._waiting, (arrival, future))
             is_first = await future
@@ -133,7 +143,8 @@ class TimeSlice:
         self._is_scheduled = False
         woken = 0
         while self._waiting and woken < _WOKEN:
-            if not (future := heappop(self._waiting)[1]).done():
+            _, future = heappop(self._waiting)
+            if not future.done():
                 future.set_result(woken == 0)
                 woken += 1
         if woken:
@@ -141,7 +152,9 @@ class TimeSlice:
 
 
 def _may_be_one_module(one: str, other: str) -> bool:
-    """A script has no name of its own, and processes may import a module from different roots."""
+    """Return whether two names may mean the same module. A script has no name of its own, and
+    processes may import a module from different roots.
+    """
     shorter, longer = sorted((one, other), key=len)
     is_script = not {one, other}.isdisjoint(("__main__", "__mp_main__"))
     return is_script or f".{longer}".endswith(f".{shorter}")
@@ -153,7 +166,7 @@ def _are_versions(one: str, other: str) -> bool:
 
 
 class Report:
-    """The counts of one engine since its start."""
+    """Logs what happens to the jobs of one engine, and counts it since the engine's start."""
 
     def __init__(self) -> None:
         self.finished: Counter[tuple[str, str]] = Counter()  # by flow and status
@@ -230,18 +243,20 @@ class Report:
         if submitted is None or key in self._modules:
             return self._modules.get(key)
         self._modules[key] = None
-        own = module_of(flow)
+        own_module = module_of(flow)
         are_related = _may_be_one_module if flow.meta.version is None else _are_versions
-        if own is not None and not are_related(submitted, own):
+        if own_module is not None and not are_related(submitted, own_module):
             origin = f"was submitted for the flow {head.flow!r} of the module {submitted!r}"
             advice = (
                 "unless the flow has moved, give one of them a different name with @flow(name=...)"
             )
             if defines_another(submitted, flow, head.flow):
-                detail = f"it {origin}, and needs force to run that of {own!r}: {advice}"
+                detail = f"it {origin}, and needs force to run that of {own_module!r}: {advice}"
                 self._modules[key] = Pause("flow-changed", None, detail)
             else:
-                _log.warning("job %r %s, but runs that of %r: %s", head.id, origin, own, advice)
+                _log.warning(
+                    "job %r %s, but runs that of %r: %s", head.id, origin, own_module, advice
+                )
         return self._modules[key]
 
     def continued(self, head: Head) -> None:
@@ -275,7 +290,7 @@ class JobServices:
 
     connection: StoreConnection
     reads: SharedReads
-    context: Context  # of the job's code and of callbacks
+    context: Context  # The job's code and all callbacks run in this context.
     tasks: BackgroundTasks
     time_slice: TimeSlice
     registry: Registry
@@ -289,15 +304,16 @@ class JobServices:
     spans: JobSpans
     retention_s: float
 
-    def note_start(self, head: Head, given: JobInput, flow: Flow[Any, Any]) -> Pause | None:
+    def note_start(self, head: Head, job_input: JobInput, flow: Flow[Any, Any]) -> Pause | None:
         """Note that a job's code is about to run, or return a pause if it is another flow's."""
-        if (pause := self.report.check_module(head, given.module, flow)) is not None:
+        pause = self.report.check_module(head, job_input.module, flow)
+        if pause is not None:
             if head.is_forced or self.registry.is_in_test:
                 head.accepted_module = module_of(flow)
             elif head.accepted_module != module_of(flow):
                 return pause
         head.started_at = head.started_at or self.connection.now()
-        self.spans.open(head, given)
+        self.spans.open(head, job_input)
         return None
 
 
@@ -317,7 +333,7 @@ class Runner(Protocol):
         """Free the slot of the calling step during a wait."""
 
     def replace(self, run: Any) -> None:
-        """Keep this object for its job from now on."""
+        """Let a `JobRun` take the place of its job's `SingleStepRun`."""
 
     def remove(self, run: OwnedJob) -> None:
         """Forget the job."""

@@ -1,5 +1,8 @@
 """Runs a job of one step without a program, a journal, a task or a read of its own.
 
+Most jobs of a task queue are one plain function, for which a `JobRun` would cost more than the
+step.
+
 The claim is committed together with the step's start, and the job's end with its result. The rows
 are those that a `JobRun` would have written. If anything else happens, such as an error, output, a
 cancellation or a shutdown, a `JobRun` takes over the job and its step in flight.
@@ -30,9 +33,11 @@ T = TypeVar("T")
 
 
 class SingleStepRun:
-    """A job whose `call` is its `SingleStep.first_call`. `free_slot` frees the slot of that."""
+    """A job whose only `call` is its `SingleStep.first_call`. `free_slot` frees that step's
+    slot.
+    """
 
-    # Once the step has been called.
+    # These are set once the step has been called.
     _output: JobOutput
     _step: StartedStep
     _outcome: Outcome
@@ -43,7 +48,7 @@ class SingleStepRun:
         services: JobServices,
         rows: JobRows,
         flow: Flow[Any, Any],
-        given: JobInput,
+        job_input: JobInput,
         call: JobCall,
         free_slot: Release,
     ) -> None:
@@ -52,17 +57,20 @@ class SingleStepRun:
         self._services = services
         self._rows = rows
         self._flow = flow
-        self._given = given
+        self._given = job_input
         self._call = call
         self._free_slot = free_slot
         self._state: Literal["starting", "running", "finishing", "gone"] = "starting"
         self._is_released = False
-        self._markers: tuple[bytes, ...] = ()  # that have come while it was starting
+        # The inbox markers that have come while the job was starting.
+        self._markers: tuple[bytes, ...] = ()
 
     # --- the usual course ---
 
     def start(self) -> asyncio.Future[bool]:
-        """Write the start of the step, with all changes so far. Returns the result of that."""
+        """Write the start of the step, with all changes so far. The future is True if that is
+        applied.
+        """
         head = self.head
         call = self._call
         head.any_version = False
@@ -83,11 +91,13 @@ class SingleStepRun:
         return connection.write(write)
 
     def _call_step(self, written: asyncio.Future[bool]) -> None:
+        """Call the step now that its start is committed, unless something has come in between."""
         services = self._services
         if self._state != "starting" or written.cancelled() or not written.result():
             self.drop()
             return
-        write_output = self.confirm_ownership  # that write has the output
+        # Output makes a `JobRun` take over, whose first write then has that output.
+        write_output = self.confirm_ownership
         self._output = JobOutput(self.head.id, written.get_loop(), services.context, write_output)
         if self._is_released or self._markers or services.steps.engine.state != "running":
             services.context.copy().run(self._hand_over_unstarted)
@@ -119,13 +129,14 @@ class SingleStepRun:
         if self._state != "running":
             return
         execution = self._step.execution
-        if not (
-            execution.cancelled() or execution.exception() is not None or self._output.has_values
-        ):
-            with suppress(ValueError):  # the `JobRun` pauses the job
+        has_failed = execution.cancelled() or execution.exception() is not None
+        if not has_failed and not self._output.has_values:
+            # If the result cannot be stored or read back, the `JobRun` pauses the job.
+            with suppress(ValueError):
                 data = values.dump_for_callers(execution.result())
                 if not values.loads_plainly(data):
-                    values.load(data)  # a constructor may reject it
+                    # A replay would load the result, and a constructor may reject it.
+                    values.load(data)
                 self._finish(data)
                 return
         self._hand_over()
@@ -136,7 +147,8 @@ class SingleStepRun:
         record = self._record
         self._state = "finishing"
         self._output.close()
-        self._step.output.call = None  # or they would be left to the garbage collector
+        # This breaks a reference cycle, so that no garbage collection is needed to free the input.
+        self._step.output.call = None
         self._free_slot()
         services.capacity.note_use(head, 0)
         services.leases.finished_steps.add(record.name)
@@ -152,7 +164,8 @@ class SingleStepRun:
         self._rows.take_due_span()
         count_job(services.steps.engine, head, [record], None, now, self._call.value)
         self._write().add_done_callback(self._unload, context=services.context)
-        del self._step, self._call, self._output, self._given  # while it waits for the commit
+        # The job's values are freed now, and not only after the commit.
+        del self._step, self._call, self._output, self._given
 
     def _unload(self, written: asyncio.Future[bool]) -> None:
         if self._state != "finishing":
@@ -165,7 +178,7 @@ class SingleStepRun:
         else:
             self._services.report.job_lost(self.head)
 
-    # --- all else ---
+    # --- handing over to a `JobRun` ---
 
     def _new_run(self) -> JobRun:
         self._state = "gone"
@@ -175,11 +188,13 @@ class SingleStepRun:
         return run
 
     def _hand_over(self) -> JobRun:
+        """Let a `JobRun` take over the job and its running step."""
         run = self._new_run()
         self._services.context.copy().run(run.continue_with, self._given, self._step)
         return run
 
     def _hand_over_unstarted(self) -> None:
+        """Let a `JobRun` start the job from the beginning, as its step has not been called."""
         self._free_slot()
         self._rows.discard(self._record)
         run = self._new_run()
@@ -190,31 +205,33 @@ class SingleStepRun:
             run.release()
 
     def note_inbox_marker(self, key: bytes) -> None:
-        """See `JobRun`. Once the job has finished, a later poll deletes the marker."""
+        """Have the job read its inbox. Once the job has finished, a later poll deletes the
+        marker.
+        """
         if self._state == "running":
             self._hand_over().note_inbox_marker(key)
         elif key not in self._markers:
             self._markers += (key,)
 
     def confirm_ownership(self) -> None:
-        """See `JobRun`."""
+        """Write the job's row, which fails if another engine has taken the job over."""
         if self._state == "running":
             self._hand_over().confirm_ownership()
 
     def release(self) -> None:
-        """See `JobRun`."""
+        """Release the job when its step has finished."""
         self._is_released = True
         if self._state == "running":
             self._hand_over().release()
 
     def release_now(self) -> None:
-        """See `JobRun`."""
+        """Stop the job's step, and release the job."""
         self._is_released = True
         if self._state == "running":
             self._hand_over().release_now()
 
     def drop(self) -> None:
-        """See `JobRun`."""
+        """Forget the job without another write."""
         if self._state == "running":
             self._hand_over().drop()
         elif self._state != "gone":
@@ -229,7 +246,9 @@ class SingleStepRun:
             await asyncio.sleep(0)
         if self._state == "running":
             self._hand_over()
-        return await (self._runner.without_slot(wait) if self._state == "gone" else wait)
+        if self._state == "gone":  # The runner now finds the step in the `JobRun`.
+            return await self._runner.without_slot(wait)
+        return await wait
 
     @property
     def running_steps(self) -> list[str]:

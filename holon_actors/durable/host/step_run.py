@@ -1,4 +1,18 @@
-"""One attempt of a step: it passes its limits, its start is committed, and then it runs."""
+"""One attempt of a step: it passes its limits, its start is committed, and then it runs.
+
+A `StepRun` takes what the step needs in a fixed order: the permits of the compositions around it,
+its pacers, its own limits, and last a slot of the engine. It then records the start, and calls the
+function on the `Engine` only when that is durable. So after a crash, the record shows whether the
+step may have run.
+
+The attempt ends with a result or an error in its record, or it is *interrupted* and has no outcome,
+as by a shutdown. Such a step runs again. To *hold back* a step is to interrupt it only if its
+function has not been called yet.
+
+Two helpers depend on the waits of steps for limits. `Timeouts` starts the timer of a `timeout` only
+when the work within it starts, and `LimitWait` decides when a job that only waits for a limit goes
+back to the store.
+"""
 
 from __future__ import annotations
 
@@ -43,6 +57,7 @@ from holon_actors.runtime.processes.worker_process import WorkerDied
 from holon_actors.runtime.submission import submit_valid
 from holon_actors.serving.errors import OutcomeUnknown
 
+# Calls of these kinds do not start the timer of a `timeout` around them.
 _NO_WORK = ("timeout", "loop")
 
 _EXIT_CODES = (-SIGTERM, -SIGINT)
@@ -53,32 +68,34 @@ T = TypeVar("T")
 # engine would be too many.
 _PROCESSES = Limit("processes", max(4, os.cpu_count() or 1), "worker processes")
 
-# A job with more would replay them for each step. It leaves memory only if it blocks other jobs.
+# A job with more records stays in memory while it waits for a limit, unless it blocks other jobs.
+# It would otherwise replay them all for each step.
 RECORDS_TO_REPLAY = 200
 
-_RELEASE_INTERVAL_S = 0.05  # jobs whose waits for a limit end within one share a commit
-
-
-# Starts the timer of a `timeout` when the work within it starts.
-#
-# As on an `Engine`, the wait for a limit around the timeout does not count, nor that for a slot of
-# the engine. The wait for a limit within it does. Until then the timeout has no record.
+# Waits for limits end at multiples of this time, so that the jobs' releases share a commit.
+_RELEASE_INTERVAL_S = 0.05
 
 
 class Timeouts:
-    """The timeouts of one job whose timers have not started."""
+    """The timeouts of one job whose timers have not started.
+
+    A timer starts when the work within its `timeout` does. As on an `Engine`, the wait for a limit
+    around the timeout does not count, nor that for a slot of the engine. The wait for a limit
+    within it does. Until its timer starts, a timeout has no record.
+    """
 
     def __init__(self, connection: StoreConnection, journal: Journal, waits: Waits) -> None:
         self._connection = connection
         self._journal = journal
         self._waits = waits
-        self._waiting: dict[object, JobCall] = {}  # by their watches
+        self._waiting: dict[object, JobCall] = {}  # The timeouts by their `Watch`.
 
     def add(self, timeout: JobCall) -> None:
         """Start a timer, unless all that is within it has still to start."""
-        watch = timeout.subject[1]
+        _, watch = timeout.subject
         inside = [call for call in watch.calls if not call.future.done()]
-        if any(call.kind in ("step", "loop") for call in inside) and not any(map(_runs, inside)):
+        has_steps = any(call.kind in ("step", "loop") for call in inside)
+        if has_steps and not any(map(_runs, inside)):
             self._waiting[watch] = timeout
         else:
             self._start(timeout)
@@ -89,12 +106,18 @@ class Timeouts:
             self.start_around(call)
 
     def start_around(self, call: JobCall, passed: int | None = None) -> None:
-        """Start the timers around a call. With `passed`, only those that are within no more than
-        that many of its permits.
+        """Start the timers of the timeouts around a call.
+
+        With `passed`, the call has got only that many of its permits so far. A timeout that is
+        within a further one does not start yet.
         """
-        for watch in call.position.watches if self._waiting else ():
+        if not self._waiting:
+            return
+        for watch in call.position.watches:
             timeout = self._waiting.get(watch)
-            if timeout is not None and (passed is None or len(timeout.position.permits) <= passed):
+            if timeout is None:
+                continue
+            if passed is None or len(timeout.position.permits) <= passed:
                 self._start(self._waiting.pop(watch))
 
     def start_all(self) -> None:
@@ -106,7 +129,8 @@ class Timeouts:
     def remove(self, call: JobCall) -> None:
         """Forget a call, if it is a timeout that has not started."""
         if call.kind == "timeout":
-            self._waiting.pop(call.subject[1], None)
+            _, watch = call.subject
+            self._waiting.pop(watch, None)
 
     def clear(self) -> None:
         """Forget all timeouts."""
@@ -114,7 +138,8 @@ class Timeouts:
 
     def _start(self, timeout: JobCall) -> None:
         record = self._journal.start_attempt(timeout, "waiting")
-        record.due = self._connection.due_in(timeout.subject[0])
+        limit_s, _ = timeout.subject
+        record.due = self._connection.due_in(limit_s)
         self._waits.add(timeout)
 
 
@@ -122,25 +147,24 @@ def _runs(call: JobCall) -> bool:
     return call.record is not None and call.record.status in ("running", "waiting")
 
 
-# Recognizes the errors of steps that a shutdown signal has caused.
-#
-# A process manager may send the signal to all processes of a service, and a terminal sends it to
-# the programs that a step has started. Such a step was interrupted, and has not failed.
-
-
 def is_interruption(error: BaseException, *, is_draining: bool) -> bool:
-    """Return whether a signal has interrupted a step. Other processes may exit before the engine
-    drains. An error that often has another cause counts only afterwards.
+    """Return whether a step's error was caused by a shutdown signal, so that the step has not
+    failed.
+
+    A process manager may send the signal to all processes of a service, and a terminal sends it to
+    the programs that a step has started. Those may exit before the engine starts to drain. An error
+    that often has another cause counts only while the engine drains.
     """
     cause = error.__cause__
     if isinstance(error, WorkerCrashed):
         return error.exit_code in _EXIT_CODES
     if isinstance(error, WorkerStartError):
-        return is_draining or (isinstance(cause, WorkerDied) and cause.exit_code in _EXIT_CODES)
+        was_signalled = isinstance(cause, WorkerDied) and cause.exit_code in _EXIT_CODES
+        return is_draining or was_signalled
     if isinstance(error, FlowExited):
         return is_draining and isinstance(cause, KeyboardInterrupt)
     if isinstance(error, CalledProcessError):
-        return error.returncode == -SIGINT or (is_draining and error.returncode == -SIGTERM)
+        return error.returncode in _EXIT_CODES if is_draining else error.returncode == -SIGINT
     return False
 
 
@@ -167,8 +191,9 @@ class RunningJob(Protocol):
 
     head: Head
     journal: Journal
-    permits: dict[Permit, None]  # of compositions
-    new_steps: int  # whose tasks have not run yet
+    # The permits of compositions that the job's steps hold or wait for.
+    permits: dict[Permit, None]
+    new_steps: int  # The number of steps whose tasks have not run yet.
     needing_slots: int  # steps that hold a slot of the engine, or wait for nothing else
 
     @property
@@ -213,23 +238,27 @@ class StepRun:
         started: StartedStep | None = None,
     ) -> None:
         self.call = call
-        self.has_started = False  # its start is recorded
-        self.awaited_limit: Limit | None = None  # apart from the slots of the engine
+        self.has_started = False  # True once the start is recorded.
+        # The limit that the step waits for, unless that is the engine's own.
+        self.awaited_limit: Limit | None = None
         self._run = run
         self._services = services
         self._timeouts = timeouts
         self._step: Step = call.subject
-        self._needs_slot = False  # it has passed its own limits
-        self._release: Release | None = None  # of its slot
-        self._before: JobRecord | None = None  # its record before the start
-        self._waiting: asyncio.Future[Any] | None = None  # for the limits, or for the commit
+        self._needs_slot = False  # True once the step has passed its own limits.
+        self._release: Release | None = None  # Frees the step's slot of the engine.
+        # A copy of the record from before the start, with which the start can be undone.
+        self._before: JobRecord | None = None
+        # What `hold_back` cancels: the task that waits for limits, or the wait for the commit.
+        self._waiting: asyncio.Future[Any] | None = None
         self._task: asyncio.Task[None] | None = None
         self._execution: Execution[Any] | None = None
         self._output: StepOutput | None = None
-        self._waits = 0  # for jobs
+        self._waits = 0  # How many waits for other jobs are in progress: see `without_slot`.
         self._is_interrupted = False
         self._is_stopped = False
-        self._lost: Collection[object] = ()  # stages that were abandoned before it was stopped
+        # The stages that had been abandoned before the step was stopped. It does not wait for them.
+        self._lost: Collection[object] = ()
         assert call.context is not None
         self._context = context = call.context.copy()
         context.run(active_probe.set, None)
@@ -284,13 +313,15 @@ class StepRun:
         if execution is None:
             self.hold_back()
         elif not self._is_stopped and not execution.done():
-            self._is_stopped, self._lost = True, {*execution.host.input_users.abandoned}
+            self._is_stopped = True
+            self._lost = {*execution.host.input_users.abandoned}
             if execution.isolation == "loop" and execution.stop is not None:
                 execution._cancel_after_cleanup()
             elif execution.isolation != "thread" or not execution.started:
                 execution.cancel()
             else:
-                execution.is_stopping = execution.is_abandoned = True  # for the thread to read
+                # A thread cannot be cancelled, but its code reads these flags.
+                execution.is_stopping = execution.is_abandoned = True
 
     def stop_between_stages(self) -> None:
         """Let the step's running functions return, and start no further stage or attempt in it."""
@@ -326,6 +357,7 @@ class StepRun:
     # --- without limits ---
 
     def _on_commit(self, is_durable: asyncio.Future[bool]) -> None:
+        """Call a step that has no task, now that the commit of its start is over."""
         try:
             execution = self._submit(is_durable)
             if not execution.done():
@@ -352,6 +384,9 @@ class StepRun:
             self._finish()
 
     async def _pass_limits(self) -> Any:
+        """Get the permits of the compositions around the step, then run it, and return its
+        result.
+        """
         self._waiting = self._task
         self._run.note_first_turn()
         self._run.journal.rows.has_waited = True
@@ -359,7 +394,8 @@ class StepRun:
             raise _Interrupted
         await self._services.wait_list_jobs.order.arrive(self._run.head)
         now = self._services.connection.local_time()
-        if delay_s := self._services.steps.limits.crashed.delay_s(self._crashes, now):
+        delay_s = self._services.steps.limits.crashed.delay_s(self._crashes, now)
+        if delay_s:
             await asyncio.sleep(delay_s)
         for passed, permit in enumerate(self.call.position.permits):
             self._run.permits[permit] = None
@@ -370,18 +406,21 @@ class StepRun:
         return await self._within_limits()
 
     async def _hold(self, permit: Permit) -> None:
+        """Wait until a permit holds a slot. A job that would overtake an earlier one is
+        released.
+        """
         run = self._run
         self.awaited_limit = permit.limit
         run.wake()
         acquire = partial(self._services.steps.limits.hold, permit, run.head, run.head.priority)
         if not life_cycle.is_starting(run.head):
             await acquire()
-        elif not await self._services.wait_list_jobs.order.pass_limit(
-            run.head, permit.limit, acquire
-        ):
-            run.release(permit.limit.name)
-            self._services.steps.limits.give_back(permit)
-            raise _Interrupted
+        else:
+            order = self._services.wait_list_jobs.order
+            if not await order.pass_limit(run.head, permit.limit, acquire):
+                run.release(permit.limit.name)
+                self._services.steps.limits.give_back(permit)
+                raise _Interrupted
         self.awaited_limit = None
 
     async def _hold_after_pacers(self, pacing: Permit, permits: list[Permit]) -> None:
@@ -390,7 +429,8 @@ class StepRun:
         """
         head = self._run.head
         call: AsyncCall = _unchanged
-        for flow in reversed(() if self._services.steps.stand_in else self._step.pacing):
+        pacers = () if self._services.steps.stand_in else self._step.pacing
+        for flow in reversed(pacers):
             call = flow.body.asynchronous(Wiring(flow.label, [call]))
         try:
             await self._hold(pacing)
@@ -401,23 +441,25 @@ class StepRun:
             pacing.free_slot()
 
     async def _within_limits(self) -> Any:
+        """Pass the step's own limits, commit its start, run it, and return its result."""
         run = self._run
         limits = self._services.steps.limits
         shared = self.call.position.permits
         held = {permit.limit.key for permit in shared}
-        own = [Permit(limit) for limit in self._limits() if limit.key not in held]
+        own_permits = [Permit(limit) for limit in self._limits() if limit.key not in held]
         try:
             if self._step.pacing_limit is None:
-                for permit in own:
+                for permit in own_permits:
                     await self._hold(permit)
             else:
-                await self._hold_after_pacers(Permit(self._step.pacing_limit), own)
+                await self._hold_after_pacers(Permit(self._step.pacing_limit), own_permits)
             self._note_needs_slot()
             run.wake()
-            self._release = await self._take_slot([*shared, *own])
-            is_confirmed = await limits.confirm([*shared, *own])
+            self._release = await self._take_slot([*shared, *own_permits])
+            is_confirmed = await limits.confirm([*shared, *own_permits])
             if not is_confirmed or self._services.capacity.suspended.holds_back(run.head):
-                run.release()  # so it takes all its slots again, in their order
+                # The job is released, so that it takes all its slots again, in their order.
+                run.release()
                 raise _Interrupted
             is_durable = self._record_start()
             run.wake()
@@ -433,13 +475,16 @@ class StepRun:
             return await self._outcome_of(self._submit(is_durable))
         finally:
             self._free_slot()
-            for permit in own:
+            for permit in own_permits:
                 permit.free_slot()
 
     async def _take_slot(self, permits: list[Permit]) -> Release:
-        """Wait for a slot of the engine. Other engines may wait for the permits meanwhile."""
+        """Wait for a slot of the engine. If that takes long while the step holds a global permit,
+        the job may move to an engine with a free slot, as other engines may be waiting for that
+        permit.
+        """
         services = self._services
-        limit = next((each.limit for each in permits if each.limit.is_global), None)
+        limit = next((permit.limit for permit in permits if permit.limit.is_global), None)
         timer: Cancellable | None = None
 
         def check() -> None:
@@ -476,23 +521,29 @@ class StepRun:
         limits = [body.limit_s for body in bodies if isinstance(body, TimeoutBody)]
         with suppress(TimeoutError):
             async with asyncio.timeout(max(limits, default=None)):
-                while left := execution.host.input_users.users_of(execution).difference(self._lost):
-                    await asyncio.wait(left)
+                while True:
+                    users = execution.host.input_users.users_of(execution)
+                    running = users.difference(self._lost)
+                    if not running:
+                        break
+                    await asyncio.wait(running)
 
-    # --- for both ---
+    # --- with or without a task ---
 
     @property
     def _crashes(self) -> int:
         return 0 if self.call.record is None else self.call.record.crashes
 
     def _limits(self) -> list[Limit]:
+        """Return the step's own limits, in the order in which it passes them."""
         step = self._step
         if not step.limits and not self._crashes:
             return [_PROCESSES] if self._services.steps.is_in_process(step) else []
         limits = [limit for limit in step.limits if limit.rate is None]
         if not limits and self._services.steps.is_in_process(step):
             limits.append(_PROCESSES)
-        if (crashed := self._services.steps.limits.crashed.limit_after(self._crashes)) is not None:
+        crashed = self._services.steps.limits.crashed.limit_after(self._crashes)
+        if crashed is not None:
             limits.append(crashed)
         # Rates come last, as the step has to start soon after it has passed them.
         return limits + [limit for limit in step.limits if limit.rate is not None]
@@ -531,7 +582,8 @@ class StepRun:
             raise _Interrupted
         run.head.retries += record.attempts > 1
         attempt = run.journal.replay.attempt_of(self.call)
-        if attempt > 1 and (info := current_step.get()) is not None:
+        info = current_step.get() if attempt > 1 else None
+        if info is not None:
             current_step.set(info._replace(attempt=attempt))
         self._output = StepOutput(run.journal.output, self.call, attempt)
         current_sink.set(self._output)
@@ -543,12 +595,16 @@ class StepRun:
         return self._execution
 
     def _undo_start(self, record: JobRecord, before: JobRecord | None) -> None:
+        """Restore the record of a step whose start was recorded, but whose function was not
+        called.
+        """
         self.has_started = False
         if before is None:
             self._run.journal.discard(record)
             self.call.record = None
             return
-        record.attempts, record.rerun_at = before.attempts, before.rerun_at
+        record.attempts = before.attempts
+        record.rerun_at = before.rerun_at
         record.may_have_run = before.may_have_run
         record.status = "cancelled" if record.status == "cancelled" else before.status
         self._run.journal.save(record)
@@ -559,7 +615,8 @@ class StepRun:
         except asyncio.CancelledError:
             if self._is_stopped or execution.is_stopping:
                 raise
-            raise ExecutionCancelled(self._step.name) from None  # by the shutdown of its engine
+            # The job has not stopped the step, so the shutdown of the `Engine` has cancelled it.
+            raise ExecutionCancelled(self._step.name) from None
 
     def _finish(self) -> None:
         if self._output is not None:
@@ -585,7 +642,8 @@ class StepRun:
         if isinstance(error, _Interrupted | asyncio.CancelledError):
             return
         is_done = self._execution is not None and self._execution.done()
-        if isinstance(error, KeyboardInterrupt) or not (is_done or isinstance(error, Exception)):
+        is_of_step = is_done or isinstance(error, Exception)
+        if isinstance(error, KeyboardInterrupt) or not is_of_step:
             raise error
         is_draining = self._services.capacity.is_draining
         if is_done and (
@@ -596,13 +654,15 @@ class StepRun:
             self._fail(error)
 
     def _note_interruption(self, error: BaseException) -> None:
-        """Count it as a crash unless the engine drains, so that the step does not run for ever."""
+        """Record that the step has to run again. A signal counts as a crash unless the engine
+        drains, so that the step is not repeated for ever.
+        """
         run = self._run
         record = self.call.record
         assert record is not None
         if record.status == "running":
             record.status = "interrupted"
-            if type(error) is not RolledBack:  # which has a limit of its own
+            if type(error) is not RolledBack:  # Rollbacks have a limit of their own, in `receipts`.
                 record.crashes += not self._services.capacity.is_draining
                 self._services.report.interrupted(run.head, self._step, error)
             run.journal.save(record)
@@ -613,24 +673,25 @@ class StepRun:
         if isinstance(error, EngineClosed) and self._services.steps.engine.state != "running":
             self._run.release()
             return
-        if not self.has_started:  # such as a failure of the store of a `rate_limit`
+        # A step can fail before its start, for example in the store of its `rate_limit`.
+        if not self.has_started:
             journal.start_attempt(self.call, "running", at_most_once=step.at_most_once)
         record = self.call.record
         assert record is not None
         if step.at_most_once and isinstance(error, WorkerCrashed | ExecutorCrashed):
-            lost, error = error, OutcomeUnknown(step.name)
+            lost = error
+            error = OutcomeUnknown(step.name)
             error.__cause__ = lost
         record.may_have_run = isinstance(error, OutcomeUnknown)
         journal.fail(record, error)
 
 
-# Decides when a job that only waits for a limit goes back to the store.
-#
-# There it costs nothing, blocks no other job, and any engine with a free slot can take it.
-
-
 class LimitWait:
-    """The wait of a job whose steps have not started. `wake` has the job call `check` again."""
+    """Decides when a job whose steps only wait for a limit goes back to the store.
+
+    There it costs nothing, blocks no other job, and any engine with a free slot can take it. `wake`
+    has the job call `check` again.
+    """
 
     def __init__(self, services: JobServices, head: Head, wake: Callable[[], None]) -> None:
         self._services = services
@@ -641,17 +702,21 @@ class LimitWait:
         self._is_over = False
 
     def check(self, steps: Iterable[StepRun]) -> str | None:
-        """Return the name of the limit that all these steps wait for, if that takes too long. Of
-        several limits it returns one, if the engine would else take no other job of the flow.
+        """Return the name of the limit that all these steps wait for, if that takes too long.
+
+        If they wait for different limits, it returns one of them only if the engine would otherwise
+        take no other job of the flow.
         """
         limits = self._services.steps.limits
         awaited = {step.awaited_limit for step in steps}
         if awaited != {None}:
-            # Its slot is of a limit that comes later, for which the holders of this one may wait.
+            # A slot that is reserved for the job is of a later limit. The holders of the awaited
+            # limit may be waiting for that very slot.
             limits.free_reserved(self._head.id)
-        limit = min(filter(None, awaited), key=lambda each: each.name, default=None)
+        limit = min(filter(None, awaited), key=lambda candidate: candidate.name, default=None)
         is_blocking = self._services.capacity.is_blocked(self._head.flow)
-        if None in awaited or (len(awaited) > 1 and not is_blocking):
+        is_undecided = len(awaited) > 1 and not is_blocking
+        if None in awaited or is_undecided:
             limit = None
         if limit != self._limit:
             self._start(limit)

@@ -2,6 +2,10 @@
 
 Everything that has happened is taken in the order of its time in the store. So a job that was not
 running sees an event that came before its timeout, and not one that came after it.
+
+The job's *inbox* has its events, and its *messages*: the outcomes of children, and the requests to
+cancel or terminate it. `plan_read` says which of those rows to read, and `take_read` keeps them.
+Then `peek` returns the earliest thing that has happened, and `take` removes it.
 """
 
 from __future__ import annotations
@@ -15,10 +19,12 @@ from holon_actors.durable.replay import JobCall
 from holon_actors.durable.rows import Event, Head, JobRecord, Outcome, keys
 from holon_actors.storage.store import Range, Snapshot
 
-_EVENTS = 16  # of each name in one read
+_EVENTS = 16  # One read has at most this many events of each name.
 _MESSAGES = 256
-_NAMES_MAX = 16  # that are read one by one; for more, one range has all events of the job
-_OTHER_EVENTS = 256  # in that range, beyond one for each name
+# Up to this many names of events get a range each. With more, one range has all events of the job.
+# It has room for one event of each name, and for `_OTHER_EVENTS` more.
+_NAMES_MAX = 16
+_OTHER_EVENTS = 256
 
 
 class WaitResult(NamedTuple):
@@ -27,32 +33,47 @@ class WaitResult(NamedTuple):
     at: float
     call: JobCall | None  # None for the outcome of a child that the code no longer waits for
     key: bytes | None = None  # the row in the inbox; None for a timer
-    what: Event | Outcome | None = None
+    content: Event | Outcome | None = None
+
+
+def _time_of_outcome(entry: tuple[bytes, Outcome]) -> float:
+    _, outcome = entry
+    return outcome.at
 
 
 class Waits:
     """The waiting calls of a job, and what was last read of its inbox."""
 
     def __init__(self, head: Head) -> None:
-        self.calls: dict[JobCall, bytes | None] = {}  # with the nonce of a child
+        # The waiting calls. That of a child job has the child's nonce as its value.
+        self.calls: dict[JobCall, bytes | None] = {}
         self.stopping: dict[bytes, JobRecord] = {}  # the cancelled children, by their nonce
         self.is_cancelled = False
         self.is_terminated = False
-        self.takes_events = False  # the job has waited for one
+        self.takes_events = False  # True once the job has waited for any event.
         self.read_at = 0.0  # the store's time at the last read
         self._job = head.id, head.nonce
+        # A heap of due times, each with a number that breaks ties. Removed calls stay in it for a
+        # while.
         self._timers: list[tuple[float, int, JobCall]] = []
         self._timer_count = 0
         self._by_name: dict[str, dict[JobCall, None]] = {}
         self._by_nonce: dict[bytes, JobCall] = {}
-        self._events: dict[str, deque[tuple[bytes, Event]]] = {}  # by the names that were read
-        self._given_back: dict[bytes, Event] = {}  # a read in flight does not have them
-        self._firsts: list[tuple[float, str]] = []  # a heap of those events, with outdated entries
-        self._has_all = False  # the last read has shown all events, whatever their names
-        self._has_too_many = False  # it has tried to
-        self._events_limit = 0  # rows of such a read
+        # The events of the last read with their keys, by name. A name that was not read has no
+        # entry.
+        self._events: dict[str, deque[tuple[bytes, Event]]] = {}
+        # Events that were put back into the inbox. A read that is in flight may lack them.
+        self._given_back: dict[bytes, Event] = {}
+        # A heap with the time of the first event of each name. Some entries may be outdated.
+        self._firsts: list[tuple[float, str]] = []
+        self._has_all = False  # True if the last read has shown all events, whatever their names.
+        # True if the last read asked for all events and hit `_events_limit`. The next reads by
+        # name.
+        self._has_too_many = False
+        self._events_limit = 0
         self._outcomes: deque[tuple[bytes, Outcome]] = deque()
-        self._has_more: set[str | None] = set()  # names with further rows; None for messages
+        # The names that have more events than were read. None stands for the messages.
+        self._has_more: set[str | None] = set()
 
     def add(self, call: JobCall, child_nonce: bytes | None = None) -> None:
         """Let a call wait. It has a record."""
@@ -73,7 +94,8 @@ class Waits:
         """Remove a call, if it waits."""
         if call not in self.calls:
             return
-        if (nonce := self.calls.pop(call)) is not None:
+        nonce = self.calls.pop(call)
+        if nonce is not None:
             del self._by_nonce[nonce]
         elif call.kind == "event":
             for name in call.subject.types:
@@ -81,7 +103,9 @@ class Waits:
                 if not self._by_name[name]:
                     del self._by_name[name]
         if len(self._timers) > 2 * len(self.calls) + 16:
-            self._timers = [each for each in self._timers if each[2] in self.calls]
+            self._timers = [
+                (due, number, timed) for due, number, timed in self._timers if timed in self.calls
+            ]
             heapify(self._timers)
 
     @property
@@ -106,9 +130,12 @@ class Waits:
     @property
     def due(self) -> float | None:
         """The time of the first timer."""
-        while self._timers and self._timers[0][2] not in self.calls:
+        while self._timers:
+            due, _, call = self._timers[0]
+            if call in self.calls:
+                return due
             heappop(self._timers)
-        return self._timers[0][0] if self._timers else None
+        return None
 
     # --- the inbox ---
 
@@ -117,10 +144,14 @@ class Waits:
         """True if the inbox may have rows for a call that were not read."""
         if None in self._has_more and not self._outcomes:
             return True
-        return not self._has_all and any(
-            name not in self._events or (name in self._has_more and not self._events[name])
-            for name in self._by_name
-        )
+        if self._has_all:
+            return False
+        for name in self._by_name:
+            if name not in self._events:
+                return True
+            if name in self._has_more and not self._events[name]:
+                return True
+        return False
 
     def plan_read(self) -> tuple[list[str] | None, list[Range]]:
         """Return the names of the events to read (None: all), and the ranges for `take_read`."""
@@ -145,20 +176,23 @@ class Waits:
             for row in messages
             if row.key not in (cancel, terminate)
         ]
-        self._outcomes = deque(sorted(outcomes, key=lambda each: each[1].at))
+        self._outcomes = deque(sorted(outcomes, key=_time_of_outcome))
         self._has_more = {None} if len(messages) == _MESSAGES else set()
         self._has_too_many = names is None and len(events[0]) == self._events_limit
         self._has_all = names is None and not self._has_too_many
         self._events = {}
         self._firsts = []
-        for row in events[0] if self._has_all else ():
-            event = Event.of(row.value)
-            if not row.key.startswith(keys.events(*self._job, "")):  # else it is only listed
-                self._events.setdefault(event.name, deque()).append((row.key, event))
-        for name, rows in () if names is None else zip(names, events, strict=True):
-            self._events[name] = deque((row.key, Event.of(row.value)) for row in rows)
-            if len(rows) == _EVENTS:
-                self._has_more.add(name)
+        if names is not None:
+            for name, rows in zip(names, events, strict=True):
+                self._events[name] = deque((row.key, Event.of(row.value)) for row in rows)
+                if len(rows) == _EVENTS:
+                    self._has_more.add(name)
+        elif self._has_all:
+            for row in events[0]:
+                event = Event.of(row.value)
+                # Events under the empty name are only listed as unread, and no wait takes them.
+                if not row.key.startswith(keys.events(*self._job, "")):
+                    self._events.setdefault(event.name, deque()).append((row.key, event))
         for name in self._events:
             self._note_first(name)
         for key, event in self._given_back.items():
@@ -173,38 +207,45 @@ class Waits:
             self._note_first(event.name)
 
     def _note_first(self, name: str) -> None:
-        if events := self._events.get(name):
-            heappush(self._firsts, (events[0][1].sent_at, name))
+        events = self._events.get(name)
+        if events:
+            _, first = events[0]
+            heappush(self._firsts, (first.sent_at, name))
 
     def _first_event(self) -> WaitResult | None:
         """Return the earliest event that a call waits for."""
         while self._firsts:
-            at, name = self._firsts[0]
+            sent_at, name = self._firsts[0]
             calls = self._by_name.get(name)
             events = self._events[name]
-            if calls and events and events[0][1].sent_at == at:
-                return WaitResult(at, next(iter(calls)), *events[0])
+            if calls and events:
+                key, event = events[0]
+                if event.sent_at == sent_at:
+                    return WaitResult(sent_at, next(iter(calls)), key, event)
             heappop(self._firsts)
         return None
 
     def peek(self) -> WaitResult | None:
         """Return the earliest thing that has happened, by the last read."""
-        found = []
+        candidates = []
         if self._outcomes:
             key, outcome = self._outcomes[0]
             call = self._by_nonce.get(self.nonce_in(key))
-            found.append(WaitResult(outcome.at, call, key, outcome))
-        if (event := self._first_event()) is not None:
-            found.append(event)
-        if (due := self.due) is not None and due <= self.read_at:
-            found.append(WaitResult(due, self._timers[0][2]))
-        return min(found, key=lambda each: each.at, default=None)
+            candidates.append(WaitResult(outcome.at, call, key, outcome))
+        event = self._first_event()
+        if event is not None:
+            candidates.append(event)
+        due = self.due
+        if due is not None and due <= self.read_at:
+            _, _, timed_call = self._timers[0]
+            candidates.append(WaitResult(due, timed_call))
+        return min(candidates, key=lambda candidate: candidate.at, default=None)
 
     def take(self, result: WaitResult) -> None:
         """Remove the row that `peek` has returned."""
-        if isinstance(result.what, Event):
-            key, _ = self._events[result.what.name].popleft()
+        if isinstance(result.content, Event):
+            key, _ = self._events[result.content.name].popleft()
             self._given_back.pop(key, None)
-            self._note_first(result.what.name)
-        elif result.what is not None:
+            self._note_first(result.content.name)
+        elif result.content is not None:
             self._outcomes.popleft()
