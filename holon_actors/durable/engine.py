@@ -1,6 +1,12 @@
 """`DurableEngine`: checks the settings, and starts and stops the parts that run jobs.
 
-Those parts are imported where they start, so that a client does not load them.
+The methods for callers, such as `submit`, come from its base classes in `client/` and `schedules/`.
+An engine with flows or entities also starts a `JobRunner`, an `Engine` for the steps, the
+schedulers, and the actors that run their periodic tasks. Those parts are imported where they start,
+so that a client does not load them.
+
+Several servers may use one `DurableEngine`. Each has an `EngineShare`, by which the first one
+starts the engine and the last one shuts it down.
 """
 
 from __future__ import annotations
@@ -57,8 +63,10 @@ if TYPE_CHECKING:
 
 
 DRAIN_S = 10.0
+# The default of `max_concurrency`.
 _STEPS = 200
-_FIRST_WORK_S = 5.0  # for which `start` waits for takeovers and for the replay of paused jobs
+# `start` waits at most this long for takeovers and for the replay of paused jobs.
+_FIRST_WORK_S = 5.0
 _LEASE_DELETE_S = 2.0
 
 _STARTED = ("running", "draining")
@@ -149,10 +157,13 @@ class DurableEngine(ScheduleClient):
         self._resources = checked_resources("DurableEngine(resources)", resources)
         self._isolation = isolation
         self._given_system = system
-        self._given_engine: Engine | None = None  # a server's, so that they share resources
-        self._servers: _Servers | None = None  # if one of them has started it
-        self._prepares = False  # set by servers and workers: resources open before any job runs
-        self._max_jobs: int | None = None  # that it claims, see `holon worker --max-tasks`
+        # The `Engine` of a server, if the steps run on it and share its resources.
+        self._given_engine: Engine | None = None
+        self._servers: _Servers | None = None  # This is set if a server has started the engine.
+        # Servers and workers set this, so that resources are opened before any job runs.
+        self._prepares = False
+        # The number of jobs after which the engine claims no more, for `holon worker --max-tasks`.
+        self._max_jobs: int | None = None
         self._runner: JobRunner | None = None
         self._schedulers: tuple[Scheduler | StoredScheduler, ...] = ()
         self._state: Literal["new", "starting", "running", "draining", "closed"] = "new"
@@ -164,7 +175,9 @@ class DurableEngine(ScheduleClient):
         """The number of steps that run at once."""
         from holon_actors.runtime.django_calls import default_concurrency
 
-        return self._max_concurrency or (default_concurrency() if has_django() else _STEPS)
+        if self._max_concurrency:
+            return self._max_concurrency
+        return default_concurrency() if has_django() else _STEPS
 
     @max_concurrency.setter
     def max_concurrency(self, steps: int) -> None:
@@ -179,7 +192,9 @@ class DurableEngine(ScheduleClient):
 
     @property
     def _driver(self) -> Driver | None:
-        """That of the open `TestEngine`, if this engine is only its client."""
+        """The driver of the open `TestEngine`, to which an engine that runs no jobs sends its
+        calls.
+        """
         runs_jobs = self._runner is not None and self._state != "closed"
         return None if runs_jobs else open_driver()
 
@@ -193,18 +208,18 @@ class DurableEngine(ScheduleClient):
         return super()._new_jobs() if driver is None else driver.new_jobs()
 
     def _stages(self, connection: Any) -> bool:
+        """Return whether a call with `connection=` is staged in the application's transaction."""
         return connection is not None and self._driver is None
 
     @property
     def _is_redirected(self) -> bool:
-        """True while it is only a client of the open `TestEngine`."""
+        """True while this engine is only a client of the open `TestEngine`."""
         return self._used_store is not self._store
 
     @property
     def _has_work(self) -> bool:
-        return len(self._registry.catalog) > 0 or bool(
-            self._entities.types or self._registry.imported
-        )
+        has_flows = len(self._registry.catalog) > 0 or bool(self._registry.imported)
+        return has_flows or bool(self._entities.types)
 
     @property
     def _own_loop(self) -> asyncio.AbstractEventLoop | None:
@@ -232,11 +247,10 @@ class DurableEngine(ScheduleClient):
 
     def _system_for_asks(self) -> ActorSystem | None:
         """Return the actor system whose links asks use, if there is one."""
-        system = self._given_system or (
-            self.system if self._state in _STARTED and self._runner else None
-        )
-        is_usable = system is not None and os.getpid() == self._pid
-        if is_usable and system is not None and not system._shutdown:
+        system = self._given_system
+        if system is None and self._state in _STARTED and self._runner is not None:
+            system = self.system
+        if system is not None and os.getpid() == self._pid and not system._shutdown:
             return system
         shared = shared_system.get()
         return None if shared is None else shared()
@@ -251,7 +265,10 @@ class DurableEngine(ScheduleClient):
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        await self.shutdown(DRAIN_S if kind is None or issubclass(kind, Exception) else 0.0)
+        # After a cancellation or Ctrl-C, the steps in flight are not waited for.
+        is_interrupted = kind is not None and not issubclass(kind, Exception)
+        timeout_s = 0.0 if is_interrupted else DRAIN_S
+        await self.shutdown(timeout_s)
 
     # --- start ---
 
@@ -265,7 +282,10 @@ class DurableEngine(ScheduleClient):
             raise EngineClosed("durable", self._state)
         self._state = "starting"
         try:
-            await (self._start_runner() if self._has_work else self._open())
+            if self._has_work:
+                await self._start_runner()
+            else:
+                await self._open()
         except BaseException:
             await self._stop_parts()
             self._state = "new"
@@ -273,8 +293,11 @@ class DurableEngine(ScheduleClient):
         self._state = "running"
 
     async def _start_on(self, engine: Engine, *, is_alone: bool) -> None:
-        """Start with the steps on a server's engine, unless that would override settings. They
-        leave half of its slots to calls, if there are any.
+        """Start with the steps on a server's `engine`, unless that would override this one's
+        settings.
+
+        The steps leave half of its slots to the server's calls, unless `is_alone` says that there
+        are none.
         """
         slots = engine.max_concurrency if is_alone else max(1, engine.max_concurrency // 2)
         has_enough_slots = self._max_concurrency is None or self._max_concurrency <= slots
@@ -300,9 +323,12 @@ class DurableEngine(ScheduleClient):
 
         if self._is_redirected:
             return
-        await self._open()  # so that a store that cannot be used starts nothing
+        # The store is opened first, so that nothing starts if it cannot be used.
+        await self._open()
         await record_secret_flows(self._jobs.connection, self._registry)
-        system = self._given_system or (self._given_engine and self._given_engine.system)
+        system = self._given_system
+        if system is None and self._given_engine is not None:
+            system = self._given_engine.system
         self.system = system or await self._parts.enter_async_context(self._new_system())
         offer_for_tracing(self.system)
         context = _clean_context(self)
@@ -331,7 +357,8 @@ class DurableEngine(ScheduleClient):
         )
         if self._max_jobs is not None:
             runner.capacity.jobs_left = self._max_jobs
-        if self._jobs.connection.had_outage:  # so the other engines have missed renewals too
+        # After an outage, the other engines have missed their renewals too.
+        if self._jobs.connection.had_outage:
             runner.leases.note_outage()
         scheduler = self._make_scheduler(runner)
         runner.poller.watchers.append(StagedWatcher(jobs.staged, runner))
@@ -409,13 +436,18 @@ class DurableEngine(ScheduleClient):
             scheduler.job_unloaded(head)
 
     async def _find_steps(self, engine: Engine) -> None:
+        """Find the flows that jobs may start as children, and prepare the steps if that is asked
+        for.
+        """
         from holon_actors.durable.host import prepare_steps
 
         registry = self._registry
         registry.find_fallbacks()
         if self._prepares:
             flows = [
-                each.flow for each in registry.catalog if each.name not in registry.missing_labels
+                served.flow
+                for served in registry.catalog
+                if served.name not in registry.missing_labels
             ]
             await prepare_steps(engine, flows, registry.labels)
 
@@ -442,19 +474,24 @@ class DurableEngine(ScheduleClient):
         try:
             await quiet_shield(self._closing)
         except asyncio.CancelledError:
-            for run in tuple(self._runner.runs.values()) if self._runner else ():
-                run.release_now()
+            # The caller cannot wait for the drain, so the steps are stopped now.
+            if self._runner is not None:
+                for run in tuple(self._runner.runs.values()):
+                    run.release_now()
             await quiet_shield(self._closing)
             raise
         finally:
-            if self._runner is not None and not (self._given_system or self._given_engine):
-                await self.system.__aexit__(None)  # it has stopped, and this context forgets it
+            has_given_system = self._given_system or self._given_engine
+            if self._runner is not None and not has_given_system:
+                # The engine's own system has stopped. This makes the caller's context forget it.
+                await self.system.__aexit__(None)
 
     async def _close(self, timeout_s: float | None) -> None:
         try:
             loop = asyncio.get_running_loop()
-            if own := [task for task in tuple(self._background) if task.get_loop() is loop]:
-                await asyncio.wait(own, timeout=timeout_s)
+            tasks = [task for task in tuple(self._background) if task.get_loop() is loop]
+            if tasks:
+                await asyncio.wait(tasks, timeout=timeout_s)
             if self._runner is not None:
                 await self._entities.drain(self._runner, timeout_s)
         finally:
@@ -485,10 +522,11 @@ class DurableEngine(ScheduleClient):
 class _Servers:
     """The servers of a `DurableEngine` that one of them has started."""
 
-    serving: set[EngineShare] = field(default_factory=set)  # those that do not drain
-    running: set[EngineShare] = field(default_factory=set)  # those that have not stopped
+    serving: set[EngineShare] = field(default_factory=set)  # The servers that are not draining.
+    running: set[EngineShare] = field(default_factory=set)  # The servers that have not stopped.
     starting: asyncio.Lock = field(default_factory=asyncio.Lock)
-    left_engine: Engine | None = None  # runs the steps, and its server has stopped
+    # The `Engine` of a server that has stopped, if the steps still run on it.
+    left_engine: Engine | None = None
 
 
 class EngineShare:
@@ -546,7 +584,8 @@ class EngineShare:
 
     async def drain(self, timeout: float) -> None:
         """Release the jobs, unless another server uses the engine."""
-        if (servers := self._servers) is not None:
+        servers = self._servers
+        if servers is not None:
             servers.serving.discard(self)
             if not servers.serving and self.runner and self._durable.state == "running":
                 await self.runner.drain(timeout)
@@ -579,8 +618,10 @@ class EngineShare:
 
 async def _first_work(runner: JobRunner) -> None:
     """Do what a caller expects to have happened when `start` returns."""
-    with suppress(Exception):  # the actors do it again, and report the error
-        for _ in range(4):  # see the leases, delete dead ones, queue their jobs, claim them
+    with suppress(Exception):  # The periodic tasks repeat this work, and report the error.
+        # It takes up to four polls to see the leases, delete dead ones, queue their jobs and claim
+        # those. A poll that returns a delay has nothing more to do.
+        for _ in range(4):
             if await runner.poller.poll():
                 break
         await runner.changed_jobs.retry()
@@ -601,9 +642,9 @@ def _clean_context(engine: DurableEngine) -> Context:
 
 
 def _labels_of(labels: str | Iterable[str]) -> tuple[str, ...]:
-    given = labels if isinstance(labels, str) or not isinstance(labels, Iterable) else [*labels]
+    required = labels if isinstance(labels, str) or not isinstance(labels, Iterable) else [*labels]
     try:
-        return FlowMeta(name="engine", requires=given).requires  # type: ignore[arg-type]
+        return FlowMeta(name="engine", requires=required).requires  # type: ignore[arg-type]
     except ConfigError:
         expected = 'a label such as "gpu", without spaces or commas, or a list of them'
         raise ConfigError(f"DurableEngine(labels={labels!r}): expected {expected}") from None

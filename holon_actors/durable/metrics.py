@@ -1,8 +1,13 @@
-"""The metrics of a durable engine, of the jobs in its store, and of its entities."""
+"""The metrics of a durable engine, of the jobs in its store, and of its entities.
+
+The counters come from this engine's `Report`. The gauges describe the whole store, so all engines
+report the same values for them. A *scrape* is one reading of the metrics by a monitoring system.
+"""
 
 from __future__ import annotations
 
 from bisect import bisect_left
+from itertools import product
 from typing import TYPE_CHECKING
 
 from holon_actors.durable.client import measure_queue
@@ -19,10 +24,11 @@ if TYPE_CHECKING:
     from holon_actors.durable.host import JobRunner
 
 
-FINISHED_COUNTED = 100_000  # of one flow and status
+# The jobs of one flow and one finished status are counted only up to this number.
+FINISHED_COUNTED = 100_000
 _REFRESH_S = 2.0
-_SHARE = 0.01  # of the time that counting may take
-_UNREAD_S = 300.0  # without a scrape, after which counting stops
+_SHARE = 0.01  # Counting takes at most this share of the time.
+_UNREAD_S = 300.0  # Counting stops after this time without a scrape.
 _QUEUE_PAGE = 200
 _QUEUE_READS = 100
 
@@ -163,9 +169,7 @@ class EngineMetrics:
         report = self._runner.report
         names = self._runner.registry.catalog.names
         # A counter that starts at 0 shows its first increase.
-        finished: dict[tuple[str, str], int] = {
-            (name, status): 0 for name in names for status in sorted(FINISHED)
-        }
+        finished: dict[tuple[str, str], int] = dict.fromkeys(product(names, sorted(FINISHED)), 0)
         for metric, pairs in (
             (JOBS, self._counts),
             (FINISHED_JOBS, {**finished, **report.finished}),
@@ -200,6 +204,7 @@ class EngineMetrics:
             readings.add(DEAD_LETTERS, self._dead_letters)
 
     async def _refresh(self) -> float | Idle:
+        """Count the jobs in the store, and return the time until the next count."""
         started = self._connection.local_time()
         if self._read_at is None or started - self._read_at > _UNREAD_S:
             self._read_at = None
@@ -211,9 +216,8 @@ class EngineMetrics:
         self._counts = await self._count()
         ages = await self._find_ages()
         lengths = dict.fromkeys(ages, 0.0)
-        for flow in sorted(
-            {flow for flow, status in self._counts if status in ("queued", "waiting")}
-        ):
+        unfinished = {flow for flow, status in self._counts if status in ("queued", "waiting")}
+        for flow in sorted(unfinished):
             lengths[flow], held_s = await measure_queue(self._connection, flow)
             if lengths[flow]:
                 ages[flow] = max(ages.get(flow, 0.0), held_s)
@@ -229,31 +233,37 @@ class EngineMetrics:
     async def _count(self) -> dict[tuple[str, str], int]:
         """Count each list with a read of its own, so that the engine's reads get their turn."""
         names = self._runner.registry.catalog.names
-        known: dict[bytes, tuple[str, str]] = {
-            keys.listed(each, name): (name, each) for name in names for each in STATUSES
+        # A long name is shortened in a key, so the prefixes of this engine's flows are looked up.
+        labels_by_prefix: dict[bytes, tuple[str, str]] = {
+            keys.listed(status, name): (name, status) for name, status in product(names, STATUSES)
         }
-        counts = dict.fromkeys(known.values(), 0)
+        counts = dict.fromkeys(labels_by_prefix.values(), 0)
         for prefix in await self._jobs.lists():
             status, flow = map(_text_of, prefix[len(keys.LISTS) :].split(b"\x00")[:2])
-            counted = keys.under(prefix, FINISHED_COUNTED if status in FINISHED else None)
+            limit = FINISHED_COUNTED if status in FINISHED else None
+            counted = keys.under(prefix, limit)
             snapshot = await self._connection.read([], [counted])
-            counts[known.get(prefix, (flow, status))] = snapshot.counts[0]
+            counts[labels_by_prefix.get(prefix, (flow, status))] = snapshot.counts[0]
         return counts
 
     async def _find_ages(self) -> dict[str, float]:
-        """Read the first jobs in the queue of each flow, version and priority."""
-        known = {keys.queue(name): name for name in self._runner.registry.catalog.names}
-        ages = dict.fromkeys(known.values(), 0.0)
+        """Return how long the oldest ready job of each flow has waited. It reads the first jobs in
+        the queue of each flow, version and priority.
+        """
+        names_by_prefix = {keys.queue(name): name for name in self._runner.registry.catalog.names}
+        ages = dict.fromkeys(names_by_prefix.values(), 0.0)
         start = keys.QUEUE
         for _ in range(_QUEUE_READS):
-            wanted = Range(start, keys.after(keys.QUEUE), _QUEUE_PAGE)
-            snapshot = await self._connection.read([wanted])
+            page = Range(start, keys.after(keys.QUEUE), _QUEUE_PAGE)
+            snapshot = await self._connection.read([page])
             for row in snapshot.rows[0]:
                 prefix = keys.with_next_text(row.key, keys.QUEUE)
-                flow = known.get(prefix) or _text_of(prefix[len(keys.QUEUE) : -1])
-                ages[flow] = max(ages.get(flow, 0.0), snapshot.now - unpack(row.value)[2])
+                flow = names_by_prefix.get(prefix) or _text_of(prefix[len(keys.QUEUE) : -1])
+                _, _, ready_at, *_ = unpack(row.value)
+                ages[flow] = max(ages.get(flow, 0.0), snapshot.now - ready_at)
             if len(snapshot.rows[0]) < _QUEUE_PAGE:
                 break
+            # The next read skips the remaining jobs with the same flow, version and priority.
             last = snapshot.rows[0][-1].key
             version = keys.with_next_text(last, keys.with_next_text(last, keys.QUEUE))
             start = keys.after(last[: len(version) + len(keys.number(0))])

@@ -1,4 +1,13 @@
-"""Runs the calls of a server's durable flows as jobs. Implements `serving.jobs.Jobs`."""
+"""Runs the calls of a server's durable flows as jobs. Implements `serving.jobs.Jobs`.
+
+A call of a durable flow is not executed on the spot. `ServedJobs` stores it as a job, waits for
+that job as long as the caller allows, and turns its state into an `Answer`. The job continues if
+the caller or the server goes away. Its id follows from the caller and the idempotency key, if the
+call has one, so a retry finds the same job.
+
+Callers can later read, follow or cancel a job by its id. They see only their own jobs, of flows
+that this server serves: see `_check_access`.
+"""
 
 from __future__ import annotations
 
@@ -60,8 +69,9 @@ if TYPE_CHECKING:
 AnyFlow = Flow[Any, Any]
 
 _RETRY_S = 1.0
-_STORING_MIN_S = 2.0  # that a call with a shorter timeout gets to store its job
-_SCHEDULED = re.compile(r"@\d{4}-\d\d-\d\dT\d\d:\d\d:[\d.]+Z")  # follows the name of a schedule
+_STORING_MIN_S = 2.0  # Even a call with a shorter timeout gets this long to store its job.
+# The id of a schedule's job has this time after the schedule's name.
+_SCHEDULED = re.compile(r"@\d{4}-\d\d-\d\dT\d\d:\d\d:[\d.]+Z")
 _NOT_STORABLE = (
     "durable flow %r takes a secret, which a job cannot store, so calls that pass one will fail:"
     " pass its name, and read it in a step"
@@ -82,10 +92,11 @@ class ServedJobs:
         self._share = EngineShare(self.durable)
         self._flows: dict[str, dict[str | None, AnyFlow]] = {}  # by name in the store, and version
         self._names: dict[AnyFlow, str] = {}
+        # The time limit of each call that waits for its job, with the call's task.
         self._waits: dict[asyncio.Timeout, asyncio.Task[Any] | None] = {}
         self._has_drained = False
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._engine: Engine | None = None  # the server's
+        self._engine: Engine | None = None  # The server's own `Engine`.
 
     @property
     def unavailable_reason(self) -> str | None:
@@ -100,42 +111,46 @@ class ServedJobs:
     def systems(self) -> tuple[ActorSystem, ...]:
         """The actor system of the `DurableEngine`, once it has one."""
         runner = self._share.runner
-        return (
-            ()
-            if runner is None or runner.connection.loop is not self._loop
-            else (self.durable.system,)
-        )
+        if runner is None or runner.connection.loop is not self._loop:
+            return ()
+        return (self.durable.system,)
 
     # --- life cycle ---
 
     async def start(self, engine: Engine, flows: Iterable[ServedFlow]) -> None:
         """Start the `DurableEngine` if it is new, with its steps on `engine`."""
         if not isinstance(self._store, DurableEngine) and self.durable.state != "new":
-            self.durable = DurableEngine(self._store)  # an ASGI application starts again
+            # An ASGI application may start again, and an engine cannot.
+            self.durable = DurableEngine(self._store)
             self._share = EngineShare(self.durable)
         served = list(flows)
         self._has_drained = False
         self._loop = asyncio.get_running_loop()
         self._engine = engine
-        is_alone = all(is_durable(each.flow) for each in served)
+        is_alone = all(is_durable(entry.flow) for entry in served)
         await self._share.start(engine, partial(self._register, served), is_alone=is_alone)
         await self.add(served)
 
     async def add(self, flows: Iterable[ServedFlow]) -> None:
-        """Run jobs of the durable ones among some flows, and open the resources of their steps."""
-        if added := self._register(flows):
+        """Run jobs of those `flows` that are durable, and open the resources of their steps."""
+        added = self._register(flows)
+        if added:
             await self._share.run_jobs()
-        runner, registry = self._share.runner, self._share.registry
+        runner = self._share.runner
+        registry = self._share.registry
         if runner is None or runner.connection.loop is not asyncio.get_running_loop():
             return
         registry.find_fallbacks()
-        runnable = [each for each in added if self._names[each] not in registry.missing_labels]
+        runnable = [flow for flow in added if self._names[flow] not in registry.missing_labels]
         await prepare_steps(runner.engine, runnable, registry.labels)
 
     def _register(self, flows: Iterable[ServedFlow]) -> list[AnyFlow]:
+        """Register those `flows` that are durable with the engine, and return them."""
         registry = self._share.registry
         added = []
-        for served in (each for each in flows if is_durable(each.flow)):
+        for served in flows:
+            if not is_durable(served.flow):
+                continue
             flow = served.flow
             compiled(flow)
             values.allow_flow(flow)
@@ -153,7 +168,8 @@ class ServedJobs:
 
     def release(self) -> None:
         """Start no further step, and release all jobs to other engines. Calls still store jobs."""
-        if (runner := self._share.runner) is not None:
+        runner = self._share.runner
+        if runner is not None:
             runner.tasks.spawn(runner.drain(None))
 
     async def drain(self, timeout: float) -> None:
@@ -168,8 +184,9 @@ class ServedJobs:
         tasks.
         """
         self._has_drained = True
-        for wait in (each for each in self._waits if not each.expired()):
-            wait.reschedule(0)
+        for wait in self._waits:
+            if not wait.expired():
+                wait.reschedule(0)
         return set(self._waits.values())
 
     async def stop(self, timeout: float = 0.0) -> None:
@@ -186,13 +203,17 @@ class ServedJobs:
         """Store the job of a call, and wait for it. See `Call.job_wait`."""
         key = call.idempotency_key
         rng = self._share.jobs.connection.rng
-        job_id = call.job_id or (rng.randbytes(16).hex() if key is None else None)
-        job_id = job_id or job_id_of(call.caller, key)
+        if call.job_id:
+            job_id = call.job_id
+        elif key is None:
+            job_id = rng.randbytes(16).hex()
+        else:
+            job_id = job_id_of(call.caller, key)
         tracer = None if self._engine is None else tracer_of(self._engine)
         answer = partial(self._respond, call, served, job_id, data, wait_s)
-        return await (
-            answer() if tracer is None else _in_span(tracer, call, served, job_id, answer)
-        )
+        if tracer is None:
+            return await answer()
+        return await _in_span(tracer, call, served, job_id, answer)
 
     async def _respond(
         self, call: Call, served: ServedFlow, job_id: str, data: Any, wait_s: float
@@ -204,7 +225,9 @@ class ServedJobs:
             name = self._names.get(flow, served.name)
             job = new_job(job_id, jobs.connection.rng.randbytes(16), flow, data, name=name)
         except (CodecError, ConfigError) as error:
-            if type(error) is CodecError and takes_secrets(flow):  # the input is valid
+            # The input is valid but has a secret, so this is the server's fault and not the
+            # caller's.
+            if type(error) is CodecError and takes_secrets(flow):
                 _log.error("the input of flow %r cannot be stored: %s", served.name, error)
                 return Answer(Code.FAILED, error=error)
             wrong = FlowInputError(served.name, None, str(error))
@@ -221,11 +244,14 @@ class ServedJobs:
         return state.answer or self._unfinished(call, state)
 
     async def _store_job(self, call: Call, job: NewJob, flow: AnyFlow) -> Head | Answer:
-        """Return the stored job's row, or the error. A write may be applied after its caller
-        has got an error, so a call that cannot name its job again writes nothing during an outage.
+        """Store a job, and return its row, or the `Answer` with the error.
+
+        A write may be applied after its caller has got an error. A call without an id or a key
+        could not find its job again, so it writes nothing during an outage.
         """
         jobs = self._share.jobs
-        job_id, key = job.head.id, call.idempotency_key
+        job_id = job.head.id
+        key = call.idempotency_key
         is_named = call.job_id is not None or key is not None
         timeout_s = inf if call.job_id or call.timeout is None else call.timeout
         limit_s = max(timeout_s, _STORING_MIN_S) if timeout_s < UNAVAILABLE_S else None
@@ -235,7 +261,8 @@ class ServedJobs:
                 while not is_named and jobs.runner is not None and jobs.connection.failure:  # noqa: ASYNC110
                     await asyncio.sleep(POLL_S)
                 may_repeat = is_named
-                if key is not None and call.job_id in (key, job_id_of(key)):  # of a record
+                # This call stands for a record from a broker, whose key is the job's id.
+                if key is not None and call.job_id in (key, job_id_of(key)):
                     return await self._create_for_key(job, flow)
                 head = await jobs.create(job)
                 if call.job_id is None and not _is_visible(head, call.caller):
@@ -245,7 +272,7 @@ class ServedJobs:
             return Answer(Code.KEY_REUSED, error=errors.KeyReused(key or job_id))
         except (errors.StoreUnavailable, ConfigError) as error:
             _log.warning("%s", error)
-            return _unavailable(None if may_repeat else job_id)
+            return _unavailable() if may_repeat else _unavailable(job_id)
 
     async def _create_for_key(self, job: NewJob, flow: AnyFlow) -> Head:
         """Store the job of a record with a key. The key is its id, unless another flow's job has
@@ -271,9 +298,13 @@ class ServedJobs:
 
     async def _waited(self, state: JobState, wait_s: float) -> JobState:
         """Return a job when it has finished or paused, or as it was if that takes too long."""
-        wait = asyncio.timeout(0 if self._has_drained else None if wait_s == inf else wait_s)
+        limit_s = None if wait_s == inf else wait_s
+        if self._has_drained:
+            limit_s = 0
+        wait = asyncio.timeout(limit_s)
         try:
-            with suppress(TimeoutError, errors.StoreUnavailable, ConfigError):  # it is stored
+            # The job is stored, so an outage only ends the wait and is no error of the call.
+            with suppress(TimeoutError, errors.StoreUnavailable, ConfigError):
                 async with wait:
                     self._waits[wait] = asyncio.current_task()
                     final = await self._share.final_state_of(state.id, skips_time=wait_s == inf)
@@ -324,7 +355,7 @@ class ServedJobs:
     ) -> StreamUpdate | None:
         try:
             update = await self._share.jobs.streams.next_update(position, _sent_value)
-            self._check_access(position.head, caller)  # the row that was read with the update
+            self._check_access(position.head, caller)  # The head was read together with the update.
         except JobNotFound:
             return None
         except (CodecError, ConfigError) as error:
@@ -343,22 +374,23 @@ class ServedJobs:
             return _unavailable()
 
     async def _read(self, job_id: str, caller: str | None) -> JobState:
-        others = keys.outcome, output_rows.progress_key
-        head, flow, (outcome, progress) = await self._own_job(job_id, caller, others)
+        key_makers = keys.outcome, output_rows.progress_key
+        head, flow, (outcome, progress) = await self._own_job(job_id, caller, key_makers)
         (head,) = await with_paused_children(self._share.jobs.connection, [head])
-        state = _state_of(head, None if outcome is None else Outcome.of(outcome.value), flow)
+        stored_outcome = None if outcome is None else Outcome.of(outcome.value)
+        state = _state_of(head, stored_outcome, flow)
         return replace(state, progress=progress_of(progress, _sent_value))
 
     async def _own_job(
-        self, job_id: str, caller: str | None, others: Iterable[Callable[[str], bytes]] = ()
+        self, job_id: str, caller: str | None, key_makers: Iterable[Callable[[str], bytes]] = ()
     ) -> tuple[Head, AnyFlow, list[Row | None]]:
-        """Return a job's row, its flow, and its rows with some other keys. Raises `JobNotFound`
-        also if the caller may not see the job.
+        """Return a job's head, its flow, and one row for each of `key_makers`, which map a job's id
+        to a key. Raises `JobNotFound` also if the caller may not see the job.
         """
         if not job_id:
             raise JobNotFound(job_id)
-        wanted = [key_of(job_id) for key_of in others]
-        row, *rows = await self._share.jobs.connection.get_job(job_id, *wanted)
+        row_keys = [key_of(job_id) for key_of in key_makers]
+        row, *rows = await self._share.jobs.connection.get_job(job_id, *row_keys)
         if row is None:
             raise JobNotFound(job_id)
         head = Head.of(row.value)
@@ -366,17 +398,21 @@ class ServedJobs:
 
     def _check_access(self, head: Head | None, caller: str | None) -> AnyFlow:
         """Return the flow of a job. Raises `JobNotFound` unless the caller may see the job."""
-        if head is None or not _is_visible(head, caller) or (flow := self._flow_of(head)) is None:
-            raise JobNotFound("there is no such job")
-        return flow
+        if head is not None and _is_visible(head, caller):
+            flow = self._flow_of(head)
+            if flow is not None:
+                return flow
+        raise JobNotFound("there is no such job")
 
     def _flow_of(self, head: Head) -> AnyFlow | None:
         """Return the flow of a job, if this server serves it under any name."""
-        versions = self._flows.get(head.flow) or {
-            each.version: each.flow
-            for each in self._share.registry.catalog
-            if each.name == head.flow and each.flow in self._names
-        }
+        versions = self._flows.get(head.flow)
+        if not versions:
+            versions = {
+                served.version: served.flow
+                for served in self._share.registry.catalog
+                if served.name == head.flow and served.flow in self._names
+            }
         return versions.get(head.version) or next(reversed(versions.values()), None)
 
 
@@ -395,13 +431,13 @@ async def _in_span(
     job_id: str,
     answer: Callable[[], Awaitable[Answer]],
 ) -> Answer:
-    """Respond to a call within its span, below which is that of its job."""
-    own = call.span = call.span if call.trace is None else tracer.join(call.trace)
-    current_trace.set(own)
-    if own is None or not own.sampled:
+    """Respond to a call within the call's span, which becomes the parent of its job's span."""
+    span = call.span = call.span if call.trace is None else tracer.join(call.trace)
+    current_trace.set(span)
+    if span is None or not span.sampled:
         return await answer()
     if call.on_span is not None:
-        call.on_span(own)
+        call.on_span(span)
     started_at = tracer.clock()
     error: BaseException | str | None = "cancelled"
     try:
@@ -412,7 +448,7 @@ async def _in_span(
         raise
     finally:
         parent_id = "" if call.trace is None else call.trace.span_id
-        tracer.record(own, parent_id, served.name, "served", started_at, error, {"job_id": job_id})
+        tracer.record(span, parent_id, served.name, "served", started_at, error, {"job_id": job_id})
     return response
 
 
@@ -438,7 +474,7 @@ def _response_of(outcome: Outcome, flow: AnyFlow) -> Answer:
         return Answer(Code.OUTCOME_UNKNOWN, error=errors.OutcomeUnknown(flow.meta.name))
     if isinstance(error, JobTimeout) and not is_in_flow(error):
         return Answer(Code.TIMED_OUT, error=error)
-    # Once more, as engines before 0.4.0 store errors without the mark.
+    # `error_of_run` is applied again, because engines before 0.4.0 stored errors without its mark.
     return answer_to_error(error_of_run(error, flow), flow.meta.name)
 
 
@@ -448,7 +484,7 @@ def _sent_value(data: bytes) -> Any:
     """
     try:
         return _UNTYPED.values(values.load_for_caller(data))
-    except Exception:  # noqa: BLE001  # also of serializers of the user's
+    except Exception:  # noqa: BLE001  # The user's serializers may raise anything.
         return values.load_plain(data, audience="caller")
 
 
