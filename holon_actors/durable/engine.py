@@ -326,10 +326,7 @@ class DurableEngine(ScheduleClient):
         # The store is opened first, so that nothing starts if it cannot be used.
         await self._open()
         await record_secret_flows(self._jobs.connection, self._registry)
-        system = self._given_system
-        if system is None and self._given_engine is not None:
-            system = self._given_engine.system
-        self.system = system or await self._parts.enter_async_context(self._new_system())
+        self.system = await self._system_for_runner()
         offer_for_tracing(self.system)
         context = _clean_context(self)
         engine = self._given_engine or Engine(
@@ -376,6 +373,13 @@ class DurableEngine(ScheduleClient):
         self._own_jobs = jobs
         self._pid = os.getpid()
         await self._start_periodic_tasks(runner, jobs, context)
+
+    async def _system_for_runner(self) -> ActorSystem:
+        """Return the given actor system, that of the server's engine, or else a new one."""
+        system = self._given_system
+        if system is None and self._given_engine is not None:
+            system = self._given_engine.system
+        return system or await self._parts.enter_async_context(self._new_system())
 
     def _new_own_jobs(self, context: Context) -> JobStore:
         return JobStore(self._store, self._retention_s, context)

@@ -57,7 +57,7 @@ class SingleStepRun:
         self._services = services
         self._rows = rows
         self._flow = flow
-        self._given = job_input
+        self._job_input = job_input
         self._call = call
         self._free_slot = free_slot
         self._state: Literal["starting", "running", "finishing", "gone"] = "starting"
@@ -165,7 +165,7 @@ class SingleStepRun:
         count_job(services.steps.engine, head, [record], None, now, self._call.value)
         self._write().add_done_callback(self._unload, context=services.context)
         # The job's values are freed now, and not only after the commit.
-        del self._step, self._call, self._output, self._given
+        del self._step, self._call, self._output, self._job_input
 
     def _unload(self, written: asyncio.Future[bool]) -> None:
         if self._state != "finishing":
@@ -190,7 +190,7 @@ class SingleStepRun:
     def _hand_over(self) -> JobRun:
         """Let a `JobRun` take over the job and its running step."""
         run = self._new_run()
-        self._services.context.copy().run(run.continue_with, self._given, self._step)
+        self._services.context.copy().run(run.continue_with, self._job_input, self._step)
         return run
 
     def _hand_over_unstarted(self) -> None:
@@ -198,7 +198,7 @@ class SingleStepRun:
         self._free_slot()
         self._rows.discard(self._record)
         run = self._new_run()
-        run.start(self._given, [], None, is_unread=True)
+        run.start(self._job_input, [], None, is_unread=True)
         for key in self._markers:
             run.note_inbox_marker(key)
         if self._is_released:

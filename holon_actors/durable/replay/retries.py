@@ -169,8 +169,10 @@ def retrying(flow: Flow[Any, Any], calls: Sequence[AsyncCall], name: str) -> Asy
         try:
             while True:
                 try:
-                    attempt_input = readers.next() if readers else value
-                    return await run_at(retry.position, call, attempt_input)
+                    if readers:
+                        # No variable holds the reader, so that it is freed when the attempt ends.
+                        return await run_at(retry.position, call, readers.next())
+                    return await run_at(retry.position, call, value)
                 except Exception as error:
                     plan = retry.plan_after(error)
                     if plan is None:
