@@ -17,7 +17,7 @@ ALLOWED = {
     "": {DURABLE},
     "blocking": FOR_TOOLS,
     "cli": FOR_TOOLS | {f"{DURABLE}.testing"},
-    "integrations": FOR_TOOLS,
+    "integrations": FOR_TOOLS | {f"{DURABLE}.codec"},  # an agent stores the results of its tools
     "viz": FOR_TOOLS,
     "testing": FOR_TOOLS | {f"{DURABLE}.connection", f"{DURABLE}.testing"},
     "serving": {DURABLE, f"{DURABLE}.served"},
