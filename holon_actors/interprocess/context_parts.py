@@ -1,4 +1,4 @@
-"""Context variables for the way to another process.
+"""Sends the values of context variables to another process, and pickles code that uses them.
 
 A `ContextVar` cannot be pickled, but both processes can find it: as a global variable of a module
 that both have loaded. Variables of the main script, which the other process does not load, get a
@@ -27,7 +27,8 @@ from holon_actors.interprocess.lazy_code import reduce_lazy_code
 _SCALARS = frozenset({int, float, str, bytes, bool, type(None)})
 _CONTAINERS = frozenset({tuple, list, dict, set, frozenset})
 
-# Records which event loop runs. In a process without one, `anyio.run` would not start it.
+# sniffio's variable records which event loop runs. It is never sent: in a process without a loop,
+# it would keep `anyio.run` from starting one.
 _EVENT_LOOP = "sniffio:current_async_library_cvar"
 
 # Global random generators, by the module of their class. Functions such as `random.random` are
@@ -40,13 +41,14 @@ _keys: dict[ContextVar[Any], str] = {}
 _numbers = count()
 # The variables by their keys, in the receiving process.
 _variables: dict[str, ContextVar[Any]] = {}
-# Variables with a class of values that cannot be pickled: a second attempt would take time again.
+# Pairs of a variable and a class of values that failed to pickle, so that no time is spent on
+# trying again.
 _unsendable: set[tuple[ContextVar[Any], type]] = set()
 
 
 def packed_variables(context: Context) -> bytes | None:
     """Return the variables of a context that can be sent, or None if there are none."""
-    found = []
+    packed = []
     for variable, value in context.items():
         key = _keys.get(variable)
         if key is None:
@@ -54,20 +56,20 @@ def packed_variables(context: Context) -> bytes | None:
             key = _keys[variable] = "" if _EVENT_LOOP in places else " ".join(places)
         if key and (variable, type(value)) not in _unsendable:
             try:
-                found.append((key, _value_dumps(value)))
+                packed.append((key, _value_dumps(value)))
             except Exception:  # noqa: BLE001  # user code may run, and raise anything, while pickling
                 if type(value) not in _CONTAINERS:
                     _unsendable.add((variable, type(value)))
-    return pickle.dumps(found) if found else None
+    return pickle.dumps(packed) if packed else None
 
 
 def set_variables(data: bytes) -> None:
     """Set the variables that another process has packed, in the current context."""
-    for key, value in pickle.loads(data):  # noqa: S301  # of a process of this program
+    for key, value in pickle.loads(data):  # noqa: S301  # see processes.py
         variable = _variable_of(key)
         if variable is not None:
             try:
-                variable.set(pickle.loads(value))  # noqa: S301  # as above
+                variable.set(pickle.loads(value))  # noqa: S301  # see processes.py
             except Exception:  # noqa: BLE001, S112  # its class may exist only in the other process
                 continue
 
@@ -89,13 +91,14 @@ def code_pickler() -> Any:
     random generators and Arrow tables.
     """
     import dataclasses  # noqa: PLC0415  # slow to import
-    from random import SystemRandom  # noqa: PLC0415  # as above
+    from random import SystemRandom  # noqa: PLC0415  # slow to import
 
-    from cloudpickle import Pickler  # noqa: PLC0415  # as above
+    from cloudpickle import Pickler  # noqa: PLC0415  # slow to import
 
     reducers: dict[type, Any] = {ContextVar: _reduced}
-    if sys.version_info < (3, 15):  # then they become sentinels, which are pickled by name
-        # The fields of a dataclass that is pickled by value have these, and compare by identity.
+    if sys.version_info < (3, 15):
+        # The fields of a dataclass that is pickled by value hold these two markers, which are
+        # compared by identity. From 3.15 on they are sentinels, which are pickled by name anyway.
         reducers[type(dataclasses.MISSING)] = lambda _: (getattr, (dataclasses, "MISSING"))
         reducers[type(dataclasses.KW_ONLY)] = lambda _: (getattr, (dataclasses, "KW_ONLY"))
 
@@ -106,7 +109,7 @@ def code_pickler() -> Any:
             place = _GENERATORS.get(type(value).__module__)
             if place is not None and value is _imported(place):
                 return _imported, (place,)
-            if type(value) is SystemRandom:  # it has no state
+            if type(value) is SystemRandom:  # this generator has no state to pickle
                 return SystemRandom, ()
             if _is_arrow_without_columns(value):  # pyarrow would lose the number of rows
                 column = import_module("pyarrow").nulls(len(value))
@@ -133,7 +136,7 @@ def _reduced(variable: ContextVar[Any]) -> tuple[Any, ...]:
     if not _keys.get(variable):
         _keys[variable] = f"#{next(_numbers)}"
     default: tuple[Any, ...] = ()
-    with suppress(LookupError):  # it has none
+    with suppress(LookupError):  # the variable has no default
         default = (Context().run(variable.get),)
     return _numbered, (_keys[variable], variable.name, *default)
 
@@ -159,10 +162,10 @@ def _variable_of(key: str) -> ContextVar[Any] | None:
     if variable is not None or key.startswith("#"):
         return variable
     for module, name in map(_split, key.split(" ")):
-        found = getattr(sys.modules.get(module), "__dict__", {}).get(name)
-        if isinstance(found, ContextVar):
-            _variables[key] = found
-            return found
+        candidate = getattr(sys.modules.get(module), "__dict__", {}).get(name)
+        if isinstance(candidate, ContextVar):
+            _variables[key] = candidate
+            return candidate
     return None
 
 

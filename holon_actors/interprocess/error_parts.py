@@ -57,16 +57,16 @@ def pack_error(error: BaseException, place: str, describe: Describe) -> PackedEr
         return None if packed is None else (packed,)
     # The receiver may lack the module of a cause. The chain may also be too long for pickle.
     alone = _pickled(error, packing._replace(linked=False).reduced)
-    return tuple(each for each in (packed, alone) if each is not None) or None
+    return tuple(data for data in (packed, alone) if data is not None) or None
 
 
 def unpack_error(packed: PackedError) -> BaseException:
     """Return the exception. Raises any error of unpickling it, and TypeError if it is none."""
-    *others, last = packed
-    for data in others:
+    *fuller_forms, last = packed
+    for data in fuller_forms:
         try:
             return _loaded(data)
-        except Exception:  # noqa: BLE001, S112  # of user code; the next form has less in it
+        except Exception:  # noqa: BLE001, S112  # user code may raise anything; try a smaller form
             continue
     return _loaded(last)
 
@@ -100,10 +100,10 @@ class _Packing(NamedTuple):
 
     def _notes(self, error: BaseException) -> list[str] | None:
         notes = getattr(error, "__notes__", None)
-        found = list(notes) if isinstance(notes, list) else []
+        all_notes = list(notes) if isinstance(notes, list) else []
         if error.__traceback__ is not None:
-            found.append(f"{self.place}:\n{_own_traceback(error)}")
-        return found or None
+            all_notes.append(f"{self.place}:\n{_own_traceback(error)}")
+        return all_notes or None
 
 
 def _own_traceback(error: BaseException) -> str:
@@ -118,22 +118,27 @@ def _own_traceback(error: BaseException) -> str:
 def _reduction(error: BaseException, form: _Form, notes: Any, links: Any) -> _Reduction:
     cls = type(error)
     reduce = copyreg.dispatch_table.get(cls)
+    # Dask registers tblib's reducer for all exceptions, and it loses the arguments of built-in
+    # ones.
     if getattr(reduce, "__module__", None) == "tblib.pickling_support":
-        reduce = None  # Dask sets it for all exceptions; it loses what built-in ones were made of
+        reduce = None
     if form == "parts":
         return _made, (cls, error.args), (error.__dict__, error.args, notes, links), *_RESTORE
-    found = error.__reduce_ex__(pickle.HIGHEST_PROTOCOL) if reduce is None else reduce(error)
-    if isinstance(found, str) or len(found) > 3:  # items of a container
-        return found
-    make, args, *rest = found
+    reduction = error.__reduce_ex__(pickle.HIGHEST_PROTOCOL) if reduce is None else reduce(error)
+    # A global name, or a reduction with the items of a container, is left as it is.
+    if isinstance(reduction, str) or len(reduction) > 3:
+        return reduction
+    make, args, *rest = reduction
     # The constructor may have derived other arguments for its base class from those given.
     own_args = error.args if reduce is None and _has_usual_reduce(cls) else None
-    return make, args, (rest[0] if rest else None, own_args, notes, links), *_RESTORE
+    state = rest[0] if rest else None
+    return make, args, (state, own_args, notes, links), *_RESTORE
 
 
 def _has_usual_reduce(cls: type[BaseException]) -> bool:
     names = {"__reduce__", "__reduce_ex__"}
-    return next(each for each in cls.__mro__ if names & vars(each).keys()).__module__ == "builtins"
+    defining_class = next(base for base in cls.__mro__ if names & vars(base).keys())
+    return defining_class.__module__ == "builtins"
 
 
 def _forms_of(error: BaseException) -> dict[int, _Form]:
@@ -141,22 +146,22 @@ def _forms_of(error: BaseException) -> dict[int, _Form]:
     forms: dict[int, _Form] = {}
     waiting = deque([error])
     while waiting:
-        each = waiting.popleft()
-        if id(each) not in forms:
-            forms[id(each)] = _form_of(each, waiting.append)
-            waiting.extend(e for e in (each.__cause__, each.__context__) if e is not None)
+        current = waiting.popleft()
+        if id(current) not in forms:
+            forms[id(current)] = _form_of(current, waiting.append)
+            waiting.extend(e for e in (current.__cause__, current.__context__) if e is not None)
     return forms
 
 
-def _form_of(error: BaseException, found: Callable[[BaseException], None]) -> _Form:
-    """Return how to send an exception. `found` gets the exceptions that it holds."""
+def _form_of(error: BaseException, on_inner: Callable[[BaseException], None]) -> _Form:
+    """Return how to send an exception. `on_inner` is called with each exception that it holds."""
     forms: tuple[_Form, ...] = ("whole", "parts")
     for form in forms:
 
         def reduced(other: BaseException, form: _Form = form) -> _Reduction:
             if other is error:
                 return _reduction(error, form, None, None)
-            found(other)
+            on_inner(other)
             return Exception, ()
 
         if _pickled(error, reduced) is not None:
@@ -171,7 +176,7 @@ def _pickled(error: BaseException, reduced: Callable[[BaseException], _Reduction
         try:
             kind(file, reduced).dump(error)
             _loaded(file.getvalue())
-        except Exception:  # noqa: BLE001, S112  # of user code; the caller tries another form
+        except Exception:  # noqa: BLE001, S112  # user code may raise anything; try the next way
             continue
         return file.getvalue()
     return None
@@ -212,7 +217,7 @@ class _PlainPickler(pickle.Pickler):
 
 
 def _loaded(data: bytes) -> BaseException:
-    error = pickle.loads(data)  # noqa: S301  # of a process of this program
+    error = pickle.loads(data)  # noqa: S301  # see processes.py
     if not isinstance(error, BaseException):  # an exception's own __reduce__ may return anything
         raise TypeError(f"{error!r} is not an exception")
     return error
@@ -230,7 +235,9 @@ def _made(cls: type[BaseException], args: tuple[Any, ...]) -> BaseException:
 
 
 def _restored(error: BaseException, facts: tuple[Any, ...]) -> None:
-    """Set all but the arguments. Frozen exceptions reject changes by the usual way."""
+    """Set the attributes, notes and causes of an unpickled exception. This avoids `setattr`, which
+    frozen exceptions reject.
+    """
     state, args, notes, links = facts
     if state:
         try:
@@ -251,4 +258,5 @@ def _restored(error: BaseException, facts: tuple[Any, ...]) -> None:
         kind.__suppress_context__.__set__(error, suppressed)
 
 
+# The last three items of a reduction: no list items, no dict items, and the state setter.
 _RESTORE = (None, None, _restored)

@@ -23,7 +23,7 @@ def reduce_lazy_code(value: Any, reduce: Callable[[Any], Any]) -> Any:
         return _reduced_function(value, reduce)
     if issubclass(kind, type):
         return _reduced_class(value, reduce)
-    if kind is ForwardRef:  # it holds all globals of its module
+    if kind is ForwardRef:  # a `ForwardRef` holds all globals of its module, which must not be sent
         return _forward_ref, (value.__forward_arg__, value.__forward_module__)
     if kind is getattr(types, "LazyImportType", None):
         return _same, (value.resolve(),)

@@ -1,14 +1,14 @@
-"""Log records of worker processes and actor processes, for the handlers of the program.
+"""Sends the log records of worker processes and actor processes to the main process's handlers.
 
 Each process sends its records over a socket of their own, as one datagram each. So records of
 threads and of forked processes cannot mix, and what was sent before a process died still arrives.
 
-In the process, the records are taken above the root logger. The root logger has no handler there,
-so `logging.basicConfig` works as in any program. If the program sets up handlers in the process, it
-keeps them: the same loggers of the main process then do not handle the record a second time.
+In the child process, a `LogSender` takes the records above the root logger. The root logger has no
+handler there, so `logging.basicConfig` works as in any program. If the program sets up handlers in
+the child, the same loggers of the main process do not handle the record a second time.
 
-What a task of a job prints takes the same way. It has the number of its request, as its records do.
-So does the output of a durable job, see `runtime.worker_output`.
+The same socket carries what a task prints, and the output of a durable job (see
+`runtime.processes.worker_output`). Every message has the number of the request that it belongs to.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ _FORMATTER = logging.Formatter()
 class Levels(NamedTuple):
     """The levels of a process's loggers."""
 
-    below: int  # `logging.disable`
+    below: int  # the level of `logging.disable`
     loggers: dict[str, tuple[int, bool]]  # level, and whether disabled; "" is the root logger
     logs_uncaught: bool = False  # warnings and uncaught exceptions, as servers do
 
@@ -71,7 +71,7 @@ class LevelWatch:
         cache: dict[Any, Any] = getattr(logging.root, "_cache", {})
         if self in cache:
             return None
-        cache[self] = True  # before the levels are read, as another thread may change them
+        cache[self] = True  # set before the levels are read, as another thread may change them
         levels = _levels()
         if levels == self._last:
             return None
@@ -79,7 +79,7 @@ class LevelWatch:
         return levels
 
     def close(self) -> None:
-        """Forget this object."""
+        """Remove this object from the cache of `logging`."""
         getattr(logging.root, "_cache", {}).pop(self, None)
 
 
@@ -148,7 +148,7 @@ class LogSender(logging.Handler):
         logger = logger if isinstance(logger, logging.Logger) else logging.root
         written = []
         while logger is not None and logger is not self._top:
-            if any(not isinstance(each, logging.NullHandler) for each in logger.handlers):
+            if any(not isinstance(handler, logging.NullHandler) for handler in logger.handlers):
                 written.append(logger.name)
             logger = logger.parent if logger.propagate else None
         return written
@@ -168,8 +168,8 @@ class LogSender(logging.Handler):
 
     @contextmanager
     def loading(self) -> Iterator[None]:
-        """Within the block, modules are imported that may set levels. If the main process has set
-        others since it imported them, those count.
+        """Undo changes of levels by the modules that the block imports. The main process has
+        imported them too, and may have set other levels since.
         """
         names = self._levels.loggers
         before = {name: logging.getLogger(name).level for name in names}
@@ -200,9 +200,9 @@ class _SentOutput:
         self._sender.handle(record)
 
 
-def _set_level(name: str, wanted: tuple[int, bool]) -> None:
+def _set_level(name: str, setting: tuple[int, bool]) -> None:
     logger = logging.getLogger(name)
-    level, logger.disabled = wanted
+    level, logger.disabled = setting
     logger.setLevel(level)
 
 
@@ -213,25 +213,33 @@ def _fields(record: logging.LogRecord) -> tuple[dict[str, Any], dict[str, tuple[
     fields = dict(vars(record))
     args = record.args
     if type(record.msg) is not str or (args and not _is_plain(args)):
-        fields["msg"], args = record.getMessage(), None
+        fields["msg"] = record.getMessage()
+        args = None
     if record.exc_info:
         kind, error, trace = record.exc_info
-        shown: Any = kind, None if error is None else without_secrets(error), trace
-        fields["exc_text"] = record.exc_text or _FORMATTER.formatException(shown)
+        if error is not None:
+            error = without_secrets(error)
+        exc_info: Any = kind, error, trace
+        fields["exc_text"] = record.exc_text or _FORMATTER.formatException(exc_info)
     fields["args"] = fields["exc_info"] = None
-    others = {
+    pickled_fields = {
         name: (_pickled(value), str(value))
         for name, value in fields.items()
         if type(value) not in _SCALARS
     }
-    for name in others:
+    for name in pickled_fields:
         del fields[name]
     fields["args"] = args
-    return fields, others
+    return fields, pickled_fields
 
 
 def _is_plain(args: Any) -> bool:
-    values = args.values() if type(args) is dict else args if type(args) is tuple else (args,)
+    if type(args) is dict:
+        values: Any = args.values()
+    elif type(args) is tuple:
+        values = args
+    else:
+        values = (args,)
     return all(type(value) in _SCALARS for value in values)
 
 
@@ -275,12 +283,13 @@ class LogReceiver:
                 data = self._link.recv(_READ_BYTES)
             except OSError:  # there are no more, or this end is closed
                 return
-            record = self._whole(data)
+            record = self._assemble(data)
             if record is not None:
-                token = current_output.set(None)  # that of the caller that started the process
+                # This callback has inherited the output of the caller that started the process.
+                token = current_output.set(None)
                 try:
                     self._handle(record)
-                except Exception as error:  # noqa: BLE001  # of a filter or handler of the program
+                except Exception as error:  # noqa: BLE001  # a filter or handler may raise anything
                     text = "a log record of another process could not be handled"
                     self._loop.call_exception_handler({"message": text, "exception": error})
                 finally:
@@ -288,7 +297,7 @@ class LogReceiver:
 
     def _handle(self, data: bytes) -> None:
         try:
-            request, kind, content = pickle.loads(data)  # noqa: S301  # of a process of this program
+            request, kind, content = pickle.loads(data)  # noqa: S301  # see processes.py
             record = _rebuilt(*content[:2]) if kind == "log" else None
         except Exception:  # noqa: BLE001  # a flow has written garbage to the socket
             return
@@ -296,7 +305,8 @@ class LogReceiver:
         if kind == "job":
             self.on_job_output(*content)
         elif record is not None:
-            _pass_to_loggers(record, content[2])
+            _, _, written = content
+            _pass_to_loggers(record, written)
             if output is not None:
                 output.log(record)
         elif output is not None:
@@ -310,8 +320,8 @@ class LogReceiver:
             self._link.close()
             self.other_end.close()
 
-    def _whole(self, data: bytes) -> bytes | None:
-        """Return a record, if this is its last part."""
+    def _assemble(self, data: bytes) -> bytes | None:
+        """Take one datagram. Returns the whole record if this was its last missing part."""
         if len(data) < _HEAD.size:
             return None
         number, index, count = _HEAD.unpack_from(data)
@@ -324,18 +334,20 @@ class LogReceiver:
         parts[index] = part
         if len(parts) == count:
             del self._incomplete[number]
-            return b"".join(parts[each] for each in range(count))
+            return b"".join(parts[position] for position in range(count))
         if len(self._incomplete) > _INCOMPLETE_MAX:
             del self._incomplete[next(iter(self._incomplete))]
         return None
 
 
-def _rebuilt(fields: dict[str, Any], others: dict[str, tuple[bytes, str]]) -> logging.LogRecord:
+def _rebuilt(
+    fields: dict[str, Any], pickled_fields: dict[str, tuple[bytes, str]]
+) -> logging.LogRecord:
     record = logging.makeLogRecord({})
     start = record.created - record.relativeCreated / 1000
     fields["relativeCreated"] = (fields["created"] - start) * 1000
     vars(record).update(fields)
-    for name, (pickled, text) in others.items():
+    for name, (pickled, text) in pickled_fields.items():
         try:
             setattr(record, name, pickle.loads(pickled))  # noqa: S301  # see processes.py
         except Exception:  # noqa: BLE001  # its class may exist only in the other process
@@ -356,9 +368,10 @@ def _handle_rest(logger: logging.Logger, record: logging.LogRecord, written: lis
     """Pass a record to all loggers but those that have written it in the other process."""
     if not logger.filter(record):
         return
-    each: logging.Logger | None = logger
-    while each is not None:
-        for handler in each.handlers if each.name not in written else ():
-            if record.levelno >= handler.level and not isinstance(handler, FallbackHandler):
-                handler.handle(record)
-        each = each.parent if each.propagate else None
+    current: logging.Logger | None = logger
+    while current is not None:
+        if current.name not in written:
+            for handler in current.handlers:
+                if record.levelno >= handler.level and not isinstance(handler, FallbackHandler):
+                    handler.handle(record)
+        current = current.parent if current.propagate else None

@@ -1,5 +1,8 @@
-"""What servers and their worker processes change in `logging`, so that the application's own setup
-works whenever it runs, and nothing reaches stderr except through the log.
+"""What servers and their worker processes change in `logging`.
+
+There are two aims. The application's own setup of logging must work whenever it runs, so Holon adds
+no handler to the root logger. And nothing may reach stderr except through the log, so warnings and
+uncaught exceptions are logged.
 """
 
 from __future__ import annotations
@@ -28,7 +31,7 @@ class FallbackHandler(logging.StreamHandler):  # type: ignore[type-arg]  # gener
         logger: Any = logging.root.manager.loggerDict.get(record.name)
         logger = logger if isinstance(logger, logging.Logger) else logging.root
         while logger is not None and logger is not logging.root.parent:
-            if any(not isinstance(each, logging.NullHandler) for each in logger.handlers):
+            if any(not isinstance(handler, logging.NullHandler) for handler in logger.handlers):
                 return False
             logger = logger.parent
         return bool(super().handle(record))
@@ -43,7 +46,9 @@ def configure_if_asked(configure: Callable[..., None], **settings: Any) -> None:
 
 
 def enable_own_loggers() -> None:
-    """Undo what `disable_existing_loggers` has done to Holon, which is imported first."""
+    """Enable Holon's loggers again. They exist before the application configures logging, so
+    `disable_existing_loggers` disables them.
+    """
     for name, logger in list(logging.root.manager.loggerDict.items()):
         if isinstance(logger, logging.Logger) and logger.disabled:
             logger.disabled = name.partition(".")[0] not in _OWN
@@ -83,7 +88,7 @@ def uncaught_logged() -> Iterator[None]:
             _blocks -= 1
 
 
-_blocks = 0  # of `uncaught_logged`, that are open
+_blocks = 0  # how many `uncaught_logged` blocks are open
 
 
 def logs_uncaught() -> bool:
@@ -95,13 +100,13 @@ def _log_uncaught(text: str, *error: Any) -> None:
     _logger.error("%s", text, exc_info=error)
 
 
-def _log_of_thread(found: threading.ExceptHookArgs) -> None:
-    if found.exc_type is not SystemExit:
-        text = f"uncaught exception in thread {getattr(found.thread, 'name', '?')!r}"
-        _log_uncaught(text, found.exc_type, found.exc_value, found.exc_traceback)
+def _log_of_thread(report: threading.ExceptHookArgs) -> None:
+    if report.exc_type is not SystemExit:
+        text = f"uncaught exception in thread {getattr(report.thread, 'name', '?')!r}"
+        _log_uncaught(text, report.exc_type, report.exc_value, report.exc_traceback)
 
 
-def _log_unraisable(found: Any) -> None:
-    place = getattr(found.object, "__qualname__", type(found.object).__name__)
-    text = f"{found.err_msg or 'Exception ignored in'} {place}"
-    _log_uncaught(text, found.exc_type, found.exc_value, found.exc_traceback)
+def _log_unraisable(report: Any) -> None:
+    place = getattr(report.object, "__qualname__", type(report.object).__name__)
+    text = f"{report.err_msg or 'Exception ignored in'} {place}"
+    _log_uncaught(text, report.exc_type, report.exc_value, report.exc_traceback)

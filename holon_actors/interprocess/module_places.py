@@ -1,4 +1,4 @@
-"""The places of the modules that were made from flow files, and how other processes learn of them.
+"""Records where the modules of flow files are, and passes that on to other processes.
 
 A flow file need not be on `sys.path`, so its module cannot be imported by name in another process.
 Pickles of its flows therefore record where it is. Worker processes import this module: keep it
@@ -22,7 +22,7 @@ class Place(NamedTuple):
     is_flow_file: bool  # the file was named by the user: no bytecode is written for it
 
 
-# By the name of the module. Like `sys.modules`, which it explains, there is one in each process.
+# The place of each module, by its name. Like `sys.modules`, this belongs to the whole process.
 PLACES: dict[str, Place] = {}
 
 
@@ -73,10 +73,12 @@ def share_with_children() -> None:
 
 
 def portable(module_name: Any, qualified: Any) -> tuple[Any, Any]:
-    """Return both names, the first as one that is pickled with the place of its module if that is
-    from a flow file.
+    """Return a module's name and a qualified name for a pickle. If the module is from a flow file,
+    its name is pickled together with its place.
     """
-    return _PortableName(module_name) if module_name in PLACES else module_name, qualified
+    if module_name in PLACES:
+        return _PortableName(module_name), qualified
+    return module_name, qualified
 
 
 class _WithPlaces:

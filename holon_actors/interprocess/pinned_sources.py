@@ -1,8 +1,10 @@
 """Lets a process that starts later run the code that an earlier one has imported.
 
 A serving command starts processes for as long as it runs. If they read the user's files again, an
-edit would change a part of its code, or break it. Installed packages are left out. Worker processes
-import this module, so it must stay light.
+edit would change a part of the running code, or break it. So the command keeps the sources that it
+has imported, and each new process imports those. Installed packages are left out.
+
+Worker processes import this module, so it must stay light.
 """
 
 from __future__ import annotations
@@ -51,14 +53,16 @@ def pin_sources(sources: Mapping[str, bytes]) -> None:
     """Make this process import these sources in place of what their files contain."""
     if not sources:
         return
-    get_data, path_stats = SourceFileLoader.get_data, SourceFileLoader.path_stats
+    get_data = SourceFileLoader.get_data
+    path_stats = SourceFileLoader.path_stats
 
     def pinned_data(loader: SourceFileLoader, path: str) -> bytes:
         source = sources.get(_real(path))
         return get_data(loader, path) if source is None else source
 
     def pinned_stats(loader: SourceFileLoader, path: str) -> Mapping[str, Any]:
-        stats, source = path_stats(loader, path), sources.get(_real(path))
+        stats = path_stats(loader, path)
+        source = sources.get(_real(path))
         if source is not None and source != get_data(loader, path):
             raise OSError("no bytecode is read or written for a file that has changed")
         return stats

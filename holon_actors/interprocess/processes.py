@@ -24,7 +24,7 @@ _FRAMES_MAX = 1 << 20
 _FRAME_BYTES_MAX = 1 << 40
 
 _PR_SET_PDEATHSIG = 1
-_LOOK_S = 1.0  # between two looks for the parent, where the kernel does not report its end
+_LOOK_S = 1.0  # how often the parent is polled if the kernel does not report its exit
 
 _Frame: TypeAlias = bytes | bytearray | memoryview
 
@@ -78,19 +78,20 @@ class FrameReader:
             self._data += data
             return self._messages()
         # The usual case: one or a few small messages, and no bytes left over.
-        found: list[list[_Frame]] = []
-        begin, end = 0, len(data)
+        messages: list[list[_Frame]] = []
+        begin = 0
+        end = len(data)
         while end - begin > _SINGLE.size:
             count, size = _SINGLE.unpack_from(data, begin)
             head = begin + _SINGLE.size
             if count != 1 or head + size > end:
                 break
             begin = head + size
-            found.append([data[head:begin]])
+            messages.append([data[head:begin]])
         if begin < end:
             self._data += data[begin:]
-            found += self._messages()
-        return found
+            messages += self._messages()
+        return messages
 
     @property
     def _lacks(self) -> int:
@@ -98,11 +99,13 @@ class FrameReader:
         return len(self._frames[-1]) - self._filled if self._frames else 0
 
     def _messages(self) -> list[list[_Frame]]:
-        found: list[list[_Frame]] = []
+        messages: list[list[_Frame]] = []
         while self._complete():
-            found.append(list(self._frames))
-            self._sizes, self._frames, self._filled = None, [], 0
-        return found
+            messages.append(list(self._frames))
+            self._sizes = None
+            self._frames = []
+            self._filled = 0
+        return messages
 
     def _complete(self) -> bool:
         """Copy received bytes into the current message. Returns True when the message is whole."""

@@ -17,7 +17,7 @@ from typing import Any, Protocol, Self
 
 _STREAMS = ("stdout", "stderr")
 _CALL_HANDLERS = logging.Logger.callHandlers.__code__
-_HANDLER_FRAMES = 12  # between a logger and the stream to which its handler writes, at most
+_HANDLER_FRAMES = 12  # the most stack frames between a logger and the stream of its handler
 
 _replacing = threading.Lock()  # the streams belong to the process
 # `print` holds no reference to `sys.stdout`: freeing a tee while a thread prints crashes Python.
@@ -70,7 +70,7 @@ class PrintCapture:
 
 
 class _Tee:
-    """Stands for a text stream."""
+    """Wraps a text stream, and copies what is written to it to `current_output`."""
 
     def __init__(self, name: str, stream: Any) -> None:
         self._name = name

@@ -1,6 +1,6 @@
 """The pipe over which a process of `holon serve --processes` reports to its supervisor.
 
-It belongs to the process, as the lease of any engine in it counts.
+The pipe belongs to the whole process, because every engine in it reports the renewals of its lease.
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ def watchdog_pipe() -> int | None:
 
 def report_to_watchdog(line: str) -> None:
     """Write a line, if there is a pipe."""
-    if (descriptor := watchdog_pipe()) is not None:
+    descriptor = watchdog_pipe()
+    if descriptor is not None:
         with suppress(OSError):  # the supervisor is suspended, or has died
             os.write(descriptor, f"{line}\n".encode())

@@ -6,7 +6,7 @@ therefore sent along and put there.
 
 Processes that a flow starts in the worker with the `spawn` method run the script again, as those of
 the script itself do. That is safe only if the script starts its work below
-`if __name__ == "__main__"`. The names of other scripts are not sent.
+`if __name__ == "__main__"`, so the names of a script without that guard are not sent.
 """
 
 from __future__ import annotations
@@ -45,8 +45,9 @@ def dumps_value(value: Any) -> bytes:
     """Return a pickled value. Raises any error of pickling it."""
     try:
         return _dumps(value, _value_alone)
-    except TypeError:  # it may have an iterator of pydantic
-        return _dumps(with_lists(value)[0], _value_alone)
+    except TypeError:  # the value may contain one of pydantic's iterators, which cannot be pickled
+        listed, _ = with_lists(value)
+        return _dumps(listed, _value_alone)
 
 
 def _dumps(value: Any, receive: Any) -> bytes:
@@ -104,10 +105,8 @@ class _Names:
             return dict, ()
         main = sys.modules["__main__"]
         # `multiprocessing` reads these two to find the script.
-        program = {
-            "__file__": str(Path(main.__file__ or "").resolve()),
-            "__spec__": main.__spec__ and ModuleSpec(main.__spec__.name, None),
-        }
+        spec = None if main.__spec__ is None else ModuleSpec(main.__spec__.name, None)
+        program = {"__file__": str(Path(main.__file__ or "").resolve()), "__spec__": spec}
         return dict, ({**self._names, **program},)
 
 

@@ -1,8 +1,12 @@
-"""The worker processes of an engine.
+"""The pools of an engine's worker processes, and the cache of the flows that are sent to them.
 
-A flow with a `max_concurrency` has processes of its own, at most that many, so that it loads its
-resources no more often. All other flows share theirs. A process is started when none is idle, and
-kept.
+A flow with a `max_concurrency` has its own pool of at most that many processes, so its resources
+are loaded at most that many times. All other flows share one pool. A process is started when none
+is idle, and is then kept.
+
+Pickling a flow takes longer than running a small one, so each flow is pickled once per engine
+(`FlowCodes`) and sent once per worker (`KnownFlows`). Both caches drop the least recently used
+flow. A request tells its worker which flow to drop.
 """
 
 from __future__ import annotations
@@ -25,17 +29,11 @@ if TYPE_CHECKING:
     from holon_actors.runtime.processes.worker_slot import WorkerSlot
 
 
-_REMEMBERED = 256
+_REMEMBERED = 256  # how many flows the engine and each worker cache
 
-# Of limits. A program may make any number of flows, and each pool keeps its processes.
+# Beyond this many pools, an idle one is closed. A program may create any number of flows with a
+# limit, and each pool keeps its processes.
 _POOLS_MAX = 64
-
-
-# Pickled flows for worker processes: each flow is pickled once per engine and sent once per worker.
-#
-# To pickle a flow takes longer than to run a small one, so engine and workers keep the result. Both
-# caches are bounded: the engine drops the least recently used flow, and tells each worker that has
-# this flow to drop it too, with the next request.
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,11 +73,11 @@ class FlowCodes:
         return code
 
     def _reason_of_resource(self) -> str | None:
-        for each in self.resources:
+        for resource in self.resources:
             try:
-                dumps_flow(each)
-            except Exception as error:  # noqa: BLE001  # as above
-                return f"the engine's resource {each.name!r} is sent with it: {_reason(error)}"
+                dumps_flow(resource)
+            except Exception as error:  # noqa: BLE001  # pickling may run user code
+                return f"the engine's resource {resource.name!r} is sent with it: {_reason(error)}"
         return None
 
 
@@ -101,7 +99,8 @@ class KnownFlows:
         self._keys[key] = None
         if len(self._keys) <= _REMEMBERED:
             return False, None
-        return False, self._keys.popitem(last=False)[0]
+        dropped_key, _ = self._keys.popitem(last=False)
+        return False, dropped_key
 
     def unknown(self, key: int) -> None:
         """Note that the worker failed to load the flow."""
@@ -116,8 +115,8 @@ def _reason(error: BaseException) -> str:
 class ProcessSettings:
     """What the worker of a cluster sets for the processes of its engine."""
 
-    max_tasks: int | None = None  # that a process runs before it is replaced
-    count_tasks: Callable[[Any], int] = lambda _: 1  # in an input, or in a result
+    max_tasks: int | None = None  # how many tasks a process runs before it is replaced
+    count_tasks: Callable[[Any], int] = lambda _: 1  # counts the tasks in an input or a result
 
 
 class ProcessPool:
@@ -127,9 +126,11 @@ class ProcessPool:
         self._most = most
         self._new_slot = new_slot
         self._capacity = asyncio.Semaphore(most)
-        self._idle: list[WorkerSlot] = []  # the last used one last, so that few stay in use
+        # The most recently used slot is at the end and is preferred, so that few stay in use.
+        self._idle: list[WorkerSlot] = []
         self.slots: list[WorkerSlot] = []
-        self.preparing = asyncio.Lock()  # for who takes several slots at once
+        # Held while taking several slots, so that two callers do not each wait with a part of them.
+        self.preparing = asyncio.Lock()
 
     @property
     def is_idle(self) -> bool:
@@ -140,9 +141,11 @@ class ProcessPool:
         """Return the best slot for a call with the resources of `loads`, once there is one."""
         await self._capacity.acquire()
         best = max(reversed(self._idle), key=lambda slot: slot.fitness_for(loads), default=None)
-        if best is not None and (best.fitness_for(loads) or len(self.slots) == self._most):
-            self._idle.remove(best)
-            return best
+        if best is not None:
+            is_suitable = best.fitness_for(loads) > 0
+            if is_suitable or len(self.slots) == self._most:
+                self._idle.remove(best)
+                return best
         self.slots.append(self._new_slot())
         return self.slots[-1]
 
@@ -153,12 +156,13 @@ class ProcessPool:
 
 
 class ProcessPools:
-    """The pools of one engine. That of flows without a limit has `shared_max` slots."""
+    """The pools of one engine. The pool for flows without a limit has `shared_max` slots."""
 
     def __init__(self, shared_max: int, new_slot: Callable[[], WorkerSlot]) -> None:
         self._shared_max = shared_max
         self._new_slot = new_slot
-        self._pools: dict[Limit | None, ProcessPool] = {}  # the last used one last
+        # The most recently used pool is at the end.
+        self._pools: dict[Limit | None, ProcessPool] = {}
         self._retiring: dict[asyncio.Future[list[BaseException]], None] = {}
 
     def __len__(self) -> int:
@@ -169,7 +173,8 @@ class ProcessPools:
         pool = self._pools.pop(limit, None)
         if pool is None:
             self._retire_unused()
-            pool = ProcessPool(self._shared_max if limit is None else limit.most, self._new_slot)
+            size = self._shared_max if limit is None else limit.most
+            pool = ProcessPool(size, self._new_slot)
         self._pools[limit] = pool
         return pool
 
@@ -186,16 +191,17 @@ class ProcessPools:
                 return
 
     def _on_retired(self, closing: asyncio.Future[list[BaseException]]) -> None:
-        if not closing.cancelled() and not closing.result():  # `close` reports errors
+        # A task that returned errors is kept, so that `close` reports them.
+        if not closing.cancelled() and not closing.result():
             del self._retiring[closing]
 
     async def close(self) -> list[BaseException]:
         """End all processes. Returns the errors of resources that failed to close there."""
         slots = [slot for pool in self._pools.values() for slot in pool.slots]
-        found = await asyncio.gather(_close(slots), *self._retiring)
-        return [error for errors in found for error in errors]
+        error_lists = await asyncio.gather(_close(slots), *self._retiring)
+        return [error for errors in error_lists for error in errors]
 
 
 async def _close(slots: list[WorkerSlot]) -> list[BaseException]:
-    found = await asyncio.gather(*(slot.shut_down() for slot in slots))
-    return [error for error in found if error is not None]
+    errors = await asyncio.gather(*(slot.shut_down() for slot in slots))
+    return [error for error in errors if error is not None]

@@ -1,4 +1,8 @@
-"""A stage on its way to a worker process: what is sent, and what the engine keeps of the call."""
+"""Represents a stage of a composition that runs in a worker process.
+
+A `Stage` is what the engine pickles and sends. A `ProcessCall` is what the engine keeps of one call
+of that stage while the process runs it.
+"""
 
 from __future__ import annotations
 
@@ -45,7 +49,8 @@ class Stage:
 
     def apply(self, value: Any) -> Any:
         """Run the node. Its errors get no note with their path, which is not complete yet."""
-        result = (self.flow.compiled if active_probe.get() is None else self._traced)(value)
+        call = self.flow.compiled if active_probe.get() is None else self._traced
+        result = call(value)
         return read_to_end(result) if self.is_read else result
 
     @cached_property

@@ -1,8 +1,10 @@
-"""Encodes values for the way between an engine and its worker processes.
+"""The requests and replies between an engine and its worker processes, and their encoding.
 
 `cloudpickle` can encode what plain pickle cannot (functions of the main script, closures, lambdas),
-but takes longer than a small flow. Values that consist of built-in types are therefore pickled
-plainly. Worker processes import this module, so it must stay light.
+but takes longer than a small flow. So a value is *packed*: a small value of built-in types stays as
+it is, and any other becomes a `PickledValue`. Plain pickle can then encode the whole message.
+
+Worker processes import this module, so it must stay light.
 """
 
 from __future__ import annotations
@@ -32,11 +34,11 @@ class WorkerRequest(NamedTuple):
     cpu_time_s: float | None
     variables: bytes | None = None  # the context variables of the caller
     log_levels: tuple[Any, ...] | None = None  # `Levels`, if they have changed
-    summed: bool = False  # with `traced`: `NodeTimings` instead of spans
-    trace: tuple[str, str, str, str, int] | None = None  # of the flow, see `Trace._parts`
+    summed: bool = False  # if `traced`, record `NodeTimings` instead of all spans
+    trace: tuple[str, str, str, str, int] | None = None  # see `Trace._parts`
     action: str = "run"  # or "prepare": only open the flow's resources; or "close": close all
-    caller: str | None = None  # the identity
-    overrides: tuple[tuple[Any, ...], ...] = ()  # of resources; see `worker_resources`
+    caller: str | None = None  # the identity of the caller
+    overrides: tuple[tuple[Any, ...], ...] = ()  # see `worker_resources.packed_overrides`
     origin: tuple[Any, ...] | None = None  # the fields of an `Origin`
     output: int = 0  # see `LogReceiver.direct_to`
     step: tuple[Any, ...] | None = None  # the fields of a `StepInfo`
@@ -68,14 +70,15 @@ class WorkerReply(NamedTuple):
     traceback: str = ""
     spans: bytes | None = None
     has_logged: bool = False
-    resources: int = 0  # that are open in the process
+    resources: int = 0  # how many resources are open in the process
 
 
 class PickledValue(NamedTuple):
     """A value that was encoded with cloudpickle."""
 
     data: bytes
-    places: Any = None  # of the modules that the data names, if they are from flow files
+    # Where to find the modules that the data names, if they come from flow files.
+    places: Any = None
 
 
 def is_plain(value: Any) -> bool:
@@ -100,10 +103,11 @@ def pack(value: Any) -> Any:
         return value
     try:
         return pickled(code_dumps(value))
-    except TypeError:  # it may have an iterator of pydantic
+    except TypeError:  # the value may contain one of pydantic's iterators, which cannot be pickled
         from holon_actors.util.values.lazy_items import with_lists  # noqa: PLC0415  # rarely needed
 
-        return pickled(code_dumps(with_lists(value)[0]))
+        listed, _ = with_lists(value)
+        return pickled(code_dumps(listed))
 
 
 def pickled(data: bytes) -> PickledValue:

@@ -69,7 +69,8 @@ def main() -> None:
             if not data:
                 return
             hello = reader.feed(data)
-        sys.path[:], sources = pickle.loads(hello[0][0])  # noqa: S301  # see processes.py
+        (body,) = hello[0]
+        sys.path[:], sources = pickle.loads(body)  # noqa: S301  # see processes.py
         pin_sources(sources)
         _send(link, os.getpid())
         _Worker(link, reader, LogSender(socket.socket(fileno=log_descriptor)), term).serve()
@@ -91,11 +92,12 @@ class _Worker:
         self._reader = reader
         self._logs = logs
         self._flows: dict[int, Any] = {}
-        self._memory_at_start = 0, 0  # of a request with a limit; see `_memory_bytes`
+        # The result of `_memory_bytes` at the start of a request that has a memory limit.
+        self._memory_at_start = 0, 0
         self._has_django = False
-        self._runner: Any = None  # for async flows, made for the first one
-        self._task: Any = None  # of the last async flow
-        self._resources: WorkerResources | None = None  # made for the first request
+        self._runner: Any = None  # an `asyncio.Runner`, created for the first async flow
+        self._task: Any = None  # the task of the last async flow
+        self._resources: WorkerResources | None = None  # created for the first request
 
     def serve(self) -> None:
         """Handle requests until the engine closes the link, or terminates the process."""
@@ -111,10 +113,12 @@ class _Worker:
 
     def _close_resources(self) -> None:
         self._term.reset()
-        if self._task is not None and self._task.cancel():  # it has resources of its own
+        # An interrupted async flow first has to close the resources of its call.
+        if self._task is not None and self._task.cancel():
             with suppress(BaseException):
                 self._finish(self._task)
-        resources, self._resources = self._resources, None
+        resources = self._resources
+        self._resources = None
         if resources is not None:
             resources.close_and_log()
 
@@ -123,7 +127,8 @@ class _Worker:
             for (body,) in self._reader.feed(data):
                 sent = self._logs.sent
                 reply = self._reply_to(WorkerRequest(*pickle.loads(body)))  # noqa: S301  # see processes.py
-                if self._term.has_raised:  # and the flow's cleanup has replaced it
+                # The flow's cleanup may have replaced `Terminated` with another outcome.
+                if self._term.has_raised:
                     raise Terminated
                 flush_output()
                 if self._logs.sent != sent:
@@ -148,15 +153,15 @@ class _Worker:
             return WorkerReply("ok") if error is None else _failure("", error)
         if request.memory_bytes is not None:
             self._memory_at_start = _memory_bytes()
-        kind = "unloadable"
+        failure_kind = "unloadable"
         try:
             common, flow = self._flow(request)
-            kind = "unloadable_input"
+            failure_kind = "unloadable_input"
             value = unpack(request.value)
         except Terminated:
             raise
         except BaseException as error:  # noqa: BLE001  # sent to the engine
-            return _describe(kind, error)
+            return _describe(failure_kind, error)
         if resources.start_request(request.overrides, common):
             self._term.close_resources_first()
         reply = self._reply_of(flow, value, request)
@@ -197,7 +202,7 @@ class _Worker:
                     self._set_up_django(request.django)
                 self._flows[request.flow_key] = pickle.loads(request.flow)  # noqa: S301  # see processes.py
         flow = self._flows[request.flow_key]
-        if type(flow) is tuple:  # with what plain pickle has to find; see `main_script`
+        if type(flow) is tuple:  # the flow came with names of the main script; see `main_script`
             flow, names = flow
             vars(sys.modules["__main__"]).update(names)
         return flow if type(flow) is FlowWithResources else ((), flow)
@@ -233,6 +238,7 @@ class _Worker:
             return self._finish(calls.thread_work(call, value))
 
     def _finish(self, result: Any) -> Any:
+        """Return a flow's result, and await it on this process's event loop if it is awaitable."""
         if not hasattr(result, "__await__"):
             return result
         import asyncio  # noqa: PLC0415  # only for async flows
@@ -248,9 +254,12 @@ class _Worker:
             return self._runner.run(wait(), context=contextvars.copy_context())
         except Terminated:
             raise
-        except EXITS:  # has stopped the loop: tasks of the flow may be left there
-            self._close_resources()  # async ones belong to the loop
-            runner, self._runner = self._runner, None
+        except EXITS:
+            # The error has stopped the loop, where tasks of the flow may be left, so the loop is
+            # replaced. Async resources belong to it, and are closed first.
+            self._close_resources()
+            runner = self._runner
+            self._runner = None
             runner.close()
             raise
 
@@ -274,11 +283,12 @@ def _limited(request: WorkerRequest) -> Iterator[None]:
             raise _CpuTimeUp
 
 
-def _set_soft(which: int, limit: int) -> None:
-    hard = resource.getrlimit(which)[1]
-    if hard != resource.RLIM_INFINITY and (limit == resource.RLIM_INFINITY or limit > hard):
-        limit = hard
-    resource.setrlimit(which, (limit, hard))
+def _set_soft(kind: int, limit: int) -> None:
+    """Set a soft limit of this process, but not above the hard limit."""
+    _, hard = resource.getrlimit(kind)
+    if hard != resource.RLIM_INFINITY:
+        limit = hard if limit == resource.RLIM_INFINITY else min(limit, hard)
+    resource.setrlimit(kind, (limit, hard))
 
 
 def _memory_bytes() -> tuple[int, int]:
@@ -308,9 +318,8 @@ def _success(result: Any) -> WorkerReply:
 
 def _is_out_of_memory(error: BaseException) -> bool:
     # A system call that gets no memory, such as mmap or fork, fails with this error number.
-    return isinstance(error, MemoryError) or (
-        isinstance(error, OSError) and error.errno == errno.ENOMEM
-    )
+    has_no_memory = isinstance(error, OSError) and error.errno == errno.ENOMEM
+    return has_no_memory or isinstance(error, MemoryError)
 
 
 def _failure(flow: str, error: BaseException) -> WorkerReply:

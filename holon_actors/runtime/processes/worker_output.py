@@ -28,13 +28,18 @@ if TYPE_CHECKING:
     import asyncio
 
 
-_OPEN = b"o"
-_BEHIND = b"b"
-_FULL = b"f"
-_STOPPING_AT, _PROGRESS_AT = 1, 2
+# The values of the file's first byte.
+_OPEN = b"o"  # the worker may emit
+_BEHIND = b"b"  # the worker has to wait for the store
+_FULL = b"f"  # the job may emit no further value
+
+# Offsets in the file.
+_STOPPING_AT = 1
+_PROGRESS_AT = 2
+
 _PROGRESS_HEAD = struct.Struct("<QII")  # the number of the request, the length, the checksum
 _PROGRESS_BYTES_MAX = 1 << 17
-_READS_MAX = 10  # of a progress that the worker overwrites at the same time
+_READS_MAX = 10  # attempts to read a progress that the worker is overwriting at the same time
 _POLL_S = 0.05
 
 # The first byte of a value. Importing the codec takes a worker half a second, so the engine
@@ -136,7 +141,7 @@ def _has_surrogates(plain: Any) -> bool:
     if type(plain) is dict:
         parts = [*plain, *plain.values()]
     try:
-        "".join([each for each in parts if type(each) is str]).encode()
+        "".join([part for part in parts if type(part) is str]).encode()
     except UnicodeEncodeError:
         return True
     return False
@@ -164,7 +169,7 @@ class OutputReceiver:
         self._file = _file_without_name()
         self._number = 0
         self._sink: RemoteSink | None = None
-        self._retries: Retries = ()  # around the request
+        self._retries: Retries = ()  # the retries that enclose the request in the engine
         self._is_stopping: Callable[[], bool] = bool
         self._state = b""
         self._progress = b""
@@ -181,7 +186,8 @@ class OutputReceiver:
         self.finish()
         self._number += 1
         self._sink = sink
-        self._retries, self._is_stopping = retries, is_stopping
+        self._retries = retries
+        self._is_stopping = is_stopping
         self._progress = b""
         self._write_state()
         sink.on_stopping.add(self._write_state)
@@ -200,8 +206,10 @@ class OutputReceiver:
 
     def finish(self) -> None:
         """Take the last progress of the request, after all its messages."""
-        sink, self._sink, self._is_stopping = self._sink, None, bool
-        timer, self._timer = self._timer, None
+        sink = self._sink
+        timer = self._timer
+        self._sink = self._timer = None
+        self._is_stopping = bool
         if timer is not None and sink is not None:
             timer.cancel()
             self._read_progress(sink)
@@ -217,11 +225,19 @@ class OutputReceiver:
         self._read_progress(sink)
 
     def _write_state(self) -> None:
-        if (sink := self._sink) is None:
+        sink = self._sink
+        if sink is None:
             return
-        is_active = self._timer is not None  # or nothing would end the worker's wait
-        state = _FULL if sink.is_full else _BEHIND if is_active and sink.is_behind else _OPEN
-        if (state := state + bytes([self._is_stopping()])) != self._state:
+        # The worker is told to wait only while `_poll` runs, as nothing else would end its wait.
+        is_polling = self._timer is not None
+        if sink.is_full:
+            emit_state = _FULL
+        elif is_polling and sink.is_behind:
+            emit_state = _BEHIND
+        else:
+            emit_state = _OPEN
+        state = emit_state + bytes([self._is_stopping()])
+        if state != self._state:
             self._state = state
             os.pwrite(self._file, state, 0)
 
@@ -247,7 +263,7 @@ def _serialized(data: bytes, sink: RemoteSink, function: str) -> bytes:
 
 
 def _file_without_name() -> int:
-    if hasattr(os, "memfd_create"):  # it needs no writable directory
+    if hasattr(os, "memfd_create"):  # unlike a temporary file, this needs no writable directory
         return os.memfd_create("holon-progress")
     import tempfile  # noqa: PLC0415  # slow to import
 

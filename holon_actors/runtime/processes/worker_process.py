@@ -32,7 +32,7 @@ from holon_actors.runtime.processes.worker_codec import WorkerReply, WorkerReque
 from holon_actors.runtime.processes.worker_output import OutputReceiver
 from holon_actors.util.loops.asyncio_private import quiet_shield
 
-_LOOK_S = 0.1  # between two looks at a process that the kernel does not report
+_LOOK_S = 0.1  # how often a process is polled if the kernel does not report its exit
 
 # The worker has to import this package from the same place as the engine. The first message has
 # the rest of sys.path.
@@ -97,7 +97,7 @@ def _has_ended(pid: int) -> bool:
 
 
 def _spawn(*sockets: socket.socket, file: int) -> subprocess.Popen[bytes]:
-    descriptors = [each.fileno() for each in sockets]
+    descriptors = [end.fileno() for end in sockets]
     return subprocess.Popen(  # noqa: S603  # our own interpreter and program
         [sys.executable, "-c", _BOOT, str(os.getpid()), *map(str, descriptors), _ROOT],
         stdin=subprocess.DEVNULL,
@@ -198,18 +198,18 @@ class WorkerProcess:
             request = request._replace(log_levels=tuple(levels))
         # As a plain tuple: a class would add its name to each message.
         body = pickle.dumps(tuple(request), pickle.HIGHEST_PROTOCOL)
-        reply = await self._request(body)
+        reply_body = await self._request(body)
         try:
-            found = WorkerReply(*pickle.loads(reply))  # noqa: S301  # see processes.py
+            reply = WorkerReply(*pickle.loads(reply_body))  # noqa: S301  # see processes.py
         except Exception as error:
             self.kill()
             await quiet_shield(self._exited)
             raise WorkerDied(self._process.returncode) from error
-        if found.has_logged:
-            self._logs.receive()  # before the caller goes on
+        if reply.has_logged:
+            self._logs.receive()  # so that the flow's records are logged before the caller goes on
         if request.job is not None:
             self.job_output.finish()
-        return found
+        return reply
 
     @property
     def is_ready(self) -> bool:
@@ -301,7 +301,8 @@ class WorkerProcess:
         except (OSError, ValueError, MemoryError):  # closed, or the flow wrote to the link
             return False
         for (body,) in messages:
-            reply, self._reply = self._reply, None
+            reply = self._reply
+            self._reply = None
             if reply is not None and not reply.done():
                 reply.set_result(body)
         return len(data) > 0
@@ -343,7 +344,8 @@ class WorkerProcess:
         self._log_levels.close()
         self._on_exit(self.pid)
         self._exited.set_result(None)
-        reply, self._reply = self._reply, None
+        reply = self._reply
+        self._reply = None
         if reply is not None and not reply.done():
             reply.set_exception(WorkerDied(self._process.returncode, self._delivered))
 

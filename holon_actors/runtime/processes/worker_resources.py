@@ -1,4 +1,8 @@
-"""The resources of a worker process, and the overrides that its engine sends to it."""
+"""The resources of a worker process, and the overrides that its engine sends to it.
+
+An *override* replaces a resource with a given value, as in a test. The engine packs its overrides
+into each request with `packed_overrides`, and `WorkerResources` applies them in the worker.
+"""
 
 from __future__ import annotations
 
@@ -64,13 +68,19 @@ class WorkerResources:
     def start_request(
         self, overrides: tuple[Packed, ...], common: tuple[Resource[Any], ...]
     ) -> bool:
-        """Set up for a flow that has been loaded. Returns whether any flow here has resources."""
+        """Set up for a flow that has been loaded. Returns whether any flow here has resources.
+
+        `common` are the resources that the engine opens for all flows.
+        """
         outside_engines.set(self._open)
         if common is not self._common.declared:
             self._common = CommonResources(common, self._open)
         if overrides or self._overrides:
-            known = self._overrides
-            self._overrides = {each[0]: known.get(each[0]) or _loaded(*each) for each in overrides}
+            previous = self._overrides
+            self._overrides = {
+                token: previous.get(token) or _loaded(token, resource, value)
+                for token, resource, value in overrides
+            }
             OVERRIDES[:] = filter(None, self._overrides.values())
         return bool(common) or "holon_actors.flows.injection.calls" in sys.modules
 
@@ -105,13 +115,13 @@ class WorkerResources:
 def _loaded(token: Any, resource: bytes, value: bytes | str) -> Override | None:
     try:
         override = Override(pickle.loads(resource), None, token)  # noqa: S301  # see processes.py
-    except Exception:  # noqa: BLE001  # of a module that no flow here can import either
+    except Exception:  # noqa: BLE001  # no flow here can import the resource's module either
         return None
     if isinstance(value, str):
         override.failure = value
         return override
     try:
-        override.value = pickle.loads(value)  # noqa: S301  # as above
+        override.value = pickle.loads(value)  # noqa: S301  # see processes.py
     except Exception as error:  # noqa: BLE001  # an error only for a flow that needs it
         override.failure = cause_of(error)
     return override

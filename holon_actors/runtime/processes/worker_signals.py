@@ -27,7 +27,7 @@ class TermHandler(ParentHandler):
         os.set_blocking(notice, False)
         self._notice = notice
         self._is_served = self._has_resources = self.has_raised = False
-        self.reset()  # the engine's process may ignore the signal
+        self.reset()  # this process may have inherited that the signal is ignored
 
     def ignore_others(self) -> None:
         """From now on, react only to the engine's signal."""

@@ -75,7 +75,7 @@ _MEMORY_SAMPLE_S = 0.02
 # check for signals. After these seconds it is killed.
 _CPU_GRACE_S = 2.0
 
-_CLOSE_S = 30.0  # for the resources of a process to close
+_CLOSE_S = 30.0  # how long a process may take to close its resources
 
 _log = logging.getLogger("holon_actors.resources")
 
@@ -92,15 +92,18 @@ class WorkerSlot:
         self._engine_state = engine_state
         self._loop = engine_state.workload.loop
         self._worker: WorkerProcess | None = None
-        self._newest: WorkerProcess | None = None  # also while it starts, and until it is reaped
+        # Unlike `_worker`, this is also set while the process starts, and until it is reaped.
+        self._newest: WorkerProcess | None = None
         self._rss_at_start = 0
-        self._resources = 0  # that the process has open
-        self._loaded: set[Resource[Any]] = set()  # that a request to prepare has opened
-        self._loading: asyncio.Task[AttemptOutcome] | None = None  # outlasts a caller who gives up
+        self._resources = 0  # how many resources the process has open
+        self._loaded: set[Resource[Any]] = set()  # the resources that `_prepare` has opened
+        # The task that opens resources. It goes on if its caller gives up.
+        self._loading: asyncio.Task[AttemptOutcome] | None = None
         self._being_loaded: set[Resource[Any]] = set()
         self._is_shut_down = False
         self._settings = engine_state.process_settings
-        self._tasks = 0  # that the process has run; counted only under a limit
+        # How many tasks the process has run. They are counted only if `max_tasks` is set.
+        self._tasks = 0
         self._retiring: asyncio.Task[None] | None = None
         if engine_state.flow_codes is None:
             engine_state.flow_codes = FlowCodes(engine_state.workload.common_resources.declared)
@@ -123,16 +126,19 @@ class WorkerSlot:
         The resources of `loads` are opened first. A timeout does not end the process meanwhile, or
         a model that takes longer to load than its callers wait would never be loaded.
         """
-        most = self._settings.max_tasks
-        if most is None:
+        max_tasks = self._settings.max_tasks
+        if max_tasks is None:
             return await self._run(execution, loads, add_spans)
         planned = self._settings.count_tasks(execution.value)
-        if self._tasks and self._tasks + planned > most:
+        if self._tasks and self._tasks + planned > max_tasks:
             self._retire()
         await self._wait_retired()
         succeeded, outcome = await self._run(execution, loads, add_spans)
-        self._tasks += self._settings.count_tasks(outcome) if succeeded else planned
-        if self._tasks >= most:
+        if succeeded:
+            self._tasks += self._settings.count_tasks(outcome)
+        else:
+            self._tasks += planned
+        if self._tasks >= max_tasks:
             self._retire()
         return succeeded, outcome
 
@@ -148,7 +154,9 @@ class WorkerSlot:
                 _log.error("%s", error, exc_info=error)
 
         if self._retiring is None and self._loading is None:
-            worker, self._worker, self._tasks = self._worker, None, 0
+            worker = self._worker
+            self._worker = None
+            self._tasks = 0
             self._retiring = self._loop.create_task(retire(worker), context=Context())
 
     async def _wait_retired(self) -> None:
@@ -163,7 +171,9 @@ class WorkerSlot:
     ) -> AttemptOutcome:
         if self._loading is not None:
             await _wait_unless_withdrawn(execution, self._loading)
-        if loads is None and not self.is_started and (self._codes.resources or has_django()):
+        needs_setup = loads is None and not self.is_started
+        if needs_setup and (self._codes.resources or has_django()):
+            # A new process has to open the engine's resources, or set Django up, for any flow.
             flow = execution.flow
             loads = flow if isinstance(flow, Stage) else Stage(flow, flow.label, flow.meta.name)
         if loads is not None and not execution.withdrawn and not self._has_loaded(loads):
@@ -172,7 +182,8 @@ class WorkerSlot:
             await _wait_unless_withdrawn(execution, loading)
             succeeded, error = loading.result() if loading.done() else (True, None)
             # A composition may not need that resource for this input, or may handle the error.
-            if not succeeded and not (loads.flow.body.parts and isinstance(error, ResourceError)):
+            may_go_on = loads.flow.body.parts and isinstance(error, ResourceError)
+            if not succeeded and not may_go_on:
                 return False, error
         if execution.withdrawn:
             return False, None
@@ -183,7 +194,8 @@ class WorkerSlot:
         has to be started and loaded. It is 0 while the slot loads something else.
         """
         if self._loading is not None:
-            return 3 if loads is not None and self._being_loaded.issuperset(loads.resources) else 0
+            is_loading_them = loads is not None and self._being_loaded.issuperset(loads.resources)
+            return 3 if is_loading_them else 0
         if loads is not None and self._has_loaded(loads):
             return 4
         return 2 if self.is_started else 1
@@ -226,12 +238,12 @@ class WorkerSlot:
             return False, EngineClosed(self._engine_state.workload.name, "closed")
         if execution.withdrawn:  # withdrawn while the worker started
             return False, None
-        known, forget = worker.flows.note(code.key)
-        now = self._engine_state.workload.calls.clock()  # as for the spans of a trace
+        has_flow, forget = worker.flows.note(code.key)
+        now = self._engine_state.workload.calls.clock()  # the clock that spans are measured on
         limits = self._engine_state.limits
         request = WorkerRequest(
             flow_key=code.key,
-            flow=None if known else code.data,
+            flow=None if has_flow else code.data,
             forget=forget,
             value=value,
             context=context,
@@ -252,7 +264,7 @@ class WorkerSlot:
             is_served=self._engine_state.workload.calls.is_served,
             output=worker.direct_output_to(execution.context.get(current_output)),
             job=_direct_job_output(execution, worker),
-            django=None if known else databases_for_workers(),
+            django=None if has_flow else databases_for_workers(),
         )
         execution.stop = partial(worker.terminate, self._engine_state.kill_grace_s)
         try:
@@ -277,7 +289,9 @@ class WorkerSlot:
     def _note_resources(
         self, worker: WorkerProcess, request: WorkerRequest, reply: WorkerReply
     ) -> None:
-        """The memory of resources and of Django does not count as left by earlier flows."""
+        """Measure the process again after it has opened resources or set Django up, so that
+        `_retire_bloated` does not count their memory as left behind by flows.
+        """
         has_set_up = request.action == "prepare" and request.django is not None
         if has_set_up or reply.resources > self._resources:
             self._rss_at_start = _rss(worker.pid)
@@ -322,7 +336,10 @@ class WorkerSlot:
         await self.close()
         worker = self._newest = WorkerProcess.spawn(self._loop, self._forget_pid)
         await worker.wait_ready()
-        self._worker, self._resources, self._loaded, self._tasks = worker, 0, set(), 0
+        self._worker = worker
+        self._resources = 0
+        self._loaded = set()
+        self._tasks = 0
         self._engine_state.worker_pids[worker.pid] = None
         self._rss_at_start = _rss(worker.pid)
         return worker
@@ -339,15 +356,19 @@ class WorkerSlot:
             return await worker.call(request)
         call = self._loop.create_task(worker.call(request))
         try:
-            cpu_at_start, rss_at_start = _cpu_s(worker.pid), _rss(worker.pid)
+            cpu_at_start = _cpu_s(worker.pid)
+            rss_at_start = _rss(worker.pid)
             sample_s = _CPU_SAMPLE_S if request.memory_bytes is None else _MEMORY_SAMPLE_S
-            while not (await asyncio.wait((call,), timeout=sample_s))[0]:
+            while True:
+                done, _ = await asyncio.wait((call,), timeout=sample_s)
+                if done:
+                    break
                 self._check_limits(worker, request, execution, cpu_at_start, rss_at_start)
         except EngineError:
             worker.kill()
             self._worker = None
             await asyncio.wait((call,))  # the slot stays occupied until the process has ended
-            call.exception()
+            call.exception()  # marks the error as retrieved, so that asyncio does not log it
             raise
         finally:
             call.cancel()
@@ -389,11 +410,12 @@ class WorkerSlot:
                 return False, error
             case "memory":
                 assert request.memory_bytes is not None
-                await self.close()  # its peak would count for the next flow
+                await self.close()  # the process's peak of memory would count for the next flow
                 return False, MemoryLimitExceeded(flow, request.memory_bytes, reply.value)
             case "cpu":
                 assert request.cpu_time_s is not None
-                await self.close()  # its threads and tasks would go on, and count for the next flow
+                # The flow's threads and tasks would go on, and count for the next flow.
+                await self.close()
                 return False, CpuTimeExceeded(flow, request.cpu_time_s)
             case "unpicklable":
                 return False, UnpicklableResult(flow, reply.type_name, reply.message)
@@ -423,8 +445,8 @@ def _pack_input(execution: Call) -> Any:
     try:
         return value if is_plain(value) else pickled(dumps_value(value))
     except Exception as error:  # user code may run, and raise anything, while pickling
-        flow, reason = execution.flow.meta.name, f"{type(error).__name__}: {error}"
-        raise UnpicklableInput(flow, type(value).__name__, reason) from error
+        reason = f"{type(error).__name__}: {error}"
+        raise UnpicklableInput(execution.flow.meta.name, type(value).__name__, reason) from error
 
 
 def _pack_context(execution: Call) -> bytes | None:
@@ -433,9 +455,9 @@ def _pack_context(execution: Call) -> bytes | None:
         return None
     try:
         return dumps_value(with_places(context))
-    except Exception as error:  # as above
-        flow, reason = execution.flow.meta.name, f"{type(error).__name__}: {error}"
-        raise UnpicklableInput(flow, "its context", reason) from error
+    except Exception as error:  # user code may run, and raise anything, while pickling
+        reason = f"{type(error).__name__}: {error}"
+        raise UnpicklableInput(execution.flow.meta.name, "its context", reason) from error
 
 
 def _pack_origin(execution: Call) -> tuple[Any, ...] | None:
@@ -445,9 +467,12 @@ def _pack_origin(execution: Call) -> tuple[Any, ...] | None:
 
 def _pack_step(execution: Call) -> tuple[Any, ...] | None:
     step = execution.context.get(current_step)
-    if step is not None and (clock := execution.context.get(store_clock)) is not None:
+    if step is None:
+        return None
+    clock = execution.context.get(store_clock)
+    if clock is not None:
         step = step._replace(clock_offset_s=clock() - time.time())
-    return None if step is None else tuple(step)
+    return tuple(step)
 
 
 def _direct_job_output(execution: Call, worker: WorkerProcess) -> tuple[int, int, bytes] | None:
@@ -473,7 +498,7 @@ def _rebuilt(flow: str, pid: int, reply: WorkerReply) -> BaseException:
     if reply.value is not None:
         try:
             return unpack_error(reply.value)
-        except Exception as broken:  # noqa: BLE001  # as above; the description is used instead
+        except Exception as broken:  # noqa: BLE001  # unpickling may run user code
             add_note(error, f"the error cannot be deserialized: {type(broken).__name__}: {broken}")
     add_note(error, f"in worker process {pid}:\n{reply.traceback.rstrip()}")
     return error
