@@ -36,7 +36,7 @@ class ProcessTree:
             self._listed_at = now
             self._children = self._me.children(recursive=True)
         memory = 0
-        seen: dict[psutil.Process, float] = {}
+        cpu_s_by_process: dict[psutil.Process, float] = {}
         for process in (self._me, *self._children):
             try:
                 with process.oneshot():
@@ -44,9 +44,9 @@ class ProcessTree:
                     memory += process.memory_info().rss
             except psutil.Error:  # it has ended, or macOS lets only its owner measure it
                 continue
-            seen[process] = times.user + times.system
+            cpu_s_by_process[process] = times.user + times.system
         for process, used_s in self._cpu_s.items():
-            if process not in seen:
+            if process not in cpu_s_by_process:
                 self._cpu_of_ended_s += used_s
-        self._cpu_s = seen
-        return Usage(sum(seen.values()) + self._cpu_of_ended_s, memory)
+        self._cpu_s = cpu_s_by_process
+        return Usage(sum(cpu_s_by_process.values()) + self._cpu_of_ended_s, memory)

@@ -1,5 +1,8 @@
-"""Treats Django's database connections around a call as Django does around a request, and sets
-Django up in worker processes. Django is imported only once the application has set it up.
+"""Makes Django's database connections safe to use in flows.
+
+Django closes broken and old connections at the start and the end of each request. A flow is not a
+request, so this module does the same around each call. It also sets Django up in worker processes.
+Django is imported only once the application has set it up.
 """
 
 # ruff: noqa: PLC0415
@@ -27,17 +30,20 @@ class _Thread(threading.local):
     is_in_request = False
 
 
-_thread = _Thread()  # like the connections, it belongs to a thread and not to an engine
+# Like Django's connections, this state belongs to a thread and not to an engine.
+_thread = _Thread()
 
 
 @contextmanager
 def as_request() -> Iterator[None]:
     """Close this thread's connections before and after the block, if they are broken or too old.
 
-    An inner block only replaces one that has had an error, for a retry. The stages of a composition
-    in one thread so share their connections, and one of them can read the cursor of another.
+    A nested block closes only connections that have had an error, so that a retry gets a new one.
+    The stages of a composition in one thread therefore share their connections, and one stage can
+    read the cursor of another.
     """
-    if running_loop() is not None:  # where Django allows neither queries nor closing
+    if running_loop() is not None:
+        # On an event loop, Django allows neither queries nor closing a connection.
         yield
     elif _thread.is_in_request:
         _close_old_connections(only_after_errors=True)
@@ -56,7 +62,9 @@ def _close_old_connections(*, only_after_errors: bool = False) -> None:
     from django.db import connections
 
     for connection in connections.all(initialized_only=True):
-        if connection.in_atomic_block or (only_after_errors and not connection.errors_occurred):
+        if connection.in_atomic_block:
+            continue
+        if only_after_errors and not connection.errors_occurred:
             continue
         if not connection.force_debug_cursor:  # else a test is counting the queries
             connection.queries_log.clear()
@@ -74,7 +82,7 @@ def _close_connections() -> None:
 
 @contextmanager
 def _logging_errors() -> Iterator[None]:
-    """The outcome of a call stands, even if its connection fails to close."""
+    """Log an error instead of raising it, so that a failed close does not fail the call."""
     try:
         yield
     except Exception as error:  # noqa: BLE001
@@ -89,8 +97,8 @@ async def with_own_thread() -> AsyncIterator[None]:
     from asgiref.sync import AsyncToSync, SyncToAsync, ThreadSensitiveContext
 
     # Not `async with`, which would keep the thread of the request that has submitted the flow.
-    own = ThreadSensitiveContext()
-    token = SyncToAsync.thread_sensitive_context.set(own)
+    thread_context = ThreadSensitiveContext()
+    token = SyncToAsync.thread_sensitive_context.set(thread_context)
     if getattr(AsyncToSync.executors, "current", None) is not None:
         AsyncToSync.executors.current = None
     is_interrupted = False
@@ -102,7 +110,7 @@ async def with_own_thread() -> AsyncIterator[None]:
     finally:
         with suppress(ValueError):  # the garbage collector closes a coroutine in any context
             SyncToAsync.thread_sensitive_context.reset(token)
-        executor = SyncToAsync.context_to_thread_executor.pop(own, None)
+        executor = SyncToAsync.context_to_thread_executor.pop(thread_context, None)
         if executor is not None:
             closed = executor.submit(_close_connections)
             executor.shutdown(wait=False)
@@ -116,7 +124,7 @@ def databases_for_workers() -> dict[str, Any] | None:
         return None
     from django.db import connections
 
-    return {alias: each["NAME"] for alias, each in connections.settings.items()}
+    return {alias: database["NAME"] for alias, database in connections.settings.items()}
 
 
 def set_up_worker(databases: dict[str, Any]) -> None:
@@ -135,7 +143,9 @@ def default_concurrency() -> int:
 
     sizes = {"default": _CONCURRENCY}
     for alias, database in settings.DATABASES.items():
-        if pool := database.get("OPTIONS", {}).get("pool"):
-            given = pool if isinstance(pool, dict) else {}
-            sizes[alias] = given.get("max_size") or given.get("min_size") or _POOL_SIZE
+        pool = database.get("OPTIONS", {}).get("pool")
+        if pool:
+            # The setting is either True or the options of the pool.
+            options = pool if isinstance(pool, dict) else {}
+            sizes[alias] = options.get("max_size") or options.get("min_size") or _POOL_SIZE
     return min(sizes.values())

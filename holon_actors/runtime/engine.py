@@ -95,7 +95,7 @@ class Handle(concurrent.futures.Future[T]):
                 self.set_exception(error)
             return
         # In an empty context, so that this callback does not count as a flow that waits.
-        Context().run(execution.add_done_callback, self._copy)
+        Context().run(execution.add_done_callback, self._copy_outcome)
 
     def cancel(self) -> bool:
         """Cancel the execution. Returns False if it has ended."""
@@ -152,7 +152,7 @@ class Handle(concurrent.futures.Future[T]):
         if self._execution is not None:
             self._execution.cancel()
 
-    def _copy(self, execution: asyncio.Future[T]) -> None:
+    def _copy_outcome(self, execution: asyncio.Future[T]) -> None:
         if execution.cancelled():
             super().cancel()
         if not self.set_running_or_notify_cancel():
@@ -167,20 +167,20 @@ class Handle(concurrent.futures.Future[T]):
 def snapshot(state: str, workload: Workload, engine_state: EngineState, now: float) -> EngineStats:
     """Return the statistics of an engine at `now`."""
     planner = workload.planner
-    held = list(planner.leases)
-    leases = [*held, *workload.suspended]
+    held_leases = list(planner.leases)
+    leases = [*held_leases, *workload.suspended]
     waiting = len(planner.queue)
     # Until an executor starts with a lease, the lease holds all of its jobs. They are copied, as a
     # worker thread may take jobs at the same time.
-    granted = [job for lease in held for job in tuple(lease.jobs)]
+    granted = [job for lease in held_leases for job in tuple(lease.jobs)]
     queued = waiting + planner.permit_pools.parked + sum(not job.withdrawn for job in granted)
-    running = sum(_runs(lease) for lease in held if lease.state == "running")
+    running = sum(_runs(lease) for lease in held_leases if lease.state == "running")
     return EngineStats(
         state=state,
         max_concurrency=planner.leases.limit,
         queued=queued,
         running=running,
-        abandoned=sum(lease.state == "abandoned" for lease in held),
+        abandoned=sum(lease.state == "abandoned" for lease in held_leases),
         waiting_for_children=len(workload.suspended),
         waiting_for_admission=waiting if engine_state.held_by == "admission" else 0,
         waiting_for_rate=waiting if engine_state.held_by == "rate" else 0,
@@ -287,12 +287,14 @@ class Engine:
         self._state: Literal["new", "starting", "running", "draining", "closed"] = "new"
         self._closing: asyncio.Task[EngineStats] | None = None
         self._number = 0
-        self._servers: WeakSet[Any] = WeakSet()  # that run flows here, for their metrics
+        # The servers that run flows here. The engine reports their metrics with its own.
+        self._servers: WeakSet[Any] = WeakSet()
         self._isolation = isolation
         self._process_settings = ProcessSettings()
         self._releasing: asyncio.Task[list[BaseException]] | None = None
         self._calls = CallLog(time.monotonic)
-        self._flow_watch: FlowWatch | None = None  # while a client watches this engine
+        # The watch exists only while a client, such as a dashboard, watches this engine.
+        self._flow_watch: FlowWatch | None = None
 
     # --- start and shutdown ---
 
@@ -313,10 +315,11 @@ class Engine:
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        # In a forked process `shutdown` raises: an earlier error goes on.
-        with nullcontext() if kind is None else suppress(SystemNotRunning):
+        has_failed = kind is not None
+        # In a forked process `shutdown` raises, which must not replace the error of the block.
+        with suppress(SystemNotRunning) if has_failed else nullcontext():
             try:
-                await self.shutdown(timeout=None if kind is None else 0.0)
+                await self.shutdown(timeout=0.0 if has_failed else None)
             except ResourceError as unclosed:
                 if error is None:
                     raise
@@ -329,7 +332,8 @@ class Engine:
         if self._state != "new":
             raise EngineClosed(self.name, self._state)
         self._state = "starting"
-        self._start_ended = asyncio.Event()  # for servers that share the engine
+        # Servers that share the engine wait for this event.
+        self._start_ended = asyncio.Event()
         try:
             await self._start()
         except BaseException:
@@ -449,7 +453,8 @@ class Engine:
             await quiet_shield(self._closing)
             raise
         finally:
-            if self._given_system is None:  # it has ended, and this context forgets it
+            if self._given_system is None:
+                # The engine's own system has stopped. This removes it from the caller's context.
                 await self.system.__aexit__(None)
 
     async def _close(self, timeout_s: float | None) -> EngineStats:
@@ -472,8 +477,8 @@ class Engine:
         if self._given_system is None:
             await self.system.shutdown()
         self._state = "closed"
-        for other in errors[1:]:
-            add_note(errors[0], f"also: {other}")
+        for later_error in errors[1:]:
+            add_note(errors[0], f"also: {later_error}")
         if errors:
             raise errors[0]
         return self.stats()
@@ -496,7 +501,7 @@ class Engine:
 
     async def _release(self) -> list[BaseException]:
         errors = await preparation.release(self._engine_state, self._kill_grace_s + _LAST_GRACE_S)
-        if self._closing is None:  # no `shutdown` that could raise them
+        if self._closing is None:  # there is no call of `shutdown` that could raise the errors
             for error in errors:
                 _log.error("engine %s: %s", self.name, error, exc_info=error)
         return errors
@@ -632,10 +637,10 @@ class Engine:
 
     def _check_thread(self) -> None:
         try:
-            here = asyncio.get_running_loop()
+            running_loop = asyncio.get_running_loop()
         except RuntimeError:
-            here = None
-        if here is not self._loop:
+            running_loop = None
+        if running_loop is not self._loop:
             _ = self.system.loop  # raises `SystemNotRunning` in a forked process
             raise WrongThread(self.name, "called outside its event loop; use submit_threadsafe()")
 

@@ -4,6 +4,9 @@
                 +- scheduler    decides which execution starts next
                 +- executor-1, executor-2, ...   run the executions
 
+The scheduler gives the leases that the planner grants to executors. It keeps no state that matters:
+the queue, the leases and the executors are in `EngineState`, so a new scheduler continues there.
+
 A child that fails is restarted; a child that was stopped or killed from outside is replaced. If
 children fail faster than the restart limit allows, the supervisor stops, and all accepted
 executions fail with the reason.
@@ -39,12 +42,6 @@ if TYPE_CHECKING:
 
 
 _CHECK_SLICES = Wake()
-
-
-# The scheduler actor: gives the leases that the planner grants to executors.
-#
-# The actor keeps no state that matters. The planner has the queue and the leases, and the executor
-# pool has the executors; both stay when the scheduler fails. A new scheduler continues from there.
 
 
 class Scheduler(Actor):
@@ -85,9 +82,10 @@ class Scheduler(Actor):
         engine_state.unplaced.extend(plan.grants)
         engine_state.held_by = plan.held_by
         if plan.held_by is not None:
-            self._plan_again(
-                plan.wait_s if plan.wait_s is not None else engine_state.admission.interval_s
-            )
+            delay_s = plan.wait_s
+            if delay_s is None:
+                delay_s = engine_state.admission.interval_s
+            self._plan_again(delay_s)
         if planner.has_slices and not self._checking:
             # A thread does not report the start of a job, so look later for slow jobs.
             self._checking = True
@@ -101,7 +99,8 @@ class Scheduler(Actor):
     def _assign(self) -> None:
         """Give leases to idle executors, and ask for more executors if there are too few."""
         engine_state = self._engine_state
-        unplaced, executor_pool = engine_state.unplaced, engine_state.executor_pool
+        unplaced = engine_state.unplaced
+        executor_pool = engine_state.executor_pool
         while unplaced:
             lease = unplaced[0]
             executor = executor_pool.assign(lease.isolation, lease)
@@ -214,17 +213,24 @@ class EngineActor(Actor):
         if engine._flow_watch is None:
             engine._flow_watch = FlowWatch(self.system.clock)
         calls = engine._calls
-        calls.is_on, calls.watch = True, engine._flow_watch
+        calls.is_on = True
+        calls.watch = engine._flow_watch
         engine._flow_watch.keep()
         return engine._flow_watch
 
     def _running(self) -> dict[str, int]:
-        return dict(Counter(each.flow.meta.name for each in self._engine._workload.live))
+        return dict(Counter(execution.flow.meta.name for execution in self._engine._workload.live))
 
     def _watch_flows(self) -> dict[str, Any]:
-        engine, flows = self._engine, self._watch().describe(self._running())
-        found = {"name": engine.name, "stats": asdict(engine.stats()), "flows": flows}
-        return found | {"calls": engine._calls.id, "served": engine._calls.is_served}
+        engine = self._engine
+        flows = self._watch().describe(self._running())
+        return {
+            "name": engine.name,
+            "stats": asdict(engine.stats()),
+            "flows": flows,
+            "calls": engine._calls.id,
+            "served": engine._calls.is_served,
+        }
 
     def _execute(self, request: Execute) -> None:
         # Deferred, so that this actor can take other requests while the flow runs.
@@ -242,7 +248,9 @@ class EngineActor(Actor):
 def _send_reply(reply: DeferredReply, execution: asyncio.Future[Any]) -> None:
     if execution.cancelled():
         reply.fail(ExecutionCancelled(repr(execution)))
-    elif (error := execution.exception()) is not None:
+        return
+    error = execution.exception()
+    if error is not None:
         reply.fail(error)
     else:
         reply.send(execution.result())
@@ -285,7 +293,7 @@ class EngineSupervisor(Actor):
         """Fail all remaining executions, as none can run any more, and close the resources."""
         engine = self._engine
         engine._collapse()
-        # `Engine.shutdown` waits for them by itself, without a time limit.
+        # `Engine.shutdown` itself waits for the resources to close, without a time limit.
         if engine._releasing is None or engine._closing is not None:
             return None
         return asyncio.wait([engine._releasing])
@@ -311,6 +319,8 @@ class EngineSupervisor(Actor):
             self._start_scheduler()
         elif ref == engine_state.engine_actor:
             self._start_engine_actor()
-        elif self._leaving.pop(ref, self) is self:
-            # Not replaced yet: the scheduler asks for a new executor when work waits.
+        elif ref in self._leaving:
+            del self._leaving[ref]
+        else:
+            # The executor is not replaced now. The scheduler asks for a new one when work waits.
             engine_state.executor_gone(ref)

@@ -29,21 +29,20 @@ if TYPE_CHECKING:
 E = TypeVar("E", bound=Hashable)
 L = TypeVar("L")
 
+# Stands for the last isolation of an executor that has not run a lease yet.
 _FRESH = "fresh"
 
 _WAKE = Wake()
-_STAGE_PROCESSES = 2 * max(4, os.cpu_count() or 1)  # for concurrent branches, besides one per slot
-
-
-# The idle executors of an engine, and the leases of the busy ones.
-#
-# An executor keeps its thread or worker process. A lease therefore goes to an idle executor that
-# last ran leases of the same isolation, the most recently used first. A few executors stay in use,
-# and the others can be stopped.
+# An engine has one shared worker process for each slot, and this many more for concurrent branches.
+_STAGE_PROCESSES = 2 * max(4, os.cpu_count() or 1)
 
 
 class ExecutorPool(Generic[E, L]):
-    """Executors `E` and their leases `L`. Does no I/O.
+    """The idle executors `E` of an engine, and the leases `L` of the busy ones. Does no I/O.
+
+    An executor keeps its thread or worker process. A lease therefore goes to an idle executor that
+    last ran leases of the same isolation, the most recently used first. A few executors stay in
+    use, and the others can be stopped.
 
     Invariant: each executor is idle, has a lease, or has left.
     """
@@ -51,9 +50,11 @@ class ExecutorPool(Generic[E, L]):
     __slots__ = ("_idle", "assigned", "members")
 
     def __init__(self) -> None:
-        self.members: dict[E, str] = {}  # with the isolation that each used last
+        # Maps each executor to the isolation that it used last.
+        self.members: dict[E, str] = {}
         self.assigned: dict[E, L] = {}
-        self._idle: dict[str, dict[E, None]] = {}  # by that isolation, most recent last
+        # The idle executors by their last isolation, with the most recently used at the end.
+        self._idle: dict[str, dict[E, None]] = {}
 
     @property
     def idle_count(self) -> int:
@@ -68,9 +69,9 @@ class ExecutorPool(Generic[E, L]):
 
     def leave(self, executor: E) -> L | None:
         """Remove an executor. Returns its lease, or None for an idle executor."""
-        used = self.members.pop(executor, None)
-        if used is not None:
-            self._idle.get(used, {}).pop(executor, None)
+        last_isolation = self.members.pop(executor, None)
+        if last_isolation is not None:
+            self._idle.get(last_isolation, {}).pop(executor, None)
         return self.assigned.pop(executor, None)
 
     def assign(self, isolation: str, lease: L) -> E | None:
@@ -104,12 +105,12 @@ class ExecutorPool(Generic[E, L]):
 
     def _pick(self, isolation: str) -> E | None:
         idle = self._idle
-        for used in (isolation, _FRESH):
-            if idle.get(used):
-                return idle[used].popitem()[0]
-        for others in idle.values():
-            if others:
-                return others.popitem()[0]
+        for last_isolation in (isolation, _FRESH):
+            if idle.get(last_isolation):
+                return idle[last_isolation].popitem()[0]
+        for executors in idle.values():
+            if executors:
+                return executors.popitem()[0]
         return None
 
 
@@ -140,13 +141,15 @@ class EngineState:
         self.scheduler: ActorRef[Any] | None = None
         self.waking = False  # the scheduler has an unread Wake
         self.held_by: Literal["rate", "admission"] | None = None
-        # Loop time. Each flow that starts at once moves it on by twice the time that it takes. Far
-        # ahead of the clock, flows go through the scheduler, as many in a row hold up the loop.
+        # A time on the loop's clock. Each flow that starts in its caller moves it forward by twice
+        # the time that the flow took. While it is far ahead of the clock, flows go through the
+        # scheduler instead, because many direct starts in a row would hold up the loop.
         self.at_once_until = 0.0
         self.threads: dict[WorkerThread, None] = {}
         # `start_in_thread` of the executors that have a thread.
         self.thread_starters: dict[ActorRef[Any], Callable[[AnyLease], None]] = {}
-        self.was_idle = True  # when `submit_now` last got a flow for a thread
+        # Whether the engine was idle when `submit_now` last got a flow for a thread.
+        self.was_idle = True
         self.worker_pids: dict[int, None] = {}
         self.flow_codes: FlowCodes | None = None  # made by the first worker slot
         self.processes = ProcessPools(executors_max + _STAGE_PROCESSES, self._new_worker_slot)
@@ -196,7 +199,7 @@ class EngineState:
         """Free the slot of a lease that an executor has finished. A direct call, as a lost message
         would lose the slot.
         """
-        # False after a crash, when `recover` has settled the lease.
+        # `finished` returns False after a crash, when `recover` has already settled the lease.
         if self.executor_pool.finished(executor, lease):
             self.workload.finish(lease, ended, is_planned=is_planned)
 

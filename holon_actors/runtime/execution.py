@@ -3,6 +3,9 @@
 An `Execution` is an asyncio future. It can be awaited and gathered, and takes callbacks, without a
 task of its own; if the awaiting task is cancelled, the execution is cancelled too. It holds the
 data of the run. The decisions are made by the engine's `Workload`.
+
+An *attempt* is one try at running the flow, in a thread, in a task or on the event loop itself. The
+functions at the end of this module run one.
 """
 
 from __future__ import annotations
@@ -58,8 +61,9 @@ MOVES: Final[dict[Status, frozenset[Status]]] = {
 
 T = TypeVar("T")
 
-# More: deeper circles complete. Each waiting flow takes memory, and there may be many if a service
-# does not respond. Further ones keep their slots, so that the engine soon rejects work.
+# How many flows may wait without a slot. A higher limit lets longer cycles of calls complete. But
+# each waiting flow takes memory, and there may be many if a service does not respond. Further
+# flows keep their slots while they wait, so that the engine soon rejects work.
 WAITING_MAX = 1_000
 
 # Called for every execution, where the look-up by super() would cost a good part of the time.
@@ -69,21 +73,20 @@ _set_result: Callable[[Any, Any], None] = asyncio.Future.set_result
 AttemptOutcome = tuple[bool, Any]  # (True, result) or (False, error)
 
 
-# Waits of a flow for events outside of its engine, such as the result of another service.
-#
-# The flow holds no slot during the wait, as with nested executions. Services that call each other
-# in a circle therefore complete even with one slot each. A nested execution leaves its slot to its
-# parent. After an outside wait, the flow has to wait for a free slot before it continues.
-
-
 class OutsideWait:
-    """Stands among the nested executions that a flow waits for."""
+    """A flow's wait for an event outside of its engine, such as the result of another service.
+
+    It takes the place of a nested execution in `Execution.waits_for`, so the flow holds no slot
+    during the wait. Services that call each other in a cycle therefore complete even with one slot
+    each. A nested execution leaves its slot to its parent, but after an outside wait the flow has
+    to wait for a free slot before it continues.
+    """
 
     __slots__ = ("_task", "slot", "users", "waiters")
 
     def __init__(self, task: asyncio.Task[Any] | None) -> None:
-        self._task = task  # which waits; None if the wait is cancelled in another way
-        self.users = 0  # of a wait that several tasks of a flow share
+        self._task = task  # the waiting task, or None if the wait is cancelled in another way
+        self.users = 0  # how many tasks of the flow share this wait
         self.waiters: tuple[Execution[Any], ...] = ()
         self.slot: asyncio.Future[None] | None = None  # done once the flow has a slot again
 
@@ -103,22 +106,22 @@ async def without_slot(waiting: Awaitable[T]) -> T:
     Outside of a flow this is a plain `await`. A flow that runs in a thread needs a task on the
     engine's loop for it, with the flow's context.
     """
-    flow = current_execution.get()
+    execution = current_execution.get()
     if (
-        flow is None
-        or flow.lease is None
-        or flow.host.loop is not asyncio.get_running_loop()
-        or len(flow.host.suspended) >= WAITING_MAX
+        execution is None
+        or execution.lease is None
+        or execution.host.loop is not asyncio.get_running_loop()
+        or len(execution.host.suspended) >= WAITING_MAX
     ):
         return await waiting
     task = asyncio.current_task()
     assert task is not None
     wait = OutsideWait(task)
-    flow.host.wait_starts(flow, wait)
+    execution.host.wait_starts(execution, wait)
     try:
         return await waiting
     finally:
-        await flow.host.wait_for_slot(flow, wait)
+        await execution.host.wait_for_slot(execution, wait)
 
 
 class Execution(asyncio.Future[T]):
@@ -183,15 +186,19 @@ class Execution(asyncio.Future[T]):
         loop: asyncio.AbstractEventLoop,
     ) -> None:
         _init(self, loop=loop)
-        self.host = host  # the engine's workload; a released name
+        # `host` is the engine's workload. The name is public, so it stays.
+        self.host = host
         self.number = number
         self.flow = flow
-        self.called: Flow[Any, Any] = flow  # of a stream, `flow` only reads the items of this one
+        # The flow that the caller asked for. For a stream, `flow` is a wrapper that reads its
+        # items.
+        self.called: Flow[Any, Any] = flow
         self.value = value
         self.isolation = isolation
         self.context = context
         self.submitted = submitted  # loop time
-        self.timed_from = submitted  # on the clock of the `CallLog`, which is more precise
+        # The time of submission on the clock of the `CallLog`, which is more precise.
+        self.timed_from = submitted
         # The priority, and the position in the scheduler's queue.
         self.level = 0
         self.is_quick = False  # see `planner.py`
@@ -202,7 +209,8 @@ class Execution(asyncio.Future[T]):
         self.limits: ExecutionLimits | None = None
         self.permits: tuple[Permit, ...] = ()
         self.parked = False
-        self.pause: OutsideWait | None = None  # while it waits at a stage: see `workload.py`
+        # Set while the execution waits at a stage without a slot: see `SharedRuns.wait`.
+        self.pause: OutsideWait | None = None
         # The time limit: in seconds as given by the caller, and as loop time.
         self.timeout: float | None = None
         self.deadline: float | None = None
@@ -210,13 +218,19 @@ class Execution(asyncio.Future[T]):
         self.started = False
         # No caller waits for the outcome any more. An attempt that has not started is dropped.
         self.withdrawn = False
-        self.is_stopping = False  # no stage starts, but the execution ends only with its flow
-        self.is_abandoned = False  # it is stopping, and nothing needs the result of its function
+        # While it is stopping, the execution starts no further stage, but is done only when its
+        # flow has ended.
+        self.is_stopping = False
+        # The execution is stopping, and no caller needs the result of its function.
+        self.is_abandoned = False
         self.attempts = 0  # number of starts
-        self.has_begun: bool | None = None  # False: it has only waited, see `waiting_for`
+        # False if the execution has so far only waited, and run none of its code: see
+        # `waiting_for`.
+        self.has_begun: bool | None = None
         self.crashes = 0  # number of worker processes that died while they ran the flow
         self.may_retry = False  # False without error recovery, or if an outer execution retries
-        self.readers: Readers | None = None  # of an input that a retry has to read again
+        # Set if the input can be read only once, so that a retry can read it again.
+        self.readers: Readers | None = None
         self.retried_above = False  # an engine retries this execution or an outer one
         # Submitted by a flow that runs in the same engine. It needs its own lease, as the parent
         # takes its slot back as soon as the child ends.
@@ -224,7 +238,7 @@ class Execution(asyncio.Future[T]):
         # The nested executions that this one waits for, and waits outside of the engine.
         self.waits_for: tuple[Execution[Any] | OutsideWait, ...] = ()
         self.waiters: tuple[Execution[Any], ...] = ()  # executions that wait for this one
-        self.lease: SlotLease[Execution[Any]] | None = None  # of the current attempt
+        self.lease: SlotLease[Execution[Any]] | None = None  # the lease of the current attempt
         self.stop: Callable[[], object] | None = None  # ends the current attempt, where possible
         self.timer: asyncio.TimerHandle | None = None  # for the deadline
         self.retry_timer: asyncio.TimerHandle | None = None  # for the next attempt
@@ -239,7 +253,7 @@ class Execution(asyncio.Future[T]):
 
     @property
     def status(self) -> Status:
-        """The current status, one of the states in `runtime.status`."""
+        """The current status, one of the values of `Status`."""
         # A worker thread only sets `started`; all other changes of the status happen on the loop.
         return "running" if self.started and self._status == "queued" else self._status
 
@@ -343,17 +357,16 @@ def level_of(priority: PriorityLevel) -> int:
     raise invalid_setting("priority", priority, expected)
 
 
-# A single attempt of an execution, as run by a thread, a task or the event loop itself.
-#
-# The caller first calls `begin`, and drops the execution if it returns False. `begin` and a
-# withdrawal may run at the same time in two threads. `begin` sets `started` before it reads
-# `withdrawn`, and a withdrawal sets `withdrawn` before it reads `started`, so at least one of them
-# sees the other.
+# --- running one attempt ---
 
 
 def begin(execution: Execution[Any], lease: SlotLease[Execution[Any]], now: float) -> bool:
-    """Record the start of an attempt under `lease`. Returns False if the execution was
-    withdrawn.
+    """Record the start of an attempt under `lease`. Returns False if the execution was withdrawn,
+    and the caller then drops it.
+
+    `begin` and a withdrawal may run at the same time in two threads. `begin` sets `started` before
+    it reads `withdrawn`, and a withdrawal sets `withdrawn` before it reads `started`, so at least
+    one of them sees the other.
     """
     lease.owner = execution
     lease.since = now
@@ -387,7 +400,8 @@ async def drive(execution: Execution[Any]) -> AttemptOutcome:
         if placement is not None and placement.opens_first:
             name = execution.flow.meta.name
             await execution.host.resources.open_all_async(placement.resources, name)
-        result = _apply(execution, _ON_LOOP if execution.deadline is None else _UNTIL_DEADLINE)
+        own_stops = _ON_LOOP if execution.deadline is None else _UNTIL_DEADLINE
+        result = _apply(execution, own_stops)
         if type(result) is CoroutineType or execution.flow.is_async:
             result = await result
     except BaseException as error:
@@ -415,9 +429,11 @@ def _is_late() -> bool:
     if execution is None or execution.deadline is None:
         return False
     if execution.host.loop.time() > execution.deadline and not execution.done():
-        with suppress(RuntimeError):  # in another thread
+        with suppress(RuntimeError):  # another thread has no current task
             task = main_task(asyncio.current_task())
-            return execution.stop in (None, task and task.cancel)  # None until it first waits
+            if execution.stop is None:  # the flow has not waited yet
+                return True
+            return task is not None and execution.stop == task.cancel
     return False
 
 
@@ -433,7 +449,8 @@ def _apply(execution: Execution[Any], own_stops: tuple[Stop, ...]) -> Any:
     calls = execution.host.common_resources.function_calls()
     if calls is not PLAIN_CALLS or not placement.is_one_function:
         running_function.set(calls)
-    elif running_function.get() is not None:  # that of the flow which has submitted this one
+    elif running_function.get() is not None:
+        # The value was inherited from the flow that submitted this one.
         running_function.set(None)
     apply = placement.apply if execution.trace is None else partial(_apply_traced, execution)
     if calls is PLAIN_CALLS:
@@ -444,6 +461,7 @@ def _apply(execution: Execution[Any], own_stops: tuple[Stop, ...]) -> Any:
 def _apply_traced(execution: Execution[Any], value: Any) -> Any:
     assert execution.trace is not None
     assert execution.placement is not None
-    clock = execution.host.calls.clock  # that of uvloop counts whole milliseconds
+    # The loop's own clock would not do, because uvloop counts whole milliseconds.
+    clock = execution.host.calls.clock
     recorder = SpanRecorder(execution.trace, clock, execution.timed_from, execution.attempts)
     return recorder.run(execution.placement, value)

@@ -36,9 +36,10 @@ class Executor(Actor):
     def __init__(self, engine_state: EngineState) -> None:
         self._engine_state = engine_state
         self._lease: AnyLease | None = None
-        self._is_direct = False  # the lease has come without a message
+        self._is_direct = False  # the lease came through `start_in_thread`, without a message
         self._thread: WorkerThread | None = None
-        self._slot: tuple[ProcessPool, WorkerSlot] | None = None  # while it uses a process
+        # Set while this executor uses a worker process.
+        self._slot: tuple[ProcessPool, WorkerSlot] | None = None
         self._runners = {
             "inline": self._run_inline,
             "loop": self._run_on_loop,
@@ -68,9 +69,10 @@ class Executor(Actor):
         """
         assert self._thread is not None
         if self._cell.stop_reason is None:
-            self._lease, self._is_direct = lease, True
+            self._lease = lease
+            self._is_direct = True
             self._thread.work(lease, partial(self._finished, lease))
-        # Otherwise it is about to stop, and then returns the lease's executions to the queue.
+        # Otherwise this executor is about to stop, and will return the executions to the queue.
 
     def restarting(self, error: BaseException, message: Any) -> Awaitable[None]:
         """Clean up after a failure, and pass the reason on to the execution that was running."""
@@ -78,7 +80,8 @@ class Executor(Actor):
 
     async def stopped(self) -> None:
         """Clean up after a stop or kill. A stop waits for a lease of `start_in_thread`."""
-        thread, lease = self._thread, self._lease
+        thread = self._thread
+        lease = self._lease
         is_killed = self._cell.stop_reason == KILLED
         try:
             if lease and thread and thread.is_busy and self._is_direct and not is_killed:
@@ -90,7 +93,9 @@ class Executor(Actor):
 
     async def _clean_up(self, reason: str) -> None:
         """End the thread and the process, and settle the current lease."""
-        thread, slot, engine_state = self._thread, self._slot, self._engine_state
+        thread = self._thread
+        pool_and_slot = self._slot
+        engine_state = self._engine_state
         # The next lease may be in a message that is still unread; none of its executions has
         # started.
         unread = self._lease is None
@@ -100,16 +105,16 @@ class Executor(Actor):
         if thread is not None:
             del engine_state.thread_starters[self.ref]
             engine_state.end_thread(thread)
-        if slot is not None:
-            pool, used = slot
+        if pool_and_slot is not None:
+            pool, slot = pool_and_slot
             try:
-                await used.close()
+                await slot.close()
             finally:
-                pool.give_back(used)
+                pool.give_back(slot)
         if lease is None:
             return
         if unread and lease.owner is not None and lease.owner.stop is not None:
-            lease.owner.stop()  # it started before this executor had the lease
+            lease.owner.stop()  # the execution started before this executor got the lease
         if thread is None or not thread.is_busy:
             engine_state.recover(lease, self.ref.path, reason)
         else:
@@ -121,13 +126,15 @@ class Executor(Actor):
 
     def _finished(self, lease: AnyLease, ended: int) -> None:
         is_planned = not self._is_direct
-        self._lease, self._is_direct = None, False
+        self._lease = None
+        self._is_direct = False
         self._engine_state.lease_over(self.ref, lease, ended, is_planned=is_planned)
 
     # --- ways to run ---
 
     def _run_inline(self, lease: AnyLease) -> None:
-        engine_state, jobs = self._engine_state, lease.jobs
+        engine_state = self._engine_state
+        jobs = lease.jobs
         clock = engine_state.workload.loop.time
         now = clock()
         end = now + SLICE_S
@@ -147,7 +154,8 @@ class Executor(Actor):
             else:
                 engine_state.settle(execution, True, result)
             ended += 1
-            started, now = now, clock()
+            started = now
+            now = clock()
             if now - started > slow_s:
                 self.system._log.blocking_flow(execution.flow.meta.name, now - started)
         self._finished(lease, ended)
@@ -191,10 +199,14 @@ class Executor(Actor):
         self._finished(lease, await freed)
 
     async def _run_in_process(self, lease: AnyLease) -> None:
-        engine_state, jobs = self._engine_state, lease.jobs
-        placement = jobs[0].placement if jobs else None  # only jobs without a limit share a lease
-        pool = engine_state.processes.of(None if placement is None else placement.pool)
-        slot = await pool.take(None if placement is None else placement.loads)
+        engine_state = self._engine_state
+        jobs = lease.jobs
+        # The first job decides on the pool, because only jobs without a limit share a lease.
+        placement = jobs[0].placement if jobs else None
+        limit = None if placement is None else placement.pool
+        loads = None if placement is None else placement.loads
+        pool = engine_state.processes.of(limit)
+        slot = await pool.take(loads)
         self._slot = pool, slot
         clock = engine_state.workload.loop.time
         now = clock()

@@ -26,7 +26,7 @@ class RunLease:
     """To an executor: run the jobs of this lease."""
 
     lease: AnyLease
-    begun: asyncio.Task[None] | None = None  # of the first job, if it runs already
+    begun: asyncio.Task[None] | None = None  # the task of the first job, if it is already running
 
 
 @dataclass(slots=True)

@@ -3,7 +3,7 @@
 - A child inherits the remaining time of its parent, and therefore never outlives the parent's
   caller.
 - Only the outermost execution is retried, also if the others run on other nodes. With three retries
-  for parent and child alike, three layers would make 64 calls of one.
+  at each of three levels, the innermost flow would otherwise be called 64 times.
 - A parent holds no slot while waiting for its children (see `Workload.wait_starts`), so any depth
   of nesting completes with a single slot. The rule includes parents that were cancelled or timed
   out, as they may be cleaning up. For waits outside of the engine see `execution.py`.
@@ -57,6 +57,8 @@ def inherit(execution: Execution[Any], parent: Execution[Any] | None, now: float
             execution.may_retry = False
             execution.retried_above = True
     deadline = inherited_deadline.get() if parent is None else parent.deadline
-    if deadline is not None and (execution.deadline is None or deadline < execution.deadline):
+    if deadline is None:
+        return
+    if execution.deadline is None or deadline < execution.deadline:
         execution.deadline = deadline
         execution.timeout = max(deadline - now, 0.0)

@@ -20,7 +20,7 @@ from holon_actors.flows.errors import FlowInputError, failure_path, is_in_flow, 
 from holon_actors.runtime.errors import ExecutionTimeout, FlowExited, WrongIsolation
 from holon_actors.util.interrupts import EXITS, is_from_user
 
-# In a caller, each of these would end its task or its program.
+# Raised in a caller, each of these errors would end the caller's task or program.
 _ENDS = (*EXITS, asyncio.CancelledError, GeneratorExit)
 
 
@@ -51,7 +51,8 @@ def error_of_run(error: BaseException, flow: Flow[Any, Any]) -> BaseException:
     name = flow.meta.name
     if isinstance(error, _ENDS):
         return _caused_by(error, FlowExited(name, error))
-    if isinstance(error, StopIteration):  # no future takes it; Python does the same in a coroutine
+    if isinstance(error, StopIteration):
+        # A future rejects StopIteration. Python converts it in the same way in a coroutine.
         return _caused_by(error, RuntimeError(f"flow {name!r} raised {error!r}"))
     if not (isinstance(error, FlowInputError) and _is_first_check(error, flow)):
         mark_in_flow(error)

@@ -1,5 +1,7 @@
-"""What an engine does before the first call of a flow, and after the last call of all: opens and
-closes resources, and starts and ends worker processes.
+"""Prepares an engine for the first call of a flow, and cleans up after the engine's last call.
+
+`prepare` opens the flow's resources and starts its worker processes, so that no caller waits for
+them. `release` stops the processes and closes the resources.
 """
 
 from __future__ import annotations
@@ -46,16 +48,16 @@ async def _prepare_processes(
             await slot.close()
             raise
 
+    count = 1 if limit is None else limit.most
     async with pool.preparing, AsyncExitStack() as taken:
         slots = []
-        for _ in range(1 if limit is None else limit.most):
+        for _ in range(count):
             slots.append(await pool.take(stage))
             taken.callback(pool.give_back, slots[-1])
         async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(prepare_one(slot)) for slot in slots]
-    return next(
-        (error for succeeded, error in map(asyncio.Task.result, tasks) if not succeeded), None
-    )
+    outcomes = (task.result() for task in tasks)
+    return next((error for succeeded, error in outcomes if not succeeded), None)
 
 
 def has_to_release(state: EngineState) -> bool:

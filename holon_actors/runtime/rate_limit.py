@@ -48,13 +48,13 @@ class TokenBucket:
     Invariant: 0 <= tokens <= capacity.
     """
 
-    __slots__ = ("_at", "_capacity", "_per_s", "_tokens")
+    __slots__ = ("_capacity", "_per_s", "_refilled_at", "_tokens")
 
     def __init__(self, limit: RateLimit, now: float) -> None:
         self._capacity = float(limit.capacity)
         self._per_s = limit.max_requests / cast("float", limit.interval)
         self._tokens = self._capacity
-        self._at = now
+        self._refilled_at = now
 
     def wait_s(self, now: float) -> float:
         """Return the seconds until the next token; 0.0 if there is one."""
@@ -74,6 +74,6 @@ class TokenBucket:
         self._tokens = min(self._tokens + 1, self._capacity)
 
     def _refill(self, now: float) -> None:
-        gained = max(now - self._at, 0.0) * self._per_s
+        gained = max(now - self._refilled_at, 0.0) * self._per_s
         self._tokens = min(self._tokens + gained, self._capacity)
-        self._at = max(now, self._at)
+        self._refilled_at = max(now, self._refilled_at)

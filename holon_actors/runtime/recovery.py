@@ -114,14 +114,15 @@ class ErrorRecovery:
         if not max_delay_s >= delay_s:
             expected = f"at least delay={self.delay!r}"
             raise invalid_setting("ErrorRecovery(max_delay)", self.max_delay, expected)
-        if self.retry_on != ():  # which leaves only `RetryAfter`
+        if self.retry_on != ():  # an empty tuple is valid, and retries only a `RetryAfter`
             check_retry_on("ErrorRecovery(retry_on)", self.retry_on, BaseException)
         object.__setattr__(self, "delay", delay_s)
         object.__setattr__(self, "max_delay", max_delay_s)
 
     def next_delay(self, attempt: int, rng: UniformSource) -> float:
         """Return the seconds to wait before retry number `attempt` (from 1)."""
-        delay_s, max_delay_s = cast("float", self.delay), cast("float", self.max_delay)
+        delay_s = cast("float", self.delay)
+        max_delay_s = cast("float", self.max_delay)
         wait_s = backoff_s(attempt, delay_s, max_delay_s, self.backoff)
         return wait_s * rng.random() if self.jitter else wait_s
 

@@ -101,13 +101,13 @@ class UsageProbe(Protocol):
 class AdmissionCheck:
     """Decides if new work has to wait. Measures no more often than the limits allow."""
 
-    __slots__ = ("_at", "_last", "_limits", "_over", "_probe", "interval_s")
+    __slots__ = ("_last", "_limits", "_measured_at", "_over", "_probe", "interval_s")
 
     def __init__(self, limits: ResourceLimits | None, probe: UsageProbe | None) -> None:
         self._limits = limits
         self._probe = probe
         self.interval_s = 0.0 if limits is None else parse_duration(limits.sample_interval)
-        self._at = -math.inf
+        self._measured_at = -math.inf
         self._last: Usage | None = None
         self._over = False
 
@@ -116,17 +116,22 @@ class AdmissionCheck:
         old.
         """
         limits = self._limits
-        if limits is None or (limits.cpu is None and limits.memory is None):
+        if limits is None:
             return False
-        if now - self._at >= self.interval_s:
+        if limits.cpu is None and limits.memory is None:
+            return False
+        if now - self._measured_at >= self.interval_s:
             self._measure(limits, now)
         return self._over
 
     def _measure(self, limits: ResourceLimits, now: float) -> None:
         probe = self._probe
         assert probe is not None  # engines with limits have a probe
-        usage, last, elapsed_s = probe.sample(), self._last, now - self._at
-        self._last, self._at = usage, now
+        usage = probe.sample()
+        last = self._last
+        elapsed_s = now - self._measured_at
+        self._last = usage
+        self._measured_at = now
         memory = limits.memory_bytes
         self._over = memory is not None and usage.memory_bytes > memory
         # The first sample has no predecessor. After a long pause the average says little about the

@@ -1,5 +1,8 @@
-"""Calls each function within Sentry's scope, Django's handling of connections, and the engine's
-resources of the scope "call", in this order from the outside.
+"""Gives each call of a flow's function what a web framework gives to a request.
+
+From the outside in, a function runs within a Sentry scope of its own, Django's handling of database
+connections, and the engine's resources of the scope "call". An engine that needs none of these does
+not import this module: see `CommonResources.function_calls`.
 """
 
 from __future__ import annotations
@@ -35,16 +38,19 @@ from holon_actors.util.tracebacks import exc_info_of
 
 Call = Callable[[Any], Any]
 
+# The attribute that marks an error which Sentry has reported. Its value is the id of the job.
 _REPORTED = "_holon_reported"
 
 
 class ScopedCalls(FunctionCalls):
-    """With resources, each call has a copy of the context, for the variables that they set."""
+    """Calls functions within their scopes. If there are resources, each call gets a copy of the
+    context, so that the variables which they set end with the call.
+    """
 
     __slots__ = ("_instances", "_resources")
 
     def __init__(self, resources: tuple[Resource[Any], ...], instances: ResourceSet) -> None:
-        self._resources = {str(at): each for at, each in enumerate(resources)}
+        self._resources = {str(index): resource for index, resource in enumerate(resources)}
         self._instances = instances
         instances.was_used |= bool(resources)
 
@@ -63,7 +69,9 @@ class ScopedCalls(FunctionCalls):
 
     async def call_async(self, function: RunningFunction, call: Call, value: Any) -> Any:
         running = self._call_async(function.flow, call, value)
-        return await (steps_in(copy_context(), running) if self._resources else running)
+        if self._resources:
+            return await steps_in(copy_context(), running)
+        return await running
 
     async def _call_async(self, flow: str, call: Call, value: Any) -> Any:
         async with AsyncExitStack() as stack:
@@ -83,7 +91,7 @@ class ScopedCalls(FunctionCalls):
         return await steps_in(context, call(value))
 
     def generate(self, function: RunningFunction, call: Call, value: Any) -> Any:
-        items = call(value)  # runs none of its code yet
+        items = call(value)  # this only creates the generator, and runs none of its code
         if isasyncgen(items):
             return _items_in_async(copy_context(), self._items_async(function.flow, items))
         return _items_in(copy_context(), self._items(function.flow, items))
@@ -109,7 +117,7 @@ class ScopedCalls(FunctionCalls):
 
 
 class _Scope:
-    """One call, until `stack` closes."""
+    """The resources and the Sentry scope of one call. They end when `stack` closes."""
 
     __slots__ = ("_token", "resources", "sentry")
 
@@ -133,7 +141,8 @@ def _new_sentry_scope(flow: str, job_id: str | None = None) -> Iterator[Any]:
     with sys.modules["sentry_sdk"].isolation_scope() as scope:
         scope.clear_breadcrumbs()
         scope.set_tag("holon.flow", flow)
-        if job_id := job_id or current_call().job_id:
+        job_id = job_id or current_call().job_id
+        if job_id:
             scope.set_tag("holon.job_id", job_id)
         scope.add_error_processor(partial(_note_reported, job_id or ""))
         yield scope
@@ -146,8 +155,8 @@ def _note_reported(job_id: str, event: Any, exc_info: Any) -> Any:
 
 @contextmanager
 def reported_to_sentry(error: BaseException, flow: str, job_id: str = "") -> Iterator[Any]:
-    """Yield the `exc_info` with which to log a failure. Afterwards send it to Sentry, unless that
-    has made an event of a log record, which depends on its version and settings.
+    """Yield the `exc_info` with which to log a failure. Afterwards send the failure to Sentry,
+    unless Sentry has already made an event of the log record, as some versions and settings do.
     """
     exc_info = exc_info_of(error)
     if not has_sentry():
@@ -155,8 +164,12 @@ def reported_to_sentry(error: BaseException, flow: str, job_id: str = "") -> Ite
         return
     with _sentry_scope_of(error, flow, job_id):
         yield exc_info
-        errors = error, exc_info[1], error.__cause__ if isinstance(error, FlowExited) else error
-        if job_id not in [vars(each or error).get(_REPORTED) for each in errors]:
+        _, logged_error, _ = exc_info
+        errors = [error, logged_error or error]
+        if isinstance(error, FlowExited) and error.__cause__:
+            errors.append(error.__cause__)
+        reported_for_jobs = [vars(candidate).get(_REPORTED) for candidate in errors]
+        if job_id not in reported_for_jobs:
             sys.modules["sentry_sdk"].capture_exception(exc_info)
 
 

@@ -1,10 +1,13 @@
 """Takes flows into an engine: makes their `Execution`, and starts at once what need not wait.
 
 Usually the scheduler plans in the next turn of the event loop, and an executor runs the flow after
-that. `submit_now` leaves both out if there is a free slot and nothing that could come first. The
-flow then starts in the caller. One that ends without waiting has its result when `submit_now`
-returns. An executor takes over the rest of one that waits. On an idle engine, a sync flow goes
-straight to the thread of an executor.
+that. `submit_now` skips both if there is a free slot and no other work that should come first:
+
+- A flow for the event loop starts in its caller. If it ends without waiting, it has its result when
+  `submit_now` returns. If it waits, an executor takes over the rest.
+- On an idle engine, a flow for a thread goes straight to the thread of an executor.
+
+Every call and step passes through here, so the code avoids helper calls.
 """
 
 from __future__ import annotations
@@ -51,7 +54,8 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 _NO_CONTEXT = Context()
-_STEP_LEVEL = 1_000_000  # of priority: a step's start is recorded, so it goes ahead of calls
+# The priority of a job's step. Its start is already recorded, so it goes ahead of calls.
+_STEP_LEVEL = 1_000_000
 
 
 def make_execution(
@@ -67,18 +71,18 @@ def make_execution(
     """Check what `Engine.submit` was given, and return the execution, which is in no queue yet.
     A flow that stands for another one comes with its `placement`.
     """
-    where = placement or engine._isolations.placement_of(flow, isolation)
+    placement = placement or engine._isolations.placement_of(flow, isolation)
     if timeout is not None:
         timeout = to_seconds("timeout", timeout)
         check_seconds("timeout", timeout)
     try:  # before validation, which would use up an iterator that the caller submits again
-        engine._workload.planner.check_capacity(engine._loop.time(), where.limits)
+        engine._workload.planner.check_capacity(engine._loop.time(), placement.limits)
     except EngineOverloaded:
         engine._workload.counters.rejected += 1
         raise
     value = coerce_input(flow, value)
     now = engine._loop.time()
-    execution = _new(engine, flow, value, where, now, timeout)
+    execution = _new(engine, flow, value, placement, now, timeout)
     if priority != "normal":
         execution.level = level_of(priority)
     if trace and type(execution.trace) is not Trace:  # `NodeTimings` keep only some spans
@@ -101,20 +105,23 @@ def _new(
     timeout: float | None,
 ) -> Execution[T]:
     engine._number += 1
-    where = placement.isolation
+    isolation = placement.isolation
     execution: Execution[T] = Execution(
-        engine._workload, engine._number, flow, value, where, copy_context(), now, engine._loop
+        engine._workload, engine._number, flow, value, isolation, copy_context(), now, engine._loop
     )
-    execution.placement, execution.limits = placement, placement.limits
+    execution.placement = placement
+    execution.limits = placement.limits
     if timeout is not None:
         execution.timeout = timeout
         execution.deadline = now + timeout
-        if where == "thread":
+        if isolation == "thread":
             engine._isolations.warn_unstoppable(flow)
     execution.may_retry = execution.retried_above = engine._retries
     if retried_elsewhere.get():
-        execution.may_retry, execution.retried_above = False, True
-    if execution.may_retry and where != "process":  # which reads a copy
+        execution.may_retry = False
+        execution.retried_above = True
+    # A worker process reads a copy of the input, so its retries need no readers.
+    if execution.may_retry and isolation != "process":
         execution.readers = readers_of(value, flow.label, flow)
         if execution.readers is not None:
             execution.value = execution.readers.next()
@@ -142,13 +149,13 @@ def submit_now(
     """Like `Engine.submit`, but the flow may have started, and ended, when this returns."""
     engine._check_open()
     placement = placement or engine._isolations.placement_of(flow, None)
-    where = placement.isolation
+    isolation = placement.isolation
     now = engine.system._dispatcher.clock()
     is_plain = placement.limits is None and priority == "normal"
-    if is_plain and _may_start(engine, where, now, timeout):
+    if is_plain and _may_start(engine, isolation, now, timeout):
         execution = _new(engine, flow, coerce_input(flow, value), placement, now, timeout)
-        _start(engine, execution, engine._planner.leases.grant(where, deque(), now))
-    elif is_plain and where == "thread" and _comes_alone(engine) and _is_open(engine, timeout):
+        _start(engine, execution, engine._planner.leases.grant(isolation, deque(), now))
+    elif is_plain and isolation == "thread" and _comes_alone(engine) and _is_open(engine, timeout):
         execution = _new(engine, flow, coerce_input(flow, value), placement, now, timeout)
         _start_in_thread(engine, execution)
     else:
@@ -168,33 +175,34 @@ def submit_valid(
     has_time: bool = False,
 ) -> Execution[T]:
     """Like `submit_now`, for a step of a durable job. As in a composition, its input is not
-    validated. It is neither rejected for a full queue nor retried by the engine. A caller that
-    `has_time` limits by itself how long it keeps the event loop.
+    validated. It is neither rejected for a full queue nor retried by the engine. With `has_time`,
+    the caller itself limits how long it keeps the event loop busy.
     """
     engine._check_open()
     engine._calls.serve()
     placement = placement or engine._isolations.placement_of_step(flow, isolation)
-    where, now = placement.isolation, engine.system._dispatcher.clock()
+    now = engine.system._dispatcher.clock()
     execution = _new(engine, flow, value, placement, now, None)
     execution.may_retry = False
     if has_time and not engine._servers:
         engine._engine_state.at_once_until = now
-    if placement.limits is None and _may_start(engine, where, now, None):
-        _start(engine, execution, engine._planner.leases.grant(where, deque(), now))
+    if placement.limits is None and _may_start(engine, placement.isolation, now, None):
+        _start(engine, execution, engine._planner.leases.grant(placement.isolation, deque(), now))
     else:
         execution.level = _STEP_LEVEL if engine._servers else 0
         engine._workload.accept(execution, now)
     return execution
 
 
-def _may_start(engine: Engine, where: str, now: float, timeout: float | None) -> bool:
+def _may_start(engine: Engine, isolation: str, now: float, timeout: float | None) -> bool:
+    """Return whether a flow may start in its caller."""
     state = engine._engine_state
-    return (
-        # An executor has to take over if the flow waits.
-        (where == "inline" or (where == "loop" and state.executor_pool.idle_count > 0))
-        and state.at_once_until - now <= SLICE_S
-        and _is_open(engine, timeout)
-    )
+    if isolation == "loop":
+        if state.executor_pool.idle_count <= 0:  # an executor has to take over if the flow waits
+            return False
+    elif isolation != "inline":
+        return False
+    return state.at_once_until - now <= SLICE_S and _is_open(engine, timeout)
 
 
 def _is_open(engine: Engine, timeout: float | None) -> bool:
@@ -213,26 +221,34 @@ def _comes_alone(engine: Engine) -> bool:
     Calls that come together are planned, so that quick ones share a thread.
     """
     state = engine._engine_state
-    was_idle, state.was_idle = state.was_idle, not engine._workload.live
+    was_idle = state.was_idle
+    state.was_idle = not engine._workload.live
     return was_idle and state.was_idle and state.executor_pool.idle_count > 0
 
 
 def _start_in_thread(engine: Engine, execution: Execution[Any]) -> None:
-    state, workload, now = engine._engine_state, engine._workload, execution.submitted
+    state = engine._engine_state
+    workload = engine._workload
+    now = execution.submitted
     workload.enter(execution, now)
     workload.watch_deadline(execution)
-    workload.planner.queue.give_rank(execution, execution.level, now)  # a crash may queue it
+    # The execution needs a rank, because a crash of its executor may put it in the queue.
+    workload.planner.queue.give_rank(execution, execution.level, now)
     lease = workload.planner.leases.grant("thread", deque((execution,)), now)
     executor = lease.executor = state.executor_pool.assign("thread", lease)
     assert executor is not None
-    if (start := state.thread_starters.get(executor)) is None:
+    start = state.thread_starters.get(executor)
+    if start is None:
         executor.tell(RunLease(lease))
     else:
         start(lease)
 
 
 def _start(engine: Engine, execution: Execution[Any], lease: AnyLease) -> None:
-    state, workload, clock = engine._engine_state, engine._workload, engine.system._dispatcher.clock
+    """Run a flow in its caller until it ends or waits."""
+    state = engine._engine_state
+    workload = engine._workload
+    clock = engine.system._dispatcher.clock
     started = execution.submitted
     workload.enter(execution, started)
     begin(execution, lease, started)
@@ -249,12 +265,14 @@ def _start(engine: Engine, execution: Execution[Any], lease: AnyLease) -> None:
     took_s = ended - started
     state.at_once_until = max(state.at_once_until, started) + 2 * took_s
     placement = execution.placement
-    if took_s > engine.system._dispatcher._slow_s and not (placement and placement.blocking_stages):
+    has_reported_stage = placement is not None and placement.blocking_stages
+    if took_s > engine.system._dispatcher._slow_s and not has_reported_stage:
         engine.system._log.blocking_flow(execution.flow.meta.name, took_s)
     if not execution.done():
         workload.watch_deadline(execution)  # it waits, or will be retried
     elif task is None:
-        # They refer to each other, and would be left to the garbage collector.
+        # The execution and its context refer to each other, so only the garbage collector would
+        # free them.
         execution.context = _NO_CONTEXT
     if task is not None:
         _hand_over(state, execution, lease, task)
@@ -282,7 +300,8 @@ async def _run_on_loop(state: EngineState, execution: Execution[Any], lease: Any
     try:
         outcome = await steps_in(execution.context, drive(execution))
     except KeyboardInterrupt as error:  # a Ctrl-C, as `drive` returns all other errors
-        interrupt, outcome = error, (False, error)
+        interrupt = error
+        outcome = False, error
     current_execution.set(before)  # the task may be used again
     if execution.lease is lease:  # else its executor has crashed
         state.settle(execution, *outcome)
@@ -298,7 +317,7 @@ def _hand_over(
     if execution.withdrawn:  # the flow has cancelled itself before it waited
         task.cancel()
     executor = state.executor_pool.assign("loop", lease)
-    if executor is None:  # the flow has killed the one that was idle
+    if executor is None:  # the flow has killed the executor that was idle
         task.add_done_callback(lambda _: state.workload.finish(lease, 1))
         return
     lease.executor = executor

@@ -80,7 +80,8 @@ class Completions:
         # Reset the flag first: an item that is added after the last check must cause another
         # call.
         self._posted = False
-        items, settle = self._items, self._settle
+        items = self._items
+        settle = self._settle
         try:
             while items:
                 settle(*items.popleft())
@@ -96,9 +97,10 @@ class WorkerThread:
         self._inbox: queue.SimpleQueue[AnyLease | None] = queue.SimpleQueue()
         self._completions = completions
         self._clock = clock
-        # Gets the number of executions that ended, after the lease. None while the thread is free.
+        # Called after a lease with the number of executions that ended. None while the thread is
+        # free.
         self.on_free: Callable[[int], None] | None = None
-        self.execution: Execution[Any] | None = None  # that the thread is running
+        self.execution: Execution[Any] | None = None  # the execution that the thread is running
         self._cpu_clock: int | None = None
         # A daemon, so that the interpreter can exit while a flow runs on after its timeout.
         self._thread = threading.Thread(target=self._serve, name=name, daemon=True)
@@ -110,10 +112,10 @@ class WorkerThread:
         return self.on_free is not None
 
     def cpu_time_s(self) -> float:
-        """Return the CPU time of the thread, or 0 if that is unknown. For any thread."""
+        """Return this worker's CPU time, or 0 if that is unknown. Any thread may call this."""
         try:
             return 0.0 if self._cpu_clock is None else time.clock_gettime(self._cpu_clock)
-        except OSError:  # it has exited
+        except OSError:  # the thread has exited
             return 0.0
 
     def work(self, lease: AnyLease, on_free: Callable[[int], None]) -> None:
@@ -124,7 +126,8 @@ class WorkerThread:
 
     def release(self, ended: int) -> None:
         """Note that the thread has finished its lease. Called on the loop."""
-        on_free, self.on_free = self.on_free, None
+        on_free = self.on_free
+        self.on_free = None
         assert on_free is not None
         on_free(ended)
 
@@ -145,7 +148,9 @@ class WorkerThread:
             del lease  # so that an idle thread keeps no objects alive
 
     def _work_through(self, lease: AnyLease) -> int:
-        jobs, clock, completions = lease.jobs, self._clock, self._completions
+        jobs = lease.jobs
+        clock = self._clock
+        completions = self._completions
         start = now = clock()
         end = now + SLICE_S
         ended = 0
@@ -166,7 +171,8 @@ class WorkerThread:
                 post(execution, lease, True, result)
                 result = None
             ended += 1
-            started, now = now, clock()
+            started = now
+            now = clock()
             if execution.placement is not None:
                 execution.placement.pace.note(now - started)
         lease.worked_s = now - start

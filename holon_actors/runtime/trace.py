@@ -3,6 +3,10 @@
 `SpanRecorder` is the probe for the events of a flow. The clock is an argument, so the recorder
 works on the event loop, in a thread and in a worker process, which sends its spans to the engine.
 Times are seconds since the execution was submitted.
+
+A span's id is a small number that is unique within its `Trace`. If the execution belongs to a
+*distributed* trace, which crosses actors and hosts, each span also has a 64-bit *global* id. That
+is computed from the span's id and a random seed, so a worker process arrives at the same one.
 """
 
 from __future__ import annotations
@@ -24,7 +28,7 @@ if TYPE_CHECKING:
     from holon_actors.flows import Flow
 
 
-_BRANCH_IDS = 2**32  # are set aside for each stage in another process
+_BRANCH_IDS = 2**32  # how many span ids are reserved for each stage in another process
 _STRIDE = 0x9E3779B97F4A7C15  # odd, so that no two spans of a trace get the same id
 
 
@@ -54,10 +58,11 @@ class Trace:
         # Wall time, used only as the origin of exported spans.
         self.submitted_ns = wall_ns()
         self._spans: list[Span] = []
-        # Of a trace that goes on elsewhere: what it belongs to, and where its ids start.
+        # Only in a distributed trace: the parent's context, and the seed of the global ids.
         self._above: TraceContext | None = None
         self._seed = 0
-        self._open: dict[int, Span] = {}  # of such a trace: the spans that have not ended
+        # Only in a distributed trace: the spans that have not ended, by id.
+        self._open: dict[int, Span] = {}
 
     @property
     def spans(self) -> tuple[Span, ...]:
@@ -71,8 +76,9 @@ class Trace:
         return len(self._spans)
 
     def _start_global(self, above: TraceContext, seed: int) -> None:
-        """Give each span an id for other hosts, so that what a node calls there is below it."""
-        self._above, self._seed = above, seed
+        """Join a distributed trace, so that a node's remote calls are recorded below its span."""
+        self._above = above
+        self._seed = seed
 
     def _parts(self) -> tuple[str, str, str, str, int] | None:
         """Return what a worker process needs to go on with the trace, in built-in types. Its spans
@@ -88,14 +94,14 @@ class Trace:
         """Return the context of a span. Needs `_start_global`."""
         above = self._above
         assert above is not None
-        own = (self._seed + (span_id + 1) * _STRIDE) % 2**64 or 1
+        global_id = (self._seed + (span_id + 1) * _STRIDE) % 2**64 or 1
         return TraceContext(
-            above.trace_id, f"{own:016x}", above.sampled, above.state, above.baggage
+            above.trace_id, f"{global_id:016x}", above.sampled, above.state, above.baggage
         )
 
     def _with_unfinished(self, now_s: float, error: str) -> list[Span]:
         """Return all spans. Those that have not ended fail now, as others may be below them."""
-        unfinished = dict(self._open)  # first, as a thread may still end some
+        unfinished = dict(self._open)  # copied first, as a thread may still end some spans
         spans = list(self._spans)
         for span in spans:
             unfinished.pop(span.id, None)
@@ -110,7 +116,8 @@ class Trace:
     def _branch(self, base: int) -> Trace:
         """Return a trace whose spans have the global ids that they get here from `base` on."""
         branch = Trace(self.flow, lambda: self.submitted_ns)
-        branch._above, branch._seed = self._above, self._seed + base * _STRIDE
+        branch._above = self._above
+        branch._seed = self._seed + base * _STRIDE
         return branch
 
     def _add_from(
@@ -197,7 +204,7 @@ class SpanRecorder:
         self._origin = origin
         self._attempt = attempt
         first = trace._next_id()
-        self._ids = count(first)  # branches of a flow draw them in several threads
+        self._ids = count(first)  # a `count` is safe for branches that run in several threads
         self._branches = count(first + _BRANCH_IDS, _BRANCH_IDS)
 
     def run(self, flow: _Applicable, value: Any) -> Any:
@@ -210,7 +217,8 @@ class SpanRecorder:
         """Return the trace for a stage that goes to another process now, and a function that adds
         the spans from there below the open span. It also takes the time when the stage was sent.
         """
-        base, enclosing = next(self._branches), _innermost.get()
+        base = next(self._branches)
+        enclosing = _innermost.get()
         parent = None if enclosing is None else enclosing.id
 
         def add(spans: list[Any], sent_at: float) -> None:

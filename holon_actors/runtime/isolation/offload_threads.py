@@ -1,4 +1,8 @@
-"""The threads for stages with thread isolation, and how a call that blocks in one is cancelled."""
+"""The threads that run stages with thread isolation.
+
+`OffloadThreads` is the pool of these threads. A thread cannot be stopped, so a `CancelScope`
+collects what the thread is waiting for, and a cancellation ends those waits instead.
+"""
 
 from __future__ import annotations
 
@@ -41,7 +45,8 @@ class CancelScope:
         """Cancel all waits, and those to come."""
         with self._lock:
             self.is_cancelled = True
-            cancels, self._cancels = self._cancels, {}
+            cancels = self._cancels
+            self._cancels = {}
         for cancel in cancels:
             cancel()
 
@@ -97,7 +102,7 @@ class OffloadThreads:
             self._completions.post(inbox, done, work())
             del order, work, done  # so that an idle thread keeps no objects alive
             if not self._idle_max:
-                return  # the loop may have closed, and would never response
+                return  # the pool is closed, and its loop may be gone and never end this thread
 
     def _on_done(self, inbox: _Inbox, done: asyncio.Future[Any], result: Any) -> None:
         if len(self._idle) < self._idle_max:

@@ -1,9 +1,11 @@
-"""Offloaded stages: runs a stage on the event loop, in a thread or in a process, for a composition
-that runs elsewhere, and waits for the permits of stages with a limit.
+"""Runs a stage somewhere other than its composition, and waits for the permits of limited stages.
 
-The event loop coordinates every offloaded stage. A composition in a thread starts it there and
-blocks. One that is cancelled returns at once. Its thread may go on and its process takes a moment
-to die, so until they are done the stage keeps the slot and the permits that it runs under.
+A stage is *offloaded* if it runs on the event loop, in a thread or in a process while its
+composition runs elsewhere. The event loop coordinates every offloaded stage, so a composition in a
+thread starts the stage there and blocks.
+
+A caller that is cancelled returns at once. But a thread may go on, and a process takes a moment to
+die, so until they are done the stage keeps the slot and the permits that it runs under.
 """
 
 from __future__ import annotations
@@ -44,8 +46,8 @@ if TYPE_CHECKING:
 
 
 Call = Callable[[Any], Any]
-# To be awaited on the engine's loop. It returns the error of a stage and does not raise it, as
-# StopIteration, SystemExit and CancelledError cannot pass through a task.
+# Runs a stage, and must be awaited on the engine's loop. It returns the stage's error instead of
+# raising it, as StopIteration, SystemExit and CancelledError cannot pass through a task.
 Offload = Callable[[Any], Coroutine[Any, Any, AttemptOutcome]]
 
 _IDLE_THREADS_MIN = 32
@@ -77,11 +79,12 @@ class Offloader:
 
     @staticmethod
     async def on_loop(call: Callable[[Any], Awaitable[Any]], value: Any) -> AttemptOutcome:
-        """Await a call. It starts no further stage once the thread that it is for may not."""
-        task, inherited = asyncio.current_task(), [stop for stop in stops.get() if stop.thread]
+        """Await a call for a thread. Once that thread has to stop, the call starts no stage."""
+        task = asyncio.current_task()
+        inherited = [stop for stop in stops.get() if stop.thread]
 
         def is_stopped() -> bool:
-            with suppress(RuntimeError):  # in another thread
+            with suppress(RuntimeError):  # another thread has no current task
                 is_own = main_task(asyncio.current_task()) is task
                 return is_own and any(map(Stop.is_due, inherited))
             return False
@@ -99,14 +102,16 @@ class Offloader:
         """Run a call in a thread. An async one gets an event loop there."""
         if self._is_closed:
             return False, EngineClosed(self._workload.name, "closed")
-        scope, context = CancelScope(), copy_context()
+        scope = CancelScope()
+        context = copy_context()
         context.run(current_scope.set, scope)
         work = partial(_run_own_loop, call, scope) if is_async else partial(thread_work, call)
-        done = self._threads.run(partial(context.run, attempt, partial(_in, scope, work), value))
+        scoped_work = partial(_run_in_scope, scope, work)
+        done = self._threads.run(partial(context.run, attempt, scoped_work, value))
         return await self._until(done, scope.cancel)
 
     async def in_process(self, stage: Stage, limit: Limit | None, value: Any) -> AttemptOutcome:
-        """Run a stage in a worker process: in one of its own, if it has a limit."""
+        """Run a stage in a worker process. A stage with a limit has its own pool of them."""
         quota = self._own_quota() if limit is None else None
         async with quota or nullcontext():
             return await self._in_process(stage, limit, value)
@@ -122,7 +127,9 @@ class Offloader:
         done = self._loop.create_task(slot.run(offload, loads, offload.add_spans))
         done.add_done_callback(lambda _: pool.give_back(slot))
         outcome = await self._until(done, offload.withdraw)
-        if offload.withdrawn and not outcome[0]:  # by `close`: a cancelled caller does not get here
+        succeeded, _ = outcome
+        if offload.withdrawn and not succeeded:
+            # `close` has withdrawn the stage, since a cancelled caller does not get this far.
             return False, EngineClosed(self._workload.name, "closed")
         return outcome
 
@@ -139,7 +146,8 @@ class Offloader:
     ) -> AttemptOutcome:
         """Wait for an offloaded stage. It keeps this context's slot and permits until done."""
         self.was_used = True
-        execution, permits = self._own_execution(), held_permits.get()
+        execution = self._own_execution()
+        permits = held_permits.get()
         lease = None if execution is None else execution.lease
         if lease is not None:
             lease.offloads += 1
@@ -175,7 +183,7 @@ class Offloader:
             stop()
         self._threads.close()
 
-    # --- from where a composition runs ---
+    # --- called wherever a composition runs ---
 
     def blocking(self, offload: Offload, value: Any) -> Any:
         """Offload a stage from a thread, and return its result or raise its error."""
@@ -220,7 +228,8 @@ class Offloader:
         try:
             with waiting_for(limits, asyncio.CancelledError):
                 await self.awaited(partial(self._acquire, limits), permits)
-            if (on_permit := self._workload.shared_runs.on_permit.pop(id(value), None)) is not None:
+            on_permit = self._workload.shared_runs.on_permit.pop(id(value), None)
+            if on_permit is not None:
                 on_permit()
             raise_if_stopped()
             return await call(value)
@@ -238,8 +247,10 @@ class Offloader:
 
     async def _without_slot(self, waiting: Awaitable[None]) -> None:
         execution = self._own_execution()
-        shared_runs = self._workload.shared_runs
-        await (waiting if execution is None else shared_runs.wait(execution, waiting))
+        if execution is None:
+            await waiting
+        else:
+            await self._workload.shared_runs.wait(execution, waiting)
 
     def wait(self, future: concurrent.futures.Future[None]) -> None:
         """Block this thread until a future is done, without a slot."""
@@ -273,17 +284,22 @@ class Offloader:
 
     def _own_quota(self) -> asyncio.Semaphore | None:
         quota = _process_quota.get()
-        return quota[1] if quota is not None and quota[0] is self else None
+        if quota is None:
+            return None
+        offloader, semaphore = quota
+        return semaphore if offloader is self else None
 
     def together(
         self, concurrent_parts: frozenset[int], most: float, work: Iterable[tuple[int, Any]]
     ) -> list[Any]:
-        """Run the pieces of a sync `parallel`, `split` or `map` for its thread: see `Wiring`. Those
-        of `concurrent_parts` get threads, at most `most` at a time, and the others run here.
+        """Run the branches of a sync `parallel`, `split` or `map`, and return their results.
+
+        `work` has the index of a part and a function for each branch: see `Wiring`. The branches of
+        `concurrent_parts` get threads, at most `most` at a time. The others run in this thread.
         """
         branches = _Branches()
         in_thread = partial(self.in_thread, operator.call)
-        here = []
+        local_branches = []
         try:
             for position, (part, piece) in enumerate(branches.until_failure(work)):
                 if part in concurrent_parts:
@@ -291,8 +307,8 @@ class Offloader:
                     if branches.is_needed(position):
                         branches.add(position, self._start(in_thread, piece))
                 else:
-                    here.append((position, piece))
-            for position, piece in here:
+                    local_branches.append((position, piece))
+            for position, piece in local_branches:
                 if branches.is_needed(position):
                     branches.settle(position, attempt(operator.call, piece))
             branches.wait_for_fewer_than(1)
@@ -350,11 +366,12 @@ class _Branches:
             self._results[position] = value
         elif self._failure is None or position < self._failure[0]:
             self._failure = position, value
-            if not isinstance(value, StageCancelled):  # the others stop between stages too
+            # After a `StageCancelled`, the other branches stop before their next stage anyway.
+            if not isinstance(value, StageCancelled):
                 self.cancel_after(position)
 
     def cancel_after(self, position: int) -> None:
-        for later in [each for each in self._running if each > position]:
+        for later in [running for running in self._running if running > position]:
             self._running.pop(later).cancel()
 
     def results(self) -> list[Any]:
@@ -363,7 +380,7 @@ class _Branches:
         return [self._results[position] for position in range(len(self._results))]
 
 
-def _in(scope: CancelScope, work: Call, value: Any) -> Any:
+def _run_in_scope(scope: CancelScope, work: Call, value: Any) -> Any:
     inherited = [Stop(stop.is_due, in_thread=True) for stop in stops.get() if stop.thread]
     stops.set((Stop(lambda: scope.is_cancelled, in_thread=True), *inherited))
     return work(value)

@@ -1,8 +1,8 @@
 """Decides how an engine runs a flow: where, under which limits, and with which offloaded stages.
 
-The argument of the call comes first, then the flow's own isolation, then the one that all its
-stages have, then the engine's. This takes longer than the start of a small flow, so the engine
-keeps the result, a `Placement`.
+The first of these that sets an isolation decides: the argument of the call, the flow itself, all of
+its stages alike, and the engine. Working this out takes longer than starting a small flow, so the
+engine caches the result, a `Placement`.
 """
 
 from __future__ import annotations
@@ -35,8 +35,9 @@ if TYPE_CHECKING:
 
 AnyFlow = Flow[Any, Any]
 
-_OF_STEP: Any = object()  # in place of an isolation that was asked for
-_REMEMBERED = 1024  # a program may make any number of flows
+# Passed in place of a requested isolation for the step of a job: see `placement_of_step`.
+_OF_STEP: Any = object()
+_REMEMBERED = 1024  # the size of each cache, as a program may create any number of flows
 
 _log = logging.getLogger("holon_actors.runtime.isolation")
 
@@ -45,21 +46,23 @@ _log = logging.getLogger("holon_actors.runtime.isolation")
 class Placement:
     """How an engine runs a flow."""
 
-    isolation: str  # of the execution, with "auto" resolved
+    isolation: str  # where the execution runs; never "auto"
     apply: Call  # what the execution calls, unless it runs in a process
     limits: ExecutionLimits | None = None
-    pool: Limit | None = None  # whose processes run it
-    resources: tuple[Resource[Any], ...] = ()  # that it needs in the engine's process
-    opens_first: bool = False  # it is sync and on the loop, and could not wait for them
+    pool: Limit | None = None  # the limit whose worker processes run the flow
+    resources: tuple[Resource[Any], ...] = ()  # what the flow needs in the engine's process
+    # A sync flow on the loop cannot wait for its resources, so they are opened before it starts.
+    opens_first: bool = False
+    # The stages that run in worker processes, each with the limit of its pool.
     in_processes: tuple[tuple[Stage, Limit | None], ...] = ()
-    loads: Stage | None = None  # itself, if it has resources and runs in a process
+    loads: Stage | None = None  # the whole flow, if it has resources and runs in a process
     is_one_function: bool = False
     is_staged: bool = False  # `apply` offloads stages
-    blocking_stages: set[str] = field(default_factory=set)  # that were reported
+    blocking_stages: set[str] = field(default_factory=set)  # stages that have blocked the loop
     pace: Pace = field(default_factory=Pace)
 
     def of_wrapper(self, wrapper: AnyFlow, isolation: str | None = None) -> Placement:
-        """Return the placement of a flow that stands for this one, and calls its `apply`."""
+        """Return the placement for `wrapper`, a flow that calls this placement's `apply`."""
         return replace(self, apply=wrapper.apply, isolation=isolation or self.isolation)
 
 
@@ -73,7 +76,8 @@ class IsolationResolver:
     _clock: Callable[[], float]
     has_threads: bool  # false in a simulation
     _resolved: dict[tuple[AnyFlow, str | None, bool], Placement] = field(default_factory=dict)
-    _reported: dict[AnyFlow, None] = field(default_factory=dict)  # by `warn_unstoppable`
+    # The flows that `warn_unstoppable` has already reported.
+    _reported: dict[AnyFlow, None] = field(default_factory=dict)
     _blocking_stages: set[str] = field(default_factory=set)
 
     def placement_of(self, flow: AnyFlow, asked: str | None, streams: bool = False) -> Placement:
@@ -83,11 +87,11 @@ class IsolationResolver:
         try:
             return self._resolved[flow, asked, streams]
         except (KeyError, TypeError):  # a new flow, or an unhashable argument
-            found = self._place(flow, asked, streams)
+            placement = self._place(flow, asked, streams)
         if len(self._resolved) >= _REMEMBERED:
             self._resolved.clear()
-        self._resolved[flow, asked, streams] = found
-        return found
+        self._resolved[flow, asked, streams] = placement
+        return placement
 
     def placement_of_step(self, flow: AnyFlow, asked: str | None) -> Placement:
         """Return the placement of a job's step. Unless an isolation says otherwise, its sync
@@ -129,32 +133,46 @@ class IsolationResolver:
         return chosen
 
     def _isolation_of(self, flow: AnyFlow, chosen: str) -> str:
-        if chosen == "auto" or (chosen in ("thread", "process") and not self.has_threads):
-            return "loop" if flow.is_async else "thread" if self.has_threads else "inline"
-        return chosen
+        needs_threads = chosen in ("thread", "process")
+        can_run_as_chosen = self.has_threads or not needs_threads
+        if chosen != "auto" and can_run_as_chosen:
+            return chosen
+        if flow.is_async:
+            return "loop"
+        return "thread" if self.has_threads else "inline"
 
     def _implied(self, flow: AnyFlow) -> str:
         """Return the isolation of a flow that has none of its own."""
-        inherited, place = flow.meta.isolation, place_of_whole(flow)
-        if inherited == "auto" or (place is None and inherited == self._default == "process"):
+        inherited = flow.meta.isolation
+        place = place_of_whole(flow)
+        if inherited == "auto":
             return self._default
-        return "auto" if place is None or (inherited == "inline" and flow.is_async) else inherited
+        if place is None:
+            return "process" if inherited == self._default == "process" else "auto"
+        if inherited == "inline" and flow.is_async:
+            return "auto"
+        return inherited
 
     def _place(self, flow: AnyFlow, asked: str | None, streams: bool) -> Placement:
         chosen = self._chosen(flow, None if asked is _OF_STEP else asked)
-        isolation, summary = self._isolation_of(flow, chosen), summary_of(flow)
+        isolation = self._isolation_of(flow, chosen)
+        summary = summary_of(flow)
         if isolation != "process" and not flow.body.parts and not summary.limits:
             placement = Placement(isolation, flow.apply, resources=summary.resources)
         else:
             sync_in_threads = asked is _OF_STEP and chosen == "auto"
             placement = self._place_stages(flow, isolation, streams, sync_in_threads)
         if isolation == "inline" and {chosen, *summary.isolations}.isdisjoint(("inline", "loop")):
-            placement.apply, placement.is_staged = partial(as_in_thread, placement.apply), True
+            # Nothing asked for the loop: in a simulation, the flow runs there in place of a thread.
+            placement.apply = partial(as_in_thread, placement.apply)
+            placement.is_staged = True
         placement.is_one_function = not flow.body.parts
         if flow.body.parts and not self.has_threads:
-            placement.apply, placement.is_staged = _without_sleep(placement.apply), True
+            placement.apply = _without_sleep(placement.apply)
+            placement.is_staged = True
         if placement.resources and not flow.is_async and placement.isolation in ("inline", "loop"):
-            placement.isolation, placement.opens_first = "loop", True
+            placement.isolation = "loop"
+            placement.opens_first = True
         return placement
 
     def _place_stages(
@@ -165,35 +183,41 @@ class IsolationResolver:
 
         summary = summary_of(flow)
         # A generator runs while its items are read, after its own stage has returned.
-        own = {each.settings.limit for each in (outcome_chain(flow) if streams else (flow,))}
-        held = summary.limits if isolation == "process" else summary.limits & own
+        outer_nodes = outcome_chain(flow) if streams else (flow,)
+        outer_limits = {node.settings.limit for node in outer_nodes}
+        # The execution takes the permits of `held` before it starts.
+        held = summary.limits if isolation == "process" else summary.limits & outer_limits
         limits = ExecutionLimits(staging.in_order(held), tuple(summary.limits - held))
         placement = Placement(isolation, flow.apply, limits if summary.limits else None)
         if isolation == "process":
             placement.pool = staging.pool_of(flow)
-            whole = Stage(flow, flow.label, flow.meta.name)
-            placement.in_processes = ((whole, placement.pool),)
-            placement.loads = whole if whole.resources else None
+            stage = Stage(flow, flow.label, flow.meta.name)
+            placement.in_processes = ((stage, placement.pool),)
+            placement.loads = stage if stage.resources else None
         elif not staging.needs_staging(flow):
             placement.resources = summary.resources
         else:
             on_blocking = partial(self._on_blocking, flow.meta.name, placement.blocking_stages)
-            new = partial(
+            new_compiler = partial(
                 staging.Compiler, self._offloader, self._clock, on_blocking, self.has_threads
             )
-            plain, home = new(), "thread" if isolation == "thread" else "loop"
-            here = plain.place_of(flow, home, held)
-            site = staging.Site(flow.label, here, home, held, sync_in_threads=sync_in_threads)
-            traced = cache(lambda: rooted(new(traced=True).body(flow, site), flow))
-            placement.apply = _either(rooted(plain.body(flow, site), flow), traced)
-            placement.resources = tuple(dict.fromkeys(plain.resources))
-            placement.in_processes, placement.is_staged = tuple(plain.stages), True
+            compiler = new_compiler()
+            home = "thread" if isolation == "thread" else "loop"
+            place = compiler.place_of(flow, home, held)
+            site = staging.Site(flow.label, place, home, held, sync_in_threads=sync_in_threads)
+            plain = rooted(compiler.body(flow, site), flow)
+            traced = cache(lambda: rooted(new_compiler(traced=True).body(flow, site), flow))
+            placement.apply = _plain_or_traced(plain, traced)
+            placement.resources = tuple(dict.fromkeys(compiler.resources))
+            placement.in_processes = tuple(compiler.stages)
+            placement.is_staged = True
             if site.here == "thread":
-                placement.isolation, placement.apply = "thread", _cancellable(placement.apply)
+                placement.isolation = "thread"
+                placement.apply = _cancellable(placement.apply)
         return placement
 
-    def _on_blocking(self, flow: str, of_flow: set[str], stage: str, seconds: float) -> None:
-        of_flow.add(stage)
+    def _on_blocking(self, flow: str, flow_stages: set[str], stage: str, seconds: float) -> None:
+        flow_stages.add(stage)
         if stage not in self._blocking_stages and len(self._blocking_stages) < _REMEMBERED:
             self._blocking_stages.add(stage)
             _log.warning(
@@ -204,7 +228,7 @@ class IsolationResolver:
             )
 
 
-def _either(plain: Call, traced: Callable[[], Call]) -> Call:
+def _plain_or_traced(plain: Call, traced: Callable[[], Call]) -> Call:
     def run(value: Any) -> Any:
         return plain(value) if active_probe.get() is None else traced()(value)
 
@@ -230,7 +254,7 @@ def _without_sleep(apply: Call) -> Call:
 
 
 def _cancellable(apply: Call) -> Call:
-    """Return `apply` for a thread, as one whose waits for stages end with its execution."""
+    """Wrap `apply` for a thread, so that cancelling the execution ends its waits for stages."""
 
     def run(value: Any) -> Any:
         execution = current_execution.get()
@@ -239,7 +263,7 @@ def _cancellable(apply: Call) -> Call:
         scope = CancelScope()
         current_scope.set(scope)
         execution.stop = scope.cancel
-        if execution.withdrawn:  # before it could see `stop`
+        if execution.withdrawn:  # the withdrawal came before `stop` was set
             scope.cancel()
         return apply(value)
 

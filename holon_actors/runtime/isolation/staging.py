@@ -1,10 +1,15 @@
 """Compiles a composition for an engine, so that each stage runs where its settings say.
 
-Three places matter while a node is compiled. `here` is where its caller runs. `home` is where
-stages without an isolation belong: the place of the nearest enclosing flow that has one. The two
-differ only in a sync composition whose home is the event loop but that has to wait for a stage. It
-waits in a thread, and its other stages go back to the loop. The third is where the node itself
-belongs.
+Each node becomes a callable, which is wrapped if the node has to move to another thread or process,
+or to wait for a permit. Three places matter while a node is compiled:
+
+- `here` is where its caller runs.
+- `home` is where stages without an isolation belong: the place of the nearest enclosing flow that
+  has an isolation.
+- The *target* is where the node itself runs.
+
+`here` and `home` differ only in a sync composition whose home is the event loop but that has to
+wait for a stage. It waits in a thread, and its other stages go back to the loop.
 """
 
 from __future__ import annotations
@@ -75,7 +80,7 @@ class Site:
     path: str
     here: str
     home: str
-    held: frozenset[Limit]  # whose permits the call has by then
+    held: frozenset[Limit]  # the limits whose permits the caller already holds
     is_read: bool = False  # a later stage gets its result
     sync_in_threads: bool = False  # a sync node without an isolation leaves the event loop
     is_recovered: bool = False  # an async combinator awaits the first item of its generator
@@ -94,12 +99,14 @@ class Compiler:
     on_blocking: Callable[[str, float], None]
     has_threads: bool
     traced: bool = False
-    stages: list[tuple[Stage, Limit | None]] = field(default_factory=list)  # for processes
-    resources: list[Resource[Any]] = field(default_factory=list)  # of the engine's process
+    # The stages that run in worker processes, each with the limit of its pool.
+    stages: list[tuple[Stage, Limit | None]] = field(default_factory=list)
+    # The resources that the flow needs in the engine's process.
+    resources: list[Resource[Any]] = field(default_factory=list)
 
     def body(self, flow: AnyFlow, site: Site) -> Call:
-        """Return the callable of a node that is where it belongs, without regard to its own
-        settings.
+        """Return the callable of a node that is already in the right place. The node's own
+        isolation and limit are left to the caller.
         """
         is_plain = not needs_staging(flow) and site.here == site.home
         if is_plain or not flow.body.parts:
@@ -130,62 +137,75 @@ class Compiler:
         return body.sync(Wiring(flow.label, calls, self._together(flow, site), wait))
 
     def _together(self, flow: AnyFlow, site: Site) -> Any:
-        body, concurrent = flow.body, _blocking_parts(flow)
+        """Return the function that runs the branches of a sync node concurrently, or None."""
+        body = flow.body
+        concurrent = _blocking_parts(flow)
         if not concurrent or not isinstance(body, ParallelBody | SplitBody | MapBody):
             return None
         most: float = math.inf
         if isinstance(body, MapBody):
-            in_processes = "process" in summary_of(body.flow).isolations
-            usual = processes_at_once() if in_processes else _THREADS_AT_ONCE
             limit = body.flow.settings.limit
-            most = body.concurrency or (usual if limit is None else limit.most)
+            if body.concurrency:
+                most = body.concurrency
+            elif limit is not None:
+                most = limit.most
+            elif "process" in summary_of(body.flow).isolations:
+                most = processes_at_once()
+            else:
+                most = _THREADS_AT_ONCE
         return partial(self.offloader.together, concurrent, most)
 
     def _part(self, parent: AnyFlow, part: Part, site: Site) -> Any:
-        pipe = parent.body if isinstance(parent.body, PipeBody) else None
-        is_read = site.is_read or (pipe is not None and part.selector != pipe.last_selector)
-        is_recovered = (parent.is_async and parent.body.starts_generators) or (
-            site.is_recovered and parent.body.outcome is not None
-        )
+        body = parent.body
+        has_next_stage = isinstance(body, PipeBody) and part.selector != body.last_selector
+        is_read = site.is_read or has_next_stage
+        parent_recovers = parent.is_async and body.starts_generators
+        outer_node_recovers = site.is_recovered and body.outcome is not None
+        is_recovered = parent_recovers or outer_node_recovers
         path = wiring.child_path(site.path, part)
-        at = replace(site, path=path, is_read=is_read, is_recovered=is_recovered)
-        body, limits = parent.body, self._limits_of(part.flow, at)
+        part_site = replace(site, path=path, is_read=is_read, is_recovered=is_recovered)
+        limits = self._limits_of(part.flow, part_site)
         if isinstance(body, ThrottleBody | RateLimitBody) and limits:
-            # Calls that have had their turns would otherwise start together once permits are free.
-            call = self._stage(part.flow, replace(at, held=at.held | limits), awaited=True)
+            # The permit is taken before the rate limit. Otherwise, calls that have passed the rate
+            # limit would start together once permits are free.
+            call = self._stage(
+                part.flow, replace(part_site, held=part_site.held | limits), awaited=True
+            )
             call = body.after_limit.asynchronous(Wiring(parent.label, [call]))
             call = partial(self.offloader.limited_async, in_order(limits), call)
         else:
-            call = self._stage(part.flow, at, awaited=parent.is_async)
+            call = self._stage(part.flow, part_site, awaited=parent.is_async)
         return wiring.located(call, parent, part, is_async=parent.is_async)
 
     def _pipe(self, pipe: AnyFlow, pieces: list[Part], site: Site) -> Call:
         """Return the callable of a pipe in which adjacent stages are offloaded together."""
         calls = []
         for part in pieces:
-            at = site if part is pieces[-1] else replace(site, is_read=True)
-            if isinstance(part.flow.body, SegmentBody):  # it knows the paths of its stages
-                calls.append(self._stage(part.flow, at, awaited=pipe.is_async))
+            part_site = site if part is pieces[-1] else replace(site, is_read=True)
+            if isinstance(part.flow.body, SegmentBody):  # a segment adds its stages' paths itself
+                calls.append(self._stage(part.flow, part_site, awaited=pipe.is_async))
             else:
                 locate: Any = wiring.locate_async if pipe.is_async else wiring.locate_sync
                 prefix = f"{pipe.label}{part.selector}/"
-                calls.append(locate(self._part(pipe, part, at), prefix, part.flow))
+                calls.append(locate(self._part(pipe, part, part_site), prefix, part.flow))
         assert isinstance(pipe.body, PipeBody)
         return pipe.body.chained(calls, None, is_async=pipe.is_async)
 
     def _stage(self, flow: AnyFlow, site: Site, *, awaited: bool) -> Call:
         """Return the callable of a node for its parent, which may run elsewhere."""
-        wanted = place_of_whole(flow)
-        if site.sync_in_threads and (wanted is not None or not flow.is_async):
-            wanted, site = wanted or "thread", replace(site, sync_in_threads=False)
-        place = wanted if self.has_threads else None
+        requested = place_of_whole(flow)
+        if site.sync_in_threads and (requested is not None or not flow.is_async):
+            requested = requested or "thread"
+            site = replace(site, sync_in_threads=False)
+        place = requested if self.has_threads else None
         limits = self._limits_of(flow, site)
         if place == "process":
             call = self._from(self._in_process(flow, site), awaited=awaited)
         else:
-            call = self._placed(flow, wanted, replace(site, held=site.held | limits), awaited)
+            call = self._placed(flow, requested, replace(site, held=site.held | limits), awaited)
         if not limits or (site.here == "loop" and not awaited):
-            return call  # in a simulation: a sync call is never interrupted, so it runs alone
+            # A sync call on the loop, as in a simulation, is never interrupted and needs no permit.
+            return call
         limited = self.offloader.limited_async if awaited else self.offloader.limited
         return partial(limited, in_order(limits), call)
 
@@ -193,27 +213,32 @@ class Compiler:
         """Return the limits for which a call has to wait before a node starts."""
         if self.has_threads and place_of_whole(flow) == "process":
             return summary_of(flow).limits - site.held
-        return frozenset(() if flow.settings.limit is None else (flow.settings.limit,)) - site.held
+        if flow.settings.limit is None:
+            return frozenset()
+        return frozenset((flow.settings.limit,)) - site.held
 
     def _in_process(self, flow: AnyFlow, site: Site) -> Offload:
         is_segment = isinstance(flow.body, SegmentBody)
         name = f"{site.path}[{_names(flow)}]" if is_segment else site.path
-        stage, limit = Stage(flow, site.path, name, site.is_read), pool_of(flow)
+        stage = Stage(flow, site.path, name, site.is_read)
+        limit = pool_of(flow)
         self.stages.append((stage, limit))
         return partial(self.offloader.in_process, stage, limit)
 
-    def _placed(self, flow: AnyFlow, wanted: str | None, site: Site, awaited: bool) -> Call:
-        place = wanted if self.has_threads else None
+    def _placed(self, flow: AnyFlow, requested: str | None, site: Site, awaited: bool) -> Call:
+        """Return the callable of a node that runs in this process, moved to its target."""
+        place = requested if self.has_threads else None
         home = place or site.home
         target = self.place_of(flow, home, site.held)
         call = self.body(flow, replace(site, here=target, home=home))
-        if not self.has_threads and wanted in ("thread", "process") and not flow.is_async:
+        if not self.has_threads and requested in ("thread", "process") and not flow.is_async:
             call = partial(as_in_thread, call)
         if site.is_read and flow.settings.limit is not None and is_async_generator(flow):
             warn_once(_NOT_LIMITED, flow.label)
         has_settings = flow.settings.limit is not None or (place, site.here) == ("thread", "loop")
         if site.is_read and has_settings and not flow.is_async:
-            call = _reading(call)  # or its reader would run it, without these settings
+            # Otherwise the next stage would run the generator, without this stage's settings.
+            call = _reading(call)
         elif site.is_recovered and awaited and target == "thread" and not flow.is_async:
             call = partial(started_in_thread, call)
         if target == "thread" and site.here == "loop":
@@ -221,7 +246,9 @@ class Compiler:
             return self._from(offload, awaited=awaited)
         moves = target != site.here
         if not flow.is_async and (awaited or moves):
-            call = wiring.lifted(self._watched(call, flow) if target == "loop" else call, flow)
+            if target == "loop":
+                call = self._watched(call, flow)
+            call = wiring.lifted(call, flow)
         elif not flow.is_async:
             return call
         if moves:
@@ -237,7 +264,9 @@ class Compiler:
         return partial(self.offloader.awaited if awaited else self.offloader.blocking, offload)
 
     def _watched(self, call: Call, flow: AnyFlow) -> Call:
-        clock, on_blocking = self.clock, self.on_blocking
+        """Wrap a sync call on the loop, so that it is reported if it blocks for long."""
+        clock = self.clock
+        on_blocking = self.on_blocking
 
         def run(value: Any) -> Any:
             started = clock()
@@ -262,7 +291,7 @@ def pool_of(flow: AnyFlow) -> Limit | None:
 def _blocking_parts(flow: AnyFlow) -> frozenset[int]:
     """Return the parts that have a stage in a thread or a process."""
     parts = enumerate(flow.body.parts)
-    return frozenset(at for at, part in parts if summary_of(part.flow).leaves_the_loop)
+    return frozenset(index for index, part in parts if summary_of(part.flow).leaves_the_loop)
 
 
 def _is_unbounded_in_processes(flow: AnyFlow) -> bool:
@@ -289,26 +318,36 @@ def _pieces_of(pipe: AnyFlow, site: Site) -> Iterator[Part]:
     """Yield the stages of a pipe, with one segment for adjacent ones offloaded together."""
     assert isinstance(pipe.body, PipeBody)
     numbered = list(enumerate(pipe.body.parts, pipe.body.first))
-    for place, group in groupby(numbered, lambda each: summary_of(each[1].flow).place):
-        shares = place == "process" or (place == "thread" and site.here == "loop")
-        for run in _with_one_limit(list(group)) if shares else ([each] for each in group):
-            (offset, first), stages = run[0], tuple(part.flow for _, part in run)
+    for place, group in groupby(numbered, _place_of_numbered):
+        is_offloaded = place == "process" or (place == "thread" and site.here == "loop")
+        if not is_offloaded:
+            yield from (part for _, part in group)
+            continue
+        for run in _with_one_limit(list(group)):
+            offset, first = run[0]
             if len(run) == 1:
                 yield first
             else:
+                stages = tuple(part.flow for _, part in run)
                 meta = FlowMeta(name=pipe.label)
                 yield Part("", build(SegmentBody(stages, offset), meta, NO_SETTINGS))
+
+
+def _place_of_numbered(numbered: tuple[int, Part]) -> str | None:
+    _, part = numbered
+    return summary_of(part.flow).place
 
 
 def _with_one_limit(parts: list[tuple[int, Part]]) -> Iterator[list[tuple[int, Part]]]:
     """Split adjacent stages so that no run has two limits, as each has processes of its own."""
     run: list[tuple[int, Part]] = []
     limits: frozenset[Limit] = frozenset()
-    for numbered in parts:
-        own = summary_of(numbered[1].flow).limits
-        if run and len(limits | own) > 1:
+    for number, part in parts:
+        part_limits = summary_of(part.flow).limits
+        if run and len(limits | part_limits) > 1:
             yield run
-            run, limits = [], frozenset()
-        run.append(numbered)
-        limits |= own
+            run = []
+            limits = frozenset()
+        run.append((number, part))
+        limits |= part_limits
     yield run

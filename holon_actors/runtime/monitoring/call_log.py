@@ -1,4 +1,8 @@
-"""The recent calls of an engine by flow: their counts over time, and some failed and slow ones.
+"""Records the recent calls of an engine for the dashboard, in bounded memory.
+
+For each flow, the `CallLog` counts calls by *interval* of two seconds, with a histogram of their
+durations. It also keeps a few calls as *samples*: the slowest of each *period* of a minute, and the
+latest failures of each *cause*, which is a type of error together with the line that raised it.
 
 An engine that serves calls counts from its start, so that a dashboard shows what happened before it
 was opened. Any other engine counts from its first failure or the first request of a dashboard.
@@ -36,8 +40,8 @@ if TYPE_CHECKING:
 
 
 INTERVAL_S = 2.0  # calls are counted by the interval in which they finish
-INTERVALS = 300  # that are kept
-_PER_DOUBLING = 8  # buckets, so a percentile is off by less than 5%
+INTERVALS = 300  # how many intervals are kept
+_PER_DOUBLING = 8  # buckets for each doubling of the duration, so a percentile is within 5%
 _SHORTEST_S = 1e-6
 
 HIDDEN = "<hidden>"
@@ -50,10 +54,10 @@ _LIBRARY = re.compile(r"[/\\](?:site-packages|lib[/\\]python3\.\d+)[/\\]|^<")
 _SHORT_REPRS = ("datetime", "decimal", "fractions", "ipaddress", "pathlib", "uuid")
 
 FLOWS_MAX = 200
-TRACED_S = 60.0  # after a failure of a served flow, so that the next ones have traces
-_CAUSES_MAX = 10  # of a flow
-_FAILURES_MAX = 10  # of a cause
-_SLOW_MAX = 3  # of a period, with and without a trace each
+TRACED_S = 60.0  # how long calls of a served flow are traced after one has failed
+_CAUSES_MAX = 10  # for each flow
+_FAILURES_MAX = 10  # for each cause
+_SLOW_MAX = 3  # for each period, counted separately for traced and untraced calls
 _PERIOD_S = 60.0
 _SLOWER = 1.1  # a call replaces one that is kept only if it took this much longer
 _FRAMES_MAX = 60
@@ -78,22 +82,22 @@ class CallCounts:
     @classmethod
     def total(cls, parts: Iterable[CallCounts]) -> Self:
         """Return the sum of several counts."""
-        found = cls()
-        buckets = found.buckets
+        total = cls()
+        buckets = total.buckets
         for part in parts:
-            found.calls += part.calls
-            found.failed += part.failed
-            found.rejected += part.rejected
+            total.calls += part.calls
+            total.failed += part.failed
+            total.rejected += part.rejected
             for bucket, calls in part.buckets.items():
                 buckets[bucket] = buckets.get(bucket, 0) + calls
-        return found
+        return total
 
     def percentile(self, percent: float) -> float | None:
         """Return a percentile of the durations in seconds, or None if none is known."""
-        left = sum(self.buckets.values()) * percent / 100
+        calls_left = sum(self.buckets.values()) * percent / 100
         for bucket in sorted(self.buckets):
-            left -= self.buckets[bucket]
-            if left <= 0:
+            calls_left -= self.buckets[bucket]
+            if calls_left <= 0:
                 return float(2 ** ((bucket + 0.5) / _PER_DOUBLING))
         return None
 
@@ -109,14 +113,13 @@ class CallCounts:
         return cls(calls, failed, rejected, dict(zip(pairs[::2], pairs[1::2], strict=True)))
 
 
-# A failed or slow call that is kept for the dashboard.
-#
-# A sample refers to neither the input nor the frames of the call, so it keeps no large value alive.
-
-
 @dataclass
 class CallSample:
-    """One call. `ended` is on the engine's clock; `spans` is None if the call was not traced."""
+    """A failed or slow call that is kept for the dashboard.
+
+    A sample refers to neither the input nor the frames of the call, so it keeps no large value
+    alive. `ended` is on the engine's clock; `spans` is None if the call was not traced.
+    """
 
     number: int
     flow: str
@@ -131,7 +134,9 @@ class CallSample:
     @cached_property
     def traceback(self) -> str:
         """The traceback as Python prints it, or ""."""
-        return "" if self.error is None else _valid("".join(self.error.format())[-_TRACEBACK_MAX:])
+        if self.error is None:
+            return ""
+        return _valid("".join(self.error.format())[-_TRACEBACK_MAX:])
 
     @cached_property
     def summary(self) -> dict[str, Any]:
@@ -150,12 +155,16 @@ class CallSample:
 
     def describe(self, *, with_input: bool) -> dict[str, Any]:
         """Return everything as the types of JSON."""
-        spans = [
-            asdict(span) | {"error": span.error and _valid(span.error[:_ERROR_MAX])}
-            for span in self.spans or ()
-        ]
-        found = {**self.summary, "traceback": self.traceback, "spans": spans}
-        return found | {"input": self.input} if with_input else found
+        spans = []
+        for span in self.spans or ():
+            span_fields = asdict(span)
+            if span.error:
+                span_fields["error"] = _valid(span.error[:_ERROR_MAX])
+            spans.append(span_fields)
+        description = {**self.summary, "traceback": self.traceback, "spans": spans}
+        if with_input:
+            description["input"] = self.input
+        return description
 
 
 def _valid(text: str) -> str:
@@ -182,14 +191,15 @@ class _InputRepr(reprlib.Repr):
         super().__init__()
         self.maxdict = self.maxlist = self.maxtuple = self.maxset = 20
         self.maxstring = self.maxother = 500
-        self._left = 200  # values
+        self._left = 200  # how many more values are shown
 
     def repr1(self, x: Any, level: int) -> str:
         self._left -= 1
         return super().repr1(x, level) if self._left > 0 else "..."
 
     def repr_dict(self, x: dict[Any, Any], level: int) -> str:
-        return super().repr_dict(dict(islice(x.items(), self.maxdict + 1)), level)  # it sorts
+        # The base class sorts all keys, so it gets only as many as it shows.
+        return super().repr_dict(dict(islice(x.items(), self.maxdict + 1)), level)
 
     def repr_set(self, x: set[Any], level: int) -> str:
         return super().repr_set(set(islice(x, self.maxset + 1)), level)
@@ -208,8 +218,10 @@ class _InputRepr(reprlib.Repr):
         if x is NO_INPUT:
             return ""
         if isinstance(x, CallArguments):
-            named_values = (f"{key}={self.repr1(each, level)}" for key, each in x.kwargs.items())
-            return ", ".join([*(self.repr1(each, level) for each in x.args), *named_values])
+            named_values = (
+                f"{key}={self.repr1(argument, level)}" for key, argument in x.kwargs.items()
+            )
+            return ", ".join([*(self.repr1(argument, level) for argument in x.args), *named_values])
         if isinstance(x, ExternalInput):
             return self.repr1(x.value, level)
         return self._repr_container(x, level)
@@ -221,8 +233,8 @@ class _InputRepr(reprlib.Repr):
                 return str(getattr(self, f"repr_{base.__name__}")(x, level))
         if level <= 0 or not (is_dataclass(kind) or hasattr(kind, "model_fields")):
             return f"<{kind.__name__}>"
-        shown = shown_fields(x, "operator").items()
-        inside = ", ".join(f"{name}={self.repr1(item, level - 1)}" for name, item in shown)
+        fields = shown_fields(x, "operator").items()
+        inside = ", ".join(f"{name}={self.repr1(value, level - 1)}" for name, value in fields)
         return f"{kind.__name__}({inside})"
 
 
@@ -253,43 +265,49 @@ class _Cause:
 
 
 class _FlowCalls:
+    """The counts and samples of one flow."""
+
     def __init__(self) -> None:
         self.interval = 0
-        self.ends = -inf  # of the interval
+        self.ends = -inf  # when the current interval ends
         self.counts = CallCounts()
+        # The number and the packed counts of each earlier interval.
         self.earlier: deque[tuple[int, str]] = deque(maxlen=INTERVALS)
         self.causes: dict[object, _Cause] = {}
         self.period = -1
-        # By period, the slowest calls without and with a trace.
+        # The slowest calls of each period, as a pair that is indexed by whether a call was traced.
         self.slow: deque[tuple[list[CallSample], list[CallSample]]] = deque(maxlen=10)
-        self.slow_s = [0.0, 0.0]  # what a call must exceed to join them
+        # The duration above which a call is among the slowest, indexed in the same way.
+        self.slow_s = [0.0, 0.0]
 
     def advance(self, now: float) -> None:
         if self.counts.calls:
             self.earlier.append((self.interval, self.counts.packed()))
-        self.interval, self.counts = int(now // INTERVAL_S), CallCounts()
+        self.interval = int(now // INTERVAL_S)
+        self.counts = CallCounts()
         self.ends = (self.interval + 1) * INTERVAL_S
         if self.period != now // _PERIOD_S:
-            self.period, self.slow_s = int(now // _PERIOD_S), [0.0, 0.0]
+            self.period = int(now // _PERIOD_S)
+            self.slow_s = [0.0, 0.0]
             self.slow.append(([], []))
 
     def add_slow(self, sample: CallSample) -> None:
         is_traced = sample.spans is not None
-        kept = self.slow[-1][is_traced]
-        kept[:] = sorted([*kept, sample], key=_took)[-_SLOW_MAX:]
-        if len(kept) == _SLOW_MAX:
-            self.slow_s[is_traced] = kept[0].took_s * _SLOWER
+        slowest = self.slow[-1][is_traced]
+        slowest[:] = sorted([*slowest, sample], key=_took)[-_SLOW_MAX:]
+        if len(slowest) == _SLOW_MAX:
+            self.slow_s[is_traced] = slowest[0].took_s * _SLOWER
 
     def slow_samples(self) -> Iterator[CallSample]:
-        return (sample for period in self.slow for kept in period for sample in kept)
+        return (sample for period in self.slow for slowest in period for sample in slowest)
 
     def since(self, first: int) -> dict[str, str]:
-        every = (*self.earlier, (self.interval, self.counts.packed()))
-        return {str(interval): counts for interval, counts in every if interval >= first}
+        intervals = (*self.earlier, (self.interval, self.counts.packed()))
+        return {str(interval): counts for interval, counts in intervals if interval >= first}
 
 
 class CallLog:
-    """Used on the event loop only. `clock` returns seconds."""
+    """The recent calls of one engine. Used on the event loop only. `clock` returns seconds."""
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._id = os.urandom(4).hex()
@@ -323,7 +341,8 @@ class CallLog:
 
     def succeeded(self, execution: Execution[Any], result: Any) -> None:
         """Count an execution that has returned a result."""
-        name, now = execution.flow.meta.name, self.clock()
+        name = execution.flow.meta.name
+        now = self.clock()
         took_s = now - execution.timed_from
         if self.watch is not None:
             self.watch.ended(name, took_s, failed=False)
@@ -341,7 +360,8 @@ class CallLog:
 
     def failed(self, execution: Execution[Any], error: BaseException) -> None:
         """Count an execution that has raised an error or timed out."""
-        name, took_s = execution.flow.meta.name, self.clock() - execution.timed_from
+        name = execution.flow.meta.name
+        took_s = self.clock() - execution.timed_from
         if self.watch is not None:
             self.watch.ended(name, took_s, failed=True)
         value = masked_input(execution.flow, execution.value)
@@ -351,7 +371,8 @@ class CallLog:
         done = len(batch.results)
         each_s = took_s / max(1, done + (batch.error is not None))
         if done:
-            self.add(name, each_s, inputs[0] if done == 1 else inputs)
+            value = inputs[0] if done == 1 else inputs
+            self.add(name, each_s, value)
             self._flows[name].counts.add(each_s, done - 1)
         if batch.error is not None:
             self.add(name, each_s, inputs[done], batch.error)
@@ -380,7 +401,8 @@ class CallLog:
             self._trace_next(name, now)
             with suppress(Exception):  # the error's class is the application's code
                 cause = _cause_of(flow, error)
-                if (cause.untraced if spans is None else cause.traced).takes(now):
+                sampler = cause.untraced if spans is None else cause.traced
+                if sampler.takes(now):
                     cause.samples.append(self._sample(name, took_s, value, spans, job, error))
 
     def refused(self, name: str, error: BaseException, *, by_caller: bool) -> None:
@@ -393,7 +415,7 @@ class CallLog:
             self._add_untimed(name, error)
 
     def undelivered(self, name: str, error: BaseException) -> None:
-        """Count a call as failed that was counted as successful: its result cannot be sent."""
+        """Count a call that had succeeded as failed, because its result cannot be sent."""
         counts = self._add_untimed(name, error)
         if counts.calls > counts.failed + counts.rejected:
             counts.calls -= 1
@@ -403,7 +425,7 @@ class CallLog:
         flow = self._flow(name, now)
         flow.counts.calls += 1
         flow.counts.failed += 1
-        with suppress(Exception):  # as in `add`
+        with suppress(Exception):  # the error's class is the application's code
             cause = _cause_of(flow, error)
             if cause.untraced.takes(now):
                 cause.samples.append(self._sample(name, 0.0, ..., None, None, error))
@@ -411,7 +433,10 @@ class CallLog:
 
     def _trace_next(self, name: str, now: float) -> None:
         if self.is_served:
-            sampler = self.failing[name][1] if name in self.failing else Sampler()
+            if name in self.failing:
+                _, sampler = self.failing[name]
+            else:
+                sampler = Sampler()
             self.failing[name] = now + TRACED_S, sampler
 
     def _flow(self, name: str, now: float) -> _FlowCalls:
@@ -435,11 +460,17 @@ class CallLog:
         job: str | None = None,
         error: BaseException | None = None,
     ) -> CallSample:
-        # `NodeTimings` are bounded, and get the spans that end after a timeout.
+        # `NodeTimings` need no copy: they are bounded, and still receive the spans that end after a
+        # timeout.
         if spans is not None and not isinstance(spans, NodeTimings):
             spans = spans.spans[-SPANS_MAX:] if isinstance(spans, Trace) else spans
             spans = list(islice(spans, SPANS_MAX))
-        text = HIDDEN if name in self.secret else "" if value is ... else input_text(value)
+        if name in self.secret:
+            text = HIDDEN
+        elif value is ...:  # the input is unknown
+            text = ""
+        else:
+            text = input_text(value)
         sample = CallSample(next(self._numbers), name, self.clock(), took_s, text, spans, job=job)
         if error is not None:
             sample.error_type = type(error).__name__
@@ -472,12 +503,15 @@ class CallLog:
         return {"now": self.clock(), "causes": causes, "slow": slow}
 
     def call(self, name: str, number: int, *, with_input: bool) -> dict[str, Any]:
-        """Return a call that is kept, under "call", or None there."""
+        """Return a reply whose field "call" describes a sample, or is None if that is gone."""
         flow = self._flows.get(name) or _FlowCalls()
         failures = (sample for cause in flow.causes.values() for sample in cause.samples)
-        kept = (each for each in (*failures, *flow.slow_samples()) if each.number == number)
-        found = next((each.describe(with_input=with_input) for each in kept), None)
-        return {"id": self.id, "now": self.clock(), "call": found}
+        description = None
+        for sample in (*failures, *flow.slow_samples()):
+            if sample.number == number:
+                description = sample.describe(with_input=with_input)
+                break
+        return {"id": self.id, "now": self.clock(), "call": description}
 
 
 def _cause_of(flow: _FlowCalls, error: BaseException) -> _Cause:

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from holon_actors.runtime.engine import Engine
 
 
-# That of `Execution` is for flows that wait for others.
+# `Execution.add_done_callback` would count the calling flow as waiting, and free its slot.
 _add_done_callback = Future.add_done_callback
 
 # Set by a server that exports traces. An engine may have work, such as jobs that it takes over,
@@ -33,7 +33,8 @@ system_recorder: ContextVar[Callable[[ActorSystem], None] | None] = ContextVar(
 
 def offer_for_tracing(system: ActorSystem) -> None:
     """Have the system of a starting engine recorded, if it belongs to a server with traces."""
-    if (record := system_recorder.get()) is not None:
+    record = system_recorder.get()
+    if record is not None:
         record(system)
 
 
@@ -48,39 +49,43 @@ def trace_execution(execution: Execution[Any], tracer: Tracer) -> None:
     one.
     """
     context = execution.context
-    above = context.get(current_trace)
-    if above is None:
-        above = tracer.draw()
-        if above.sampled:  # else it is passed on as it is, and must be valid
-            above.span_id = ""  # no span is above those of the flow
-        context.run(current_trace.set, above)
-    if not above.sampled:
+    parent = context.get(current_trace)
+    if parent is None:
+        parent = tracer.draw()
+        if parent.sampled:  # an unsampled context is passed on as it is, and needs a valid id
+            parent.span_id = ""  # the flow's outermost span is the root of the trace
+        context.run(current_trace.set, parent)
+    if not parent.sampled:
         return
     context.run(current_tracer.set, tracer)
     trace = execution.trace = Trace(execution.flow.meta.name)
-    trace._start_global(above, tracer.rng.getrandbits(64))
+    trace._start_global(parent, tracer.rng.getrandbits(64))
 
     def end(ended: Future[Any]) -> None:
-        _record_nodes(execution, trace, above, tracer)
+        _record_nodes(execution, trace, parent, tracer)
 
     _add_done_callback(execution, end)
 
 
 def _record_nodes(
-    execution: Execution[Any], trace: Trace, above: TraceContext, tracer: Tracer
+    execution: Execution[Any], trace: Trace, parent: TraceContext, tracer: Tracer
 ) -> None:
     spans = trace.spans
     if trace._open:
         now_s = tracer.clock() - execution.submitted
         spans = (*trace._with_unfinished(now_s, _error_of(execution) or "unfinished"),)
-    if not spans:  # it never started, or its process was lost
-        _record_whole(execution, trace._context_of(0), above.span_id, "node", tracer)
+    if not spans:  # the flow never started, or its process was lost
+        _record_whole(execution, trace._context_of(0), parent.span_id, "node", tracer)
         return
     for span in spans:
         started = execution.submitted + span.start
+        if span.parent is None:
+            parent_id = parent.span_id
+        else:
+            parent_id = trace._context_of(span.parent).span_id
         tracer.record(
             trace._context_of(span.id),
-            above.span_id if span.parent is None else trace._context_of(span.parent).span_id,
+            parent_id,
             span.name,
             "node",
             started,
@@ -91,22 +96,23 @@ def _record_nodes(
 
 
 def follow_call(
-    execution: Execution[Any], own: TraceContext, parent_id: str, tracer: Tracer
+    execution: Execution[Any], span: TraceContext, parent_id: str, tracer: Tracer
 ) -> None:
-    """Record the span `own` of a call that came in, when its execution has ended."""
+    """Record `span`, which stands for an incoming call, once the call's execution has ended."""
 
     def end(ended: Future[Any]) -> None:
-        _record_whole(execution, own, parent_id, "served", tracer)
+        _record_whole(execution, span, parent_id, "served", tracer)
 
     _add_done_callback(execution, end)
 
 
 def _record_whole(
-    execution: Execution[Any], own: TraceContext, parent_id: str, kind: SpanKind, tracer: Tracer
+    execution: Execution[Any], span: TraceContext, parent_id: str, kind: SpanKind, tracer: Tracer
 ) -> None:
     error = _error_of(execution)
-    name, started = execution.flow.meta.name, execution.submitted
-    tracer.record(own, parent_id, name, kind, started, error, {"engine": execution.host.name})
+    name = execution.flow.meta.name
+    attributes = {"engine": execution.host.name}
+    tracer.record(span, parent_id, name, kind, execution.submitted, error, attributes)
 
 
 def _error_of(execution: Execution[Any]) -> str | None:

@@ -28,7 +28,7 @@ class _Watched:
 
     def __init__(self, flow: Flow[Any, Any]) -> None:
         self.flow = flow
-        self.whole = Timing()
+        self.total = Timing()
         self.nodes: dict[str, Timing] = {}
         self.sampler = Sampler()
         self._graph: tuple[Flow[Any, Any], FlowGraph] | None = None
@@ -37,12 +37,11 @@ class _Watched:
         """Return everything as the types of JSON."""
         if self._graph is None or self._graph[0] is not self.flow:
             self._graph = self.flow, self.flow.graph()
-        graph = self._graph[1]
-        return {
-            "name": self.flow.meta.name,
-            "running": running,
-            **self.whole.plain(),
-            "nodes": [
+        _, graph = self._graph
+        nodes = []
+        for node in graph.nodes[:NODES_MAX]:
+            timing = self.nodes.get(node.id)
+            nodes.append(
                 {
                     "id": node.id,
                     "name": node.name,
@@ -51,9 +50,12 @@ class _Watched:
                     "role": node.role,
                     "timing": None if timing is None else timing.plain(),
                 }
-                for node in graph.nodes[:NODES_MAX]
-                for timing in (self.nodes.get(node.id),)
-            ],
+            )
+        return {
+            "name": self.flow.meta.name,
+            "running": running,
+            **self.total.plain(),
+            "nodes": nodes,
             "edges": [[edge.source, edge.target] for edge in graph.edges],
         }
 
@@ -78,7 +80,8 @@ class FlowWatch:
         if watched is not None and not watched.sampler.takes(execution.submitted):
             return
         watched = self._flows.pop(name, None) or _Watched(execution.flow)
-        self._flows[name] = watched  # at the end: the flow that was not used longest is the first
+        # Inserting the flow again keeps the least recently used one first.
+        self._flows[name] = watched
         if len(self._flows) > _FLOWS_MAX:
             del self._flows[next(iter(self._flows))]
         watched.flow = execution.flow
@@ -88,7 +91,7 @@ class FlowWatch:
         """Count an execution that has ended."""
         watched = self._flows.get(name)
         if watched is not None:
-            watched.whole.add(took_s, failed)
+            watched.total.add(took_s, failed)
 
     def keep(self) -> None:
         """Keep the watch going."""

@@ -1,7 +1,7 @@
 """How long the nodes of a flow take, added up over many runs.
 
-A trace has a span for each run of a node. This needs the same memory however often the
-nodes run.
+A trace has a span for each run of a node, so it grows with the number of runs. `NodeTimings` adds
+the spans up instead, and needs the same memory however often the nodes run.
 """
 
 from __future__ import annotations
@@ -12,10 +12,10 @@ from typing import Any
 
 from holon_actors.runtime.trace import Span, Trace
 
-NODES_MAX = 500  # of a flow; others are not timed
-_WEIGHT = 0.1  # of the latest run in the mean, once there have been ten
-SPANS_MAX = 200  # that are kept of one execution
-_LATE_SPANS_MAX = 50  # more, for failed and outermost ones, which finish last
+NODES_MAX = 500  # further nodes of a flow are not timed
+_WEIGHT = 0.1  # the weight of the latest run in the mean, once there have been ten runs
+SPANS_MAX = 200  # how many spans of one execution are kept
+_LATE_SPANS_MAX = 50  # extra room for failed and outermost spans, which finish last
 
 
 class Sampler:
@@ -66,8 +66,8 @@ class Timing:
 
 
 class NodeTimings(Trace):
-    """A trace that adds up its spans in `nodes`, by the node's id, and keeps only the first.
-    Flows add spans from any thread.
+    """A trace that adds up its spans in `nodes`, by the node's id, and keeps only the first
+    `SPANS_MAX` spans themselves. Flows add spans from any thread.
     """
 
     __slots__ = ("nodes",)
@@ -100,15 +100,15 @@ class NodeTimings(Trace):
     ) -> None:
         """Add what a worker process sends: its spans, and pairs of a node's id and its `Timing`."""
         base = self._next_id() if base is None else base
-        for each in spans:
-            if isinstance(each, Span):
-                if self._has_capacity(each):
-                    super()._add_from([each], offset_s, attempt, base, below)
+        for span_or_timing in spans:
+            if isinstance(span_or_timing, Span):
+                if self._has_capacity(span_or_timing):
+                    super()._add_from([span_or_timing], offset_s, attempt, base, below)
                 continue
-            path, found = each
+            path, worker_timing = span_or_timing
             timing = self._timing(path)
             if timing is not None:
-                timing.merge(found)
+                timing.merge(worker_timing)
 
     def _timing(self, path: str) -> Timing | None:
         timing = self.nodes.get(path)
