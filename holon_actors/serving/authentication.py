@@ -1,4 +1,8 @@
-"""Finds out who makes a call, with a function of the user's. No failure of it admits a caller."""
+"""Finds out who makes a call, by running the user's `authenticate` function on its credentials.
+
+The function returns the caller's *identity*, a non-empty string. Any other result, an error or a
+timeout turns the call away, so a fault in the function never admits a caller.
+"""
 
 from __future__ import annotations
 
@@ -54,7 +58,8 @@ class Credentials:
         return Cookies(self.headers)
 
     def __repr__(self) -> str:
-        return f"<Credentials {'with' if self.token else 'without'} a token>"  # it is a secret
+        # The token is a secret, so it is not shown.
+        return f"<Credentials {'with' if self.token else 'without'} a token>"
 
 
 class Authenticator:
@@ -66,7 +71,9 @@ class Authenticator:
             raise ConfigError(f"authenticate={function!r}: expected a function")
         self.flow: Flow[Any, Any] = function if isinstance(function, Flow) else flow(function)
         parameters = getattr(entry_of(self.flow).body, "parameters", None)
-        if parameters is not None and (parameters.shape == "none" or len(parameters.required) > 1):
+        if parameters is None:
+            return
+        if parameters.shape == "none" or len(parameters.required) > 1:
             name = self.flow.meta.name
             raise ConfigError(f"authenticate={name}: it must take one parameter, the credentials")
 
@@ -87,23 +94,24 @@ class Authenticator:
             if not isinstance(identity, str) or not identity:
                 reason = f"it must return a name or raise Unauthenticated, not {identity!r:.40}"
                 raise FlowOutputError(self.flow.meta.name, reason)
-        except Exception as error:  # noqa: BLE001  # the user's
+        except Exception as error:  # noqa: BLE001  # the user's function may raise anything
             return self._answer_to(error)
         return identity
 
     async def _submitted(
         self, engine: Engine, credentials: Credentials, origin: Origin, limit_s: float
     ) -> Any:
-        identity, before = current_caller.set(None), current_origin.set(origin)
-        durable = None if self._jobs is None else self._jobs.current.set(self._jobs.durable)
+        caller_token = current_caller.set(None)
+        origin_token = current_origin.set(origin)
+        durable_token = None if self._jobs is None else self._jobs.current.set(self._jobs.durable)
         try:
             engine._calls.secret.add(self.flow.meta.name)
             execution = submit_now(engine, self.flow, credentials, timeout=limit_s)
         finally:
-            current_caller.reset(identity)
-            current_origin.reset(before)
-            if durable is not None:
-                durable.var.reset(durable)
+            current_caller.reset(caller_token)
+            current_origin.reset(origin_token)
+            if durable_token is not None:
+                durable_token.var.reset(durable_token)
         try:
             return await execution
         except asyncio.CancelledError:

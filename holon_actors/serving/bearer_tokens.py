@@ -9,18 +9,20 @@ from holon_actors.errors import ConfigError
 
 
 class BearerTokens:
-    """The tokens that a server accepts. Without any it is false, and everybody may call."""
+    """The tokens that a server accepts. Without any, this object is false and anyone may call."""
 
     def __init__(self, tokens: Collection[str]) -> None:
-        given = [tokens] if isinstance(tokens, str) else tokens
-        self._known = [token.strip().encode() for token in given]  # as those of clients are
-        if not all(self._known):
+        if isinstance(tokens, str):
+            tokens = [tokens]
+        # `accept` strips the tokens of clients in the same way.
+        self._tokens = [token.strip().encode() for token in tokens]
+        if not all(self._tokens):
             raise ConfigError("tokens=: an empty token would admit every client")
-        if any(len(token.splitlines()) > 1 for token in self._known):
+        if any(len(token.splitlines()) > 1 for token in self._tokens):
             raise ConfigError("tokens=: a token has a line break, which no client can send")
 
     def __bool__(self) -> bool:
-        return bool(self._known)
+        return bool(self._tokens)
 
     def accept(self, authorization: str | bytes) -> bool:
         """Return whether the text of an `Authorization` header has one of the tokens."""
@@ -29,5 +31,5 @@ class BearerTokens:
         scheme, _, token = authorization.partition(" ")
         sent = token.strip().encode("utf-8", "replace")
         # Each comparison takes the same time, whatever was sent.
-        matches = [hmac.compare_digest(sent, each) for each in self._known]
+        matches = [hmac.compare_digest(sent, valid) for valid in self._tokens]
         return scheme.lower() == "bearer" and any(matches)

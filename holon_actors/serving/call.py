@@ -1,4 +1,8 @@
-"""A call of a flow, and its result, whatever protocol they came by."""
+"""A call of a flow and its result, in a form that is the same for all protocols.
+
+A protocol turns a request into a `Call`. It gets back an `Answer`, whose `Code` it maps to a status
+of its own. The functions at the end of this module turn the error of a flow into an `Answer`.
+"""
 
 from __future__ import annotations
 
@@ -18,15 +22,16 @@ from holon_actors.util.wire_names import wire_named
 
 
 @wire_named("holon_actors.serving.call.Call")
-@dataclass(kw_only=True)  # not frozen, as one is made for each call, and that takes longer
+# The class is not frozen, because a frozen one takes longer to create for each call.
+@dataclass(kw_only=True)
 class Call:
     """A request to run a flow."""
 
     flow: str
     version: str | None = None  # None: any
     input: Any = None
-    # The JSON text of the input, of a caller who does not know the flow's types, if `input` lacks
-    # digits or bytes of it: see `typed_values.json_values`.
+    # The input as JSON text. A caller that does not know the flow's types sets it if `input` has
+    # lost digits or bytes of that text: see `typed_values.json_values`.
     json: str = ""
     named: bool = False  # `input` has `NAME=VALUE` of a command line: see `flows.named_texts`
     timeout: float | None = None  # the seconds that the caller still waits; None: not given
@@ -37,36 +42,44 @@ class Call:
     nested: bool = False  # made by a flow that runs on the same server
     retried_above: bool = False  # made by a flow that runs again if the call fails
     priority: PriorityLevel = "normal"
-    convert: Callable[[Any], Any] | None = None  # the result, before it is stored and sent
+    convert: Callable[[Any], Any] | None = None  # converts the result before it is stored and sent
     baggage: str = ""  # W3C `baggage`, for the trace that starts here if the call has none
     on_span: Callable[[TraceContext], None] | None = None  # gets the call's span, if it is recorded
     stores_failure: bool = True  # False: an error or a timeout frees the key for the next attempt
     caller: str | None = None  # the authenticated identity
     origin: Origin = NO_ORIGIN
-    key_input: Any = None  # stands for `input` under an idempotency key, if that has files in it
+    # If the input contains files, this value is compared in its place under an idempotency key.
+    key_input: Any = None
     # `key_input` without the fields that the caller has left out, as a deploy may add some.
     sent_input: Any = None
     served: Any = None  # a `ServedFlow` to run in place of the one that `flow` names
     span: TraceContext | None = None  # set by the server, once the flow is about to run
     failure_id: str = ""  # set by the server: see `FlowServer.new_failure_id`
-    # For a durable flow. The id is by default derived from the caller and the key, or random. With
-    # `job_wait`, the result is a `JobState`, at most so many seconds after the job is stored.
+    # These two are for a durable flow. By default, the job's id is derived from the caller and the
+    # key, or is random. With `job_wait`, the result is a `JobState`, which is returned at most that
+    # many seconds after the job is stored.
     job_id: str | None = None
     job_wait: float | None = None
-    # What 0.3.0 made of the key, or of the job's id, if that differs. It is only looked up.
+    # The key, or the job's id, as release 0.3.0 derived it, if that differs. It is only looked up,
+    # and never created.
     earlier_key: str | None = None
-    awaits_key: bool = False  # another input that runs under its key may yet release it
+    # If a call with another input is running under the key, report the key as in use and not as
+    # reused, because that call may still release it.
+    awaits_key: bool = False
     execution: Execution[Any] | None = field(default=None, compare=False)  # set by the server
 
     @property
     def was_withdrawn(self) -> bool:
         """True if the call has timed out or was cancelled in the queue, or at its first wait."""
-        if (execution := self.execution) is None:
+        execution = self.execution
+        if execution is None:
             return False
         return execution.has_begun is False or (execution.withdrawn and not execution.attempts)
 
     def _when_input_is_unused(self, callback: Callable[[], object]) -> None:
-        """For a call that is over. Its flow may continue after a timeout or a cancellation."""
+        """Call `callback` once nothing reads the input of this finished call any more. Its flow may
+        continue after a timeout or a cancellation.
+        """
         if self.execution is None:
             callback()
         else:
@@ -107,7 +120,7 @@ class Answer:
     retry_after: float | None = None
 
 
-# Turns the outcome of a call into the `Answer` that all protocols send.
+# --- from the outcome of a call to its `Answer` ---
 
 
 _CODES = {

@@ -1,4 +1,10 @@
-"""The flows that a server has, by name and version."""
+"""The flows that a server has, by name and version, and the classes that they may exchange.
+
+A `Catalog` maps names to `ServedFlow`s. Adding a flow also *allows* the classes that its type hints
+name, which means that they can be sent and stored without `@message`. Servers and clients both do
+this for the flows that they serve or call. A class that no such hint names still has to be
+registered, so a peer cannot make a process construct any other class.
+"""
 
 from __future__ import annotations
 
@@ -28,17 +34,12 @@ from holon_actors.typed_values.hints import mentions
 from holon_actors.util.annotations import signature_of
 from holon_actors.util.wire_names import wire_named
 
-# In a flow, by `owners`: its classes, and the registry's generation that has them.
-_KEPT = "_hinted_classes", "_hinted_classes_and_owners"
+# The keys in a flow's `__dict__` under which `allow_hinted_classes` caches the classes and the
+# generation of the registry that has them. The index is the argument `owners`.
+_CACHE_KEYS = "_hinted_classes", "_hinted_classes_and_owners"
 _SELF: Any = Self
 
 Flows = Mapping[str, Any] | Iterable[Any] | Callable[..., Any]
-
-
-# Allows the classes that a flow's type hints name to be sent and stored, without `@message`.
-#
-# Both ends do this for the flows that they serve or call. A class that no such hint names still has
-# to be registered, so a peer cannot make a process construct any other class.
 
 
 def allow_hinted_classes(flow: Flow[Any, Any], *, owners: bool = False) -> None:
@@ -47,17 +48,18 @@ def allow_hinted_classes(flow: Flow[Any, Any], *, owners: bool = False) -> None:
 
     With `owners`, also allow the class of each method and callable object, which no hint names.
     """
-    classes, generation = flow.__dict__.get(_KEPT[owners], (None, None))
+    classes, generation = flow.__dict__.get(_CACHE_KEYS[owners], (None, None))
     if generation == REGISTRY.generation:
         return
     if classes is None:
         classes = allowed_classes(_hints_in(flow, owners))
-    # Again after a change, as another version of a file may have replaced them.
-    flow.__dict__[_KEPT[owners]] = classes, allow_classes(classes)
+    # The classes are added again whenever the registry has changed, because another version of
+    # their file may have replaced them.
+    flow.__dict__[_CACHE_KEYS[owners]] = classes, allow_classes(classes)
 
 
 def allow_classes(classes: list[type]) -> int:
-    """Allow some `allowed_classes`. Returns the generation of the registry that has them."""
+    """Allow the result of `allowed_classes`. Returns the generation of the registry that has it."""
     with REGISTRY_LOCK:
         for cls in classes:
             REGISTRY.add_hinted(cls)
@@ -131,11 +133,13 @@ class Catalog:
         self._flows: dict[str, dict[str | None, ServedFlow]] = {}
         self.additions = 0  # changes with each flow that is added
         if isinstance(flows, Mapping):
-            for name, each in flows.items():
-                self.add(name, each)
+            for name, served in flows.items():
+                self.add(name, served)
+        elif callable(flows):
+            self.add(None, flows)
         else:
-            for each in (flows,) if callable(flows) else flows:
-                self.add(None, each)
+            for served in flows:
+                self.add(None, served)
 
     def add(
         self,
@@ -148,27 +152,30 @@ class Catalog:
         """Add a flow or function, by default under its own name. Raises `NameNeeded` if it has
         none, and `ConfigError` if the name and version are taken or an argument has the wrong type.
         """
-        made = served if isinstance(served, Flow) else flow(served)
-        meta = made.meta
+        new_flow = served if isinstance(served, Flow) else flow(served)
+        meta = new_flow.meta
         if name is None:
-            if not _has_name(made):
+            if not _has_name(new_flow):
                 raise NameNeeded(served)
             name = meta.name
         if tags is not None and not isinstance(tags, str):
             tags = tuple(tags)
-        # Routers get these facts. Metadata rejects those of a wrong type.
-        facts = replace(
+        # These values are sent to routers, so they pass through `FlowMeta`, which rejects wrong
+        # types.
+        served_meta = replace(
             meta,
             name=name,
             version=version or meta.version,
             tags=meta.tags if tags is None else tags,
         )
-        entry = ServedFlow(name, made, facts.version, facts.tags, is_generator(made))
+        entry = ServedFlow(
+            name, new_flow, served_meta.version, served_meta.tags, is_generator(new_flow)
+        )
         if entry.version in self._flows.get(name, ()):
-            raise _name_taken(self._flows[name][entry.version], made)
-        if is_durable(made):
-            check_job_result(made)
-        allow_hinted_classes(made)
+            raise _name_taken(self._flows[name][entry.version], new_flow)
+        if is_durable(new_flow):
+            check_job_result(new_flow)
+        allow_hinted_classes(new_flow)
         self.additions += 1
         self._flows.setdefault(name, {})[entry.version] = entry
         return entry
@@ -217,7 +224,9 @@ def module_of(served: Flow[Any, Any]) -> str | None:
 
 @lru_cache(1024)
 def _without_directory(module: str) -> str:
-    """A file outside of packages is named after its directory, which may be that of a release."""
+    """Drop the prefix from the module name of a flow file that is in no package. That prefix is the
+    name of its directory, which may differ between releases.
+    """
     place = PLACES.get(module)
     if place is None or Path(place.path).with_name("__init__.py").is_file():
         return module
@@ -226,8 +235,11 @@ def _without_directory(module: str) -> str:
 
 def _name_taken(first: ServedFlow, second: Flow[Any, Any]) -> ConfigError:
     version = "" if first.version is None else f" with version {first.version!r}"
-    one, other = module_of(first.flow), module_of(second)
-    where = f" from the module {one}, and {other} has another" if one and other else ""
+    first_module = module_of(first.flow)
+    second_module = module_of(second)
+    where = ""
+    if first_module and second_module:
+        where = f" from the module {first_module}, and {second_module} has another"
     return ConfigError(
         f"a flow {first.name!r}{version} is already served{where}: give one of them a different"
         " name with @flow(name=...)"
@@ -235,7 +247,8 @@ def _name_taken(first: ServedFlow, second: Flow[Any, Any]) -> ConfigError:
 
 
 def _has_name(served: Flow[Any, Any]) -> bool:
-    """Compositions and lambdas go by what they are, until they are given a name."""
-    name, function = served.meta.name, getattr(served.body, "function", None)
+    """Return False for a lambda, and for a composition that is only named after its combinator."""
+    name = served.meta.name
+    function = getattr(served.body, "function", None)
     is_kind = goes_by_kind(served) and name != getattr(function, "__name__", None)
     return not is_kind and name != "<lambda>"

@@ -52,7 +52,9 @@ class SentError:
 
     def __reduce__(self) -> tuple[Any, ...]:
         packed = pack_error(self._error, _place(), _described)
-        return unpack_error, (packed or pack_error(_described(self._error), "", _described),)
+        if not packed:
+            packed = pack_error(_described(self._error), "", _described)
+        return unpack_error, (packed,)
 
 
 def _place() -> str:
@@ -122,7 +124,9 @@ class Part(BatchResult):
 
 def each(served: Flow[Any, Any], placement: Placement, *, external: bool) -> Flow[Any, Any]:
     """Return a flow that takes a `Batch` and returns a `Part`. It runs where `served` would."""
-    # The offloaded stages of an engine cannot be sent to a process, and have no part in it.
+    # An `apply` that offloads stages refers to its engine, and cannot be sent to a worker process.
+    # So it is used only if the flow needs it, and then the flow does not go to a process as a
+    # whole.
     apply = placement.apply if placement.is_staged else None
     if not served.is_async:
         run = _each_sync(served, apply, external)
@@ -134,8 +138,8 @@ def each(served: Flow[Any, Any], placement: Placement, *, external: bool) -> Flo
 
 def _largest_batch(served: Flow[Any, Any]) -> int:
     """Return how many inputs have to run at once to fill the batches of a flow."""
-    own = served.body.size if isinstance(served.body, BatchBody) else 1
-    return max([own, *(_largest_batch(part.flow) for part in served.body.parts)])
+    own_size = served.body.size if isinstance(served.body, BatchBody) else 1
+    return max([own_size, *(_largest_batch(part.flow) for part in served.body.parts)])
 
 
 def _caught(error: BaseException, served: Flow[Any, Any], batch: Batch) -> Exception:

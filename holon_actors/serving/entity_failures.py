@@ -1,4 +1,8 @@
-"""The errors with which a flow's call to an entity fails, as far as a caller sees them."""
+"""Tells a caller why a flow's call to an entity has failed, without revealing keys or addresses.
+
+Plain actors raise the same error classes as entities do. So the code that calls an entity marks its
+errors with `mark_as_of_entity`, and a protocol translates a marked error with `entity_failure`.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +30,7 @@ _FAILURES = {
 
 
 def mark_as_of_entity(error: Exception) -> None:
-    """Note that an ask or a send has raised an error. Actors raise the same classes."""
+    """Mark an error that an ask or a send to an entity has raised."""
     if isinstance(error, tuple(_FAILURES)):
         vars(error)["of_entity"] = True
 
@@ -37,4 +41,4 @@ def entity_failure(error: BaseException | None) -> EntityFailure | None:
     """
     if getattr(error, "of_entity", None) is not True:
         return None
-    return next((each for cls, each in _FAILURES.items() if isinstance(error, cls)), None)
+    return next((failure for cls, failure in _FAILURES.items() if isinstance(error, cls)), None)

@@ -13,7 +13,9 @@ from holon_actors.util.wire_names import wire_named
 def listed(versions: Collection[str | None]) -> str:
     """Return the versions of a flow as a string."""
     texts = [repr(version) for version in versions if version is not None]
-    return ", ".join([*texts, "one without a version"] if None in versions else texts)
+    if None in versions:
+        texts.append("one without a version")
+    return ", ".join(texts)
 
 
 def late_response(flow: str) -> FlowOutputError:
@@ -42,7 +44,9 @@ class FlowNotServed(ServingError, LookupError):
         if versions:
             text = f"flow {flow!r} has no version {version!r} here; available: {listed(versions)}"
         else:
-            names = ", ".join(served[:20]) + (", ..." if len(served) > 20 else "")
+            names = ", ".join(served[:20])
+            if len(served) > 20:
+                names += ", ..."
             text = f"no flow {flow!r} is served here; available: {names or 'none'}"
         super().__init__(text)
         self.flow = flow

@@ -74,8 +74,9 @@ class HealthServer:
             def log_message(self, *_: Any) -> None:
                 """Log nothing: probes come every few seconds."""
 
+        server_class = _Server6 if ":" in host else _Server
         try:
-            self._server = (_Server6 if ":" in host else _Server)((host, port), Handler)
+            self._server = server_class((host, port), Handler)
         except OSError as error:
             raise EndpointInUse(_url(host, port), str(error.strerror)) from error
         self.url = _url(host, self._server.server_address[1])
@@ -97,28 +98,31 @@ class HealthServer:
         if path not in ("/healthz", "/readyz", "/metrics"):
             return 404, _PLAIN, "not found; available: /healthz, /readyz and /metrics\n"
         asks = {"/healthz": self._liveness, "/readyz": self._readiness, "/metrics": self._metrics}
-        found = self._on_loop(asks[path])
-        if found is None:
+        text = self._on_loop(asks[path])
+        if text is None:
             return 503, _PLAIN, f"the event loop has been blocked for {TURN_S:g} s\n"
         if path == "/metrics":
-            return 200, _METRICS, str(found)
-        if found:
-            return 503, _PLAIN, f"{found}\n"
+            return 200, _METRICS, str(text)
+        if text:
+            return 503, _PLAIN, f"{text}\n"
         return 200, _PLAIN, "ok\n"
 
     def _liveness(self) -> str:
-        return STARTING if self._why_not_ready() == STARTING else self._why_not_alive() or ""
+        """Return why the process is not alive, or "" if it is."""
+        if self._why_not_ready() == STARTING:
+            return STARTING
+        return self._why_not_alive() or ""
 
     def _readiness(self) -> str:
         return " ".join((self._why_not_ready() or "").splitlines())
 
     def _on_loop(self, ask: Callable[[], Any]) -> Any:
-        """Call `ask` in a turn of the event loop. None: there was no turn."""
+        """Call `ask` on the event loop. Returns None if there is no result within `TURN_S`."""
         answered = threading.Event()
-        found: list[Any] = []
+        results: list[Any] = []
 
         def end(value: Any) -> None:
-            found.append(value)
+            results.append(value)
             answered.set()
 
         def turn() -> None:
@@ -135,9 +139,9 @@ class HealthServer:
 
         try:
             self._loop.call_soon_threadsafe(turn)
-        except RuntimeError:  # it has been closed
+        except RuntimeError:  # the loop has been closed
             return None
-        return found[0] if answered.wait(TURN_S) else None
+        return results[0] if answered.wait(TURN_S) else None
 
 
 def _url(host: str, port: int) -> str:

@@ -14,7 +14,7 @@ from typing import Literal, Protocol
 
 from holon_actors.util.wire_names import wire_named
 
-_LARGE_BYTES = 10_000  # of a result
+_LARGE_BYTES = 10_000  # a response of this size or more counts as large
 
 
 @wire_named("holon_actors.serving.idempotency.Record")
@@ -70,22 +70,23 @@ class MemoryStore:
         self._clock = clock
         self._max_size = max_size
         self._max_bytes = max_bytes
-        self._bytes = 0  # Invariant: the length of all results in `_records`
-        self._records: OrderedDict[str, tuple[Record, float]] = OrderedDict()  # with their ends
-        # The keys with a result, oldest first: those with a large one, and the others.
+        self._bytes = 0  # Invariant: the total length of the responses in `_records`
+        # Each key's record, and the time at which its hold or its retention ends.
+        self._records: OrderedDict[str, tuple[Record, float]] = OrderedDict()
+        # The keys that have a response, oldest first: those with large ones, then with small ones.
         self._answered: tuple[OrderedDict[str, None], ...] = OrderedDict(), OrderedDict()
 
     async def begin(self, key: str, fingerprint: str, hold: float, *, again: bool) -> Record | None:
         """See `IdempotencyStore`."""
         now = self._clock()
-        found = self._records.get(key)
-        if found is not None:
-            record, ends_at = found
-            over = record.state != "running" and now >= ends_at
+        entry = self._records.get(key)
+        if entry is not None:
+            record, ends_at = entry
+            is_expired = record.state != "running" and now >= ends_at
             if record.state == "running" and now >= ends_at:
                 record = replace(record, state="lost")
             taken_over = record.state == "lost" and again and record.fingerprint == fingerprint
-            if not over and not taken_over:
+            if not is_expired and not taken_over:
                 return record
         self._store(key, Record(fingerprint, "running"), now + hold)
         return None
@@ -93,12 +94,14 @@ class MemoryStore:
     async def renew(self, key: str, hold: float) -> None:
         """See `IdempotencyStore`."""
         if key in self._records:
-            self._records[key] = (self._records[key][0], self._clock() + hold)
+            record, _ = self._records[key]
+            self._records[key] = (record, self._clock() + hold)
 
     async def finish(self, key: str, answer: bytes, keep: float) -> None:
         """See `IdempotencyStore`."""
         if key in self._records:
-            record = replace(self._records[key][0], state="done", answer=answer)
+            record, _ = self._records[key]
+            record = replace(record, state="done", answer=answer)
             self._store(key, record, self._clock() + keep)
 
     async def forget(self, key: str) -> None:
@@ -109,11 +112,15 @@ class MemoryStore:
         self._drop(key)
         self._records[key] = (record, ends_at)
         self._bytes += len(record.answer)
-        while len(self._records) > self._max_size and (oldest := self._oldest()) != key:
+        while len(self._records) > self._max_size:
+            oldest = self._oldest()
+            if oldest == key:
+                break
             self._drop(oldest)
-        # Its own result is kept at least until the next one comes.
-        while self._bytes > self._max_bytes and any(self._answered):
-            self._drop_answer(next(iter(self._answered[0] or self._answered[1])))
+        # The new response is not listed yet, so it is kept at least until the next one is stored.
+        large, small = self._answered
+        while self._bytes > self._max_bytes and (large or small):
+            self._drop_answer(next(iter(large or small)))
         if record.answer:
             self._answered[len(record.answer) < _LARGE_BYTES][key] = None
 

@@ -1,4 +1,7 @@
-"""What a server needs of a store, to run calls of durable flows as jobs."""
+"""What a server needs of a store, to run calls of durable flows as jobs.
+
+`Jobs` is only an interface, so that a server without a store does not import the durable engine.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +34,7 @@ class JobState:
     """A stored job. `answer` is its outcome or, if it is paused, the reason."""
 
     id: str
-    name: str  # of its flow, in the store
+    name: str  # the name that its flow has in the store
     flow: Flow[Any, Any]
     status: str
     answer: Answer | None = None
@@ -61,7 +64,7 @@ class StreamUpdate(Protocol):
 class Jobs(Protocol):
     """One server's use of a `DurableEngine`."""
 
-    current: ContextVar[Any]  # in which flows find `durable`
+    current: ContextVar[Any]  # the variable in which flows find `durable`
     durable: Any
 
     @property
@@ -73,7 +76,7 @@ class Jobs(Protocol):
         """The actor system of the `DurableEngine`, once it has one."""
 
     async def start(self, engine: Engine, flows: Iterable[ServedFlow]) -> None:
-        """Start to run jobs of the durable ones among the flows."""
+        """Start running the jobs of those flows that are durable."""
 
     async def add(self, flows: Iterable[ServedFlow]) -> None:
         """Run jobs of further flows, and open the resources of their steps."""
@@ -116,7 +119,7 @@ def check_without_store(flows: Iterable[Flow[Any, Any]], advice: str) -> None:
     for flow in flows:
         if is_durable(flow):
             raise ConfigError(f"flow {flow.meta.name!r} is durable, so it needs a store: {advice}")
-        if any(each in CLASS_RESOURCES.values() for each in summary_of(flow).resources):
+        if any(resource in CLASS_RESOURCES.values() for resource in summary_of(flow).resources):
             raise ConfigError(
                 f"flow {flow.meta.name!r} needs a DurableEngine, and so a store: {advice}"
             )

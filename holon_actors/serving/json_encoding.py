@@ -1,6 +1,7 @@
-"""Encodes inputs and results as the JSON values that HTTP and gRPC send, so that values of all
-classes with a JSON form can be stored. Bytes, NaN and infinities stay as they are. An `Encoding`
-for `StoredAnswers`.
+"""An `Encoding` for `StoredAnswers` that stores values in the form that HTTP and gRPC send.
+
+Inputs and results are first converted to JSON values, so any class with a JSON form can be stored.
+Bytes, NaN and the infinities stay as they are.
 """
 
 from __future__ import annotations
@@ -26,11 +27,12 @@ def dumps(value: Any) -> bytes:
     try:
         value = _walk(value)
     except (ResultNotJson, RecursionError):
-        return codec.dumps(value)  # descriptions of errors may have an `Address`, which it knows
+        # The description of an error may contain an `Address`, which only the codec can encode.
+        return codec.dumps(value)
     try:
         return codec.dumps(value)
     except CodecError:
-        # JSON has texts with half a surrogate pair, and more levels than the codec takes.
+        # JSON allows strings with half a surrogate pair, and deeper nesting than the codec does.
         with suppress(ValueError, OverflowError):
             return codec.dumps(msgpack.packb(value, unicode_errors=_ALL_TEXTS))
         raise

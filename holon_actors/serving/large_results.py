@@ -1,4 +1,8 @@
-"""Which results are encoded in a thread, so that the event loop can run every few milliseconds."""
+"""Guesses whether a result is so large that it should be encoded in a thread.
+
+Encoding a large result on the event loop would delay all other calls. The guess runs for every
+result, so it looks only at the value and at its direct fields.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +10,9 @@ from typing import Any
 
 from holon_actors.typed_values.responses import Response
 
-_ITEMS_MAX = 2_000  # they take a few milliseconds at most, and a thread costs a tenth of one
+# This many items take a few milliseconds to encode at most, and using a thread costs a tenth of a
+# millisecond.
+_ITEMS_MAX = 2_000
 _SCALARS = frozenset({int, float, str, bool, bytes, type(None)})
 _CONTAINERS = frozenset({list, tuple, dict, set})
 
@@ -28,7 +34,9 @@ def is_large(value: Any) -> bool:
         fields = getattr(value, "__dict__", None)
         if hasattr(kind, "__array__") and len(getattr(value, "shape", ())):  # an array or a table
             return bool(value.shape[0] > _ITEMS_MAX)
-    for each in () if fields is None else fields.values():  # `any` is slower
-        if type(each) in _CONTAINERS and len(each) > _ITEMS_MAX:
+    if fields is None:
+        return False
+    for field in fields.values():  # noqa: SIM110  # a loop is faster than `any`
+        if type(field) in _CONTAINERS and len(field) > _ITEMS_MAX:
             return True
     return False

@@ -1,7 +1,8 @@
-"""Lets a server wait until those who send it work have heard of its end.
+"""Lets a server that shuts down wait until its peers have stopped sending it work.
 
-Work that is on its way when a link ends may have run, as far as its sender knows. A link keeps the
-order of messages, so no more work comes from a peer that has acknowledged the notification.
+If a link closes while work is on its way, the sender cannot know whether that work has run. So the
+server first notifies its peers. A link keeps the order of messages, so no more work comes from a
+peer that has acknowledged the notification.
 """
 
 from __future__ import annotations
@@ -12,11 +13,13 @@ from typing import Any
 from holon_actors.actors import ActorRef
 from holon_actors.errors import HolonError
 
-HEARD_S = 5.0  # longer: a peer that stands still holds up the end; shorter: its calls are lost
+# How long to wait for an acknowledgement. With a longer time, a stalled peer holds up the shutdown.
+# With a shorter one, the calls of that peer are lost.
+HEARD_S = 5.0
 
 
 class ListPeers:
-    """Asks a server's actor for those who send it work. No message for the wire."""
+    """Asks a server's actor for the peers that send it work. It never leaves the process."""
 
 
 async def give_last_notice(actor: ActorRef[Any], notice: Any) -> None:
@@ -25,11 +28,11 @@ async def give_last_notice(actor: ActorRef[Any], notice: Any) -> None:
     """
     peers = await _reply_of(actor, ListPeers()) or ()
     await asyncio.gather(*(_reply_of(peer, notice, actor) for peer in peers))
-    await _reply_of(actor, ListPeers())  # waits behind their work
+    await _reply_of(actor, ListPeers())  # this request queues behind the work of the peers
 
 
 async def _reply_of(asked: ActorRef[Any], message: Any, sender: ActorRef[Any] | None = None) -> Any:
     try:
         return await asked.ask(message, HEARD_S, sender=sender)
     except HolonError:
-        return None  # it is gone, or stands still
+        return None  # the actor is gone or stalled

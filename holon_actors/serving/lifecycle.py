@@ -1,4 +1,16 @@
-"""The lifecycle that all servers share: start, drain, stop, and `run` until a signal arrives."""
+"""The lifecycle that all servers share: start, drain, stop, and `run` until a signal arrives.
+
+To *drain* is to stop accepting work, and to wait for the work in flight. Each base class builds on
+the one before it:
+
+- `Startable` supports `async with`.
+- `Lifecycle` adds readiness, `drain` and `run`.
+- `FlowServing` has an engine and a `FlowServer`, and optionally runs durable jobs.
+- `FlowHost` runs on an actor system, and its flows can change while it runs.
+
+Only `run()` handles SIGTERM and Ctrl-C. A server that is started in another way at most observes
+these signals.
+"""
 
 from __future__ import annotations
 
@@ -44,10 +56,7 @@ STARTING = "starting"
 DRAINING = "draining"
 
 
-# Ends the servers of a process when a signal asks for it.
-#
-# Only `run()` of a server handles signals. Servers that are started in another way at most observe
-# them.
+# --- signals ---
 
 
 class _Handler(ParentHandler):
@@ -56,7 +65,8 @@ class _Handler(ParentHandler):
     def __init__(self, notify: Callable[[], None], previous: Any, *, observes: bool) -> None:
         self._loop = asyncio.get_running_loop()
         self._notify = notify
-        self._observes = observes  # else it replaces a handler that is not Holon's
+        # An observer passes every signal on. Any other handler passes it only to Holon's handlers.
+        self._observes = observes
         self.previous = previous
         self.active = True
 
@@ -102,11 +112,14 @@ def _handled(number: int, notify: Callable[[], None], *, observes: bool) -> Iter
         yield
     finally:
         handler.active = False
-        # Servers may end in any order: the handler of one that goes on stays.
+        # Servers may stop in any order, so the handler of one that is still running must stay.
         current: Any = signal.getsignal(number)
         while isinstance(current, _Handler) and not current.active:
             current = current.previous
         signal.signal(number, current)
+
+
+# --- servers ---
 
 
 def default_engine() -> Engine:
@@ -130,12 +143,14 @@ def flow_server(
     """Return a `FlowServer` on the clock of `loop`. Without a `store` it keeps idempotency keys in
     memory, unless `keeps_keys` is false.
     """
+    if keeps_keys and not store:
+        store = MemoryStore(loop.time)
     return FlowServer(
         catalog,
         engine,
         clock=precise_clock(loop),
         rng=rng or new_rng(),  # for trace ids
-        store=store or (MemoryStore(loop.time) if keeps_keys else None),
+        store=store,
         encoding=encoding,
         timeout=timeout,
         external=external,
@@ -196,7 +211,7 @@ class SystemUser:
         )
 
     async def _release_system(self, actor: Component | None = None) -> None:
-        """Shut down an own system. On a given one, stop only `actor`."""
+        """Shut down the system if this object created it, and otherwise stop only `actor`."""
         if self._own_system:
             await self.system.shutdown()
         elif actor is not None:
@@ -265,22 +280,26 @@ class FlowServing(Lifecycle):
 
     _engine: Engine
     _server: FlowServer | None = None
-    _jobs: Jobs | None = None  # with a store
+    _jobs: Jobs | None = None  # set only if the server has a store
     _store_advice = "pass store=, or --store"
     _drain_delay_s = 0.0
     _started_engine = False
-    _is_leaving = False  # a drain has started, and calls may be taken still
+    _is_leaving = False  # a drain has started, but calls may still be accepted
     _draining: asyncio.Lock | None = None
-    # Returns why another server of this process is not ready yet. After None, it stays None.
+    # Returns why another server of this process is not ready yet. Once it has returned None, it
+    # always does.
     _waits_for: Callable[[], str | None] | None = None
 
-    async def _start_engine(self, served: Iterable[ServedFlow], *others: Flow[Any, Any]) -> None:
+    async def _start_engine(
+        self, served: Iterable[ServedFlow], *other_flows: Flow[Any, Any]
+    ) -> None:
         """Start the engine unless it runs, and the jobs. Open the resources of the flows."""
         served = list(served)
-        flows = [*(each.flow for each in served), *others]
+        flows = [*(entry.flow for entry in served), *other_flows]
         if self._jobs is None:
             check_without_store(flows, self._store_advice)
-        while self._engine.state == "starting":  # by another server, which may give up
+        # Another server is starting the engine. If that fails, this one starts it below.
+        while self._engine.state == "starting":
             await self._engine._start_ended.wait()
         if self._engine.state == "new":
             await self._engine.start()
@@ -288,11 +307,11 @@ class FlowServing(Lifecycle):
         if self._engine.state != "running":
             return  # each call is rejected
         try:
-            await self._engine.prepare(*(each for each in flows if not is_durable(each)))
+            await self._engine.prepare(*(flow for flow in flows if not is_durable(flow)))
             if self._jobs is not None:
                 await self._jobs.start(self._engine, served)
         except BaseException:
-            with suppress(ResourceError):  # the first error counts
+            with suppress(ResourceError):  # it must not replace the error of the start
                 await self._end_engine()
             raise
 
@@ -302,21 +321,24 @@ class FlowServing(Lifecycle):
             if jobs is not None:
                 await jobs.stop()
         finally:
-            if self._started_engine and not (jobs is not None and jobs.takes_over(self._engine)):
-                await self._engine.shutdown(0.0)
+            if self._started_engine:
+                is_taken_over = jobs is not None and jobs.takes_over(self._engine)
+                if not is_taken_over:
+                    await self._engine.shutdown(0.0)
 
     async def _drain_with_jobs(self, calls: Coroutine[Any, Any, int], timeout: float) -> int:
         """Drain calls and steps at the same time. Returns the result of `calls`."""
         if self._jobs is None:
             return await calls
         clock = asyncio.get_running_loop().time
-        ends = clock() + timeout
-        left: int = (await asyncio.gather(calls, self._jobs.drain(timeout)))[0]
-        await self._jobs.stop(max(0.0, ends - clock()))
-        return left
+        deadline = clock() + timeout
+        outcomes: tuple[int, None] = await asyncio.gather(calls, self._jobs.drain(timeout))
+        abandoned, _ = outcomes
+        await self._jobs.stop(max(0.0, deadline - clock()))
+        return abandoned
 
     def _begin(self, server: FlowServer) -> None:
-        """Be ready, from now on."""
+        """Start accepting calls with `server`."""
         self._server = server
         server.jobs = self._jobs
         self._is_leaving = False
@@ -332,10 +354,12 @@ class FlowServing(Lifecycle):
         """Why the server cannot do its work, as `/readyz` reports it, or None if it can."""
         if not self._is_serving:
             return STARTING if self._server is None and not self._is_leaving else DRAINING
-        reason = self._why_unable() or (
-            None if self._jobs is None else self._jobs.unavailable_reason
-        )
-        return reason or (None if self._waits_for is None else self._waits_for())
+        reason = self._why_unable()
+        if not reason and self._jobs is not None:
+            reason = self._jobs.unavailable_reason
+        if reason:
+            return reason
+        return None if self._waits_for is None else self._waits_for()
 
     def _why_unable(self) -> str | None:
         """Return what keeps a server that has started from its work, such as a broker that is
@@ -348,7 +372,7 @@ class FlowServing(Lifecycle):
         """The actor systems on which the server handles calls. That of its engine is included once
         the engine has started.
         """
-        if not hasattr(self._engine, "system"):  # an engine gets it as it starts
+        if not hasattr(self._engine, "system"):  # the engine has not started yet
             return super().systems
         of_jobs = () if self._jobs is None else self._jobs.systems
         return tuple(dict.fromkeys((*super().systems, self._engine.system, *of_jobs)))
@@ -365,7 +389,7 @@ class FlowServing(Lifecycle):
         return metrics_text(self.statistics, self.systems)
 
     async def _tell_end(self) -> None:
-        """Notify the callers that others have to take them."""
+        """Notify the clients of the shutdown, so that they call other servers."""
 
     async def drain(self, timeout: Duration = DRAIN_S) -> int:
         """Stop accepting calls, and wait up to `timeout` seconds for the calls in flight. Returns
@@ -394,7 +418,8 @@ class FlowHost(SystemUser, FlowServing):
 
     def _begin(self, server: FlowServer) -> None:
         super()._begin(server)
-        engine, system = self._engine, self.system
+        engine = self._engine
+        system = self.system
         if engine.state == "running" and engine.system is not system and system.attach is not False:
             # For a dashboard, which sees only this system and not that of the engine.
             self._engine_actor = Component(system, EngineActor, engine)

@@ -53,15 +53,16 @@ def readings_of(
     readings.declare(*METRICS)
     read_flows(statistics, readings)
     for system in dict.fromkeys(systems):
-        found = read_system(system)
-        found.drop(*_OF_FLOWS)  # those of all servers on the system, this one included
-        readings.take(found)
+        system_readings = read_system(system)
+        # The system reports the sums of all its servers, which would count this server twice.
+        system_readings.drop(*_OF_FLOWS)
+        readings.take(system_readings)
     read_application(readings)
     return readings
 
 
 def read_application(readings: Readings) -> None:
-    """Add the program's own metrics, except in a simulation: they are those of the real process."""
+    """Add the program's own metrics, except in a simulation: they belong to the real process."""
     with suppress(RuntimeError):  # no event loop is running
         if is_simulated(asyncio.get_running_loop()):
             return
@@ -70,7 +71,7 @@ def read_application(readings: Readings) -> None:
 
 def read_flows(statistics: Mapping[str, FlowStatistics], readings: Readings) -> None:
     """Add calls by outcome, calls in flight, and latencies, of each flow. Every outcome has a
-    series from the start, as `rate()` would miss the count that starts one.
+    series from the start, because Prometheus's `rate()` misses the first increase of a new series.
     """
     for name, flow in statistics.items():
         for code in Code:

@@ -1,4 +1,8 @@
-"""The parameters of a served flow as a server describes them, and a client's `Args` for them."""
+"""Matches a call's input to the parameters of a served flow.
+
+A server uses this to choose among the versions of a flow, and to describe a flow's parameters as
+JSON. A client reads that description to turn `Args` into a value that a request can hold.
+"""
 
 from __future__ import annotations
 

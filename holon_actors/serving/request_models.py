@@ -1,7 +1,9 @@
-"""The models in the schema of a request, by which a client knows where it can omit unset fields.
+"""Decides whether a client may leave the unset fields of a model out of a request.
 
-It cannot if the server has no model that gives them their defaults, or if the remaining fields fit
-several models of a union: validation would take the first, whichever class the caller has used.
+`models_in` extracts the models from the server's JSON Schema, and `needs_unset` decides for one
+object. The unset fields must be sent if the server has no model that gives them their defaults.
+They must also be sent if the remaining fields match several models of a union, because validation
+would then take the first, whichever class the caller has used.
 """
 
 from __future__ import annotations
@@ -9,8 +11,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-# JSON values. For each place that takes a model, its choices: the names of their "fields" and of
-# the "required" ones, and the "tags", which are the fields with one possible value.
+# For each place in a schema that takes a model, the list of the models that it accepts. A model has
+# the names of its "fields" and of the "required" ones, and "tags": the fields with one possible
+# value. All of it consists of JSON values.
 Models = list[list[dict[str, Any]]]
 
 _PARTS = ("items", "prefixItems", "additionalProperties")
@@ -18,51 +21,57 @@ _PARTS = ("items", "prefixItems", "additionalProperties")
 
 def models_in(schemas: list[Any], definitions: Mapping[str, Any] | None = None) -> Models:
     """Return the models in JSON Schemas, at any depth."""
-    known, seen, pending = dict(definitions or {}), set[int](), list(schemas)
-    found: Models = []
+    all_definitions = dict(definitions or {})
+    visited_ids: set[int] = set()
+    pending = list(schemas)
+    places: Models = []
     while pending:
-        choices = list(_choices(pending.pop(), known, set()))
-        models = [_model(each) for each in choices if "properties" in each and "title" in each]
-        if models and models not in found:
-            found.append(models)
+        choices = list(_choices(pending.pop(), all_definitions, set()))
+        models = [
+            _model(choice) for choice in choices if "properties" in choice and "title" in choice
+        ]
+        if models and models not in places:
+            places.append(models)
         for choice in choices:
-            if id(choice) not in seen:
-                seen.add(id(choice))
+            if id(choice) not in visited_ids:
+                visited_ids.add(id(choice))
                 pending += choice.get("properties", {}).values()
                 for part in map(choice.get, _PARTS):
                     pending += part if isinstance(part, list) else [part]
-    return found
+    return places
 
 
-def _choices(schema: Any, known: dict[str, Any], entered: set[str]) -> Iterator[Any]:
-    """Yield a schema or the members of a union, without references. Adds definitions to `known`."""
+def _choices(schema: Any, definitions: dict[str, Any], entered: set[str]) -> Iterator[Any]:
+    """Yield a schema or the members of a union, without references. Extends `definitions`."""
     if not isinstance(schema, Mapping):
         return
-    known.update(schema.get("$defs", {}))
+    definitions.update(schema.get("$defs", {}))
     if "$ref" in schema:
         name = schema["$ref"].rpartition("/")[2]
         if name not in entered:
-            yield from _choices(known.get(name), known, entered | {name})
-    elif members := schema.get("anyOf") or schema.get("oneOf"):
+            yield from _choices(definitions.get(name), definitions, entered | {name})
+        return
+    members = schema.get("anyOf") or schema.get("oneOf")
+    if members:
         for member in members:
-            yield from _choices(member, known, entered)
+            yield from _choices(member, definitions, entered)
     else:
         yield schema
 
 
 def _model(schema: Mapping[str, Any]) -> dict[str, Any]:
     fields = schema["properties"]
-    tags = {name: each["const"] for name, each in fields.items() if "const" in each}
+    tags = {name: field["const"] for name, field in fields.items() if "const" in field}
     return {"fields": list(fields), "required": list(schema.get("required", ())), "tags": tags}
 
 
-def needs_unset(models: Models, sent: Mapping[str, Any], whole: Mapping[str, Any]) -> bool:
-    """Return whether a server needs the `whole` of an object, and not only its set fields."""
-    if all(whole.keys().isdisjoint(model["fields"]) for place in models for model in place):
+def needs_unset(models: Models, sent: Mapping[str, Any], complete: Mapping[str, Any]) -> bool:
+    """Return whether a server needs an object's `complete` fields, and not only those `sent`."""
+    if all(complete.keys().isdisjoint(model["fields"]) for place in models for model in place):
         return True
     for place in models:
         fitting = [model for model in place if _fits(model, sent)]
-        if len(fitting) > 1 and any(_fits(model, whole) for model in fitting):
+        if len(fitting) > 1 and any(_fits(model, complete) for model in fitting):
             return True
     return False
 

@@ -1,8 +1,14 @@
 """Serves calls of flows. Every protocol uses this, and adds only what it needs.
 
-A call meets the same steps whichever way it came: the flow is found, the idempotency key looked up,
-deadline, trace and context taken over, the engine asked for admission, the flow run, and the result
-counted and, if it is a failure, logged. `FlowServer.answer` raises nothing but a cancellation.
+A call takes the same steps with every protocol:
+
+1. The flow is found in the catalog.
+2. The idempotency key is looked up.
+3. The call's deadline, trace and context are set for the flow.
+4. The engine admits and runs the flow.
+5. The result is counted, and a failure is logged.
+
+`FlowServer.answer` raises nothing but a cancellation: every error becomes an `Answer`.
 """
 
 from __future__ import annotations
@@ -66,14 +72,16 @@ from holon_actors.util.random_source import RandomSource
 S = TypeVar("S")
 Put = Callable[[Any], Awaitable[None]]
 
-TIMEOUT_S = 30.0  # of a call that sets none
+TIMEOUT_S = 30.0  # for a call that sets no timeout
 DRAIN_RETRY_S = 1.0
-STREAMS_MAX = 1_000  # that are open; each sync one has a thread
-_EACH_MAX = 1_000  # flows may be registered and removed without end
+STREAMS_MAX = 1_000  # how many streams may be open; each sync one has a thread
+_EACH_MAX = 1_000  # bounds the cache of `_each_of`, as flows may come and go without end
 
+# The settings of `DropLimit`. Within each window, it drops at most a share of the calls, but may
+# always drop a minimum number.
 WINDOW_S = 10.0
-SHARE_MAX = 0.2  # of the calls in this time
-DROPS_MIN = 10  # may be dropped in this time, however few calls come
+SHARE_MAX = 0.2
+DROPS_MIN = 10
 
 _log = logging.getLogger("holon_actors")
 
@@ -99,12 +107,14 @@ class FlowServer:
     ) -> None:
         self.catalog = catalog
         self.engine = engine
-        self.jobs: Jobs | None = None  # of a server with a store
-        self.logs_failures = False  # consumers and workers retry, and report the last failure
+        self.jobs: Jobs | None = None  # set only if the server has a store
+        # This stays off for consumers and workers, which retry and report only the last failure.
+        self.logs_failures = False
         # Returns an id for the log and the response, given the call's idempotency key.
         self.new_failure_id: Callable[[str | None], str] = lambda _: ""
         self._statistics: dict[str, FlowStatistics] = {}  # by the flow's name
-        self._additions = 0  # of the catalog, when `_statistics` last had all its flows
+        # The value of `catalog.additions` when `_statistics` was last brought up to date.
+        self._additions = 0
         self._unmatched: Counter[Code] = Counter()  # rejected requests that name no flow
         self._clock = clock
         self._rng = rng
@@ -115,16 +125,19 @@ class FlowServer:
         self._each: dict[Flow[Any, Any], tuple[Flow[Any, Any], Placement]] = {}
         self._draining = False
         self._cancelling = False  # the drain has taken too long
-        self._running: dict[asyncio.Future[Any], None] = {}  # in order, as simulations need
+        # A dict serves as an ordered set, because simulations need a fixed order.
+        self._running: dict[asyncio.Future[Any], None] = {}
         self._streams = OpenStreams[Execution[Any]](max_streams)
-        self._closed_streams = WeakSet[Execution[Any]]()  # for those of other callers
+        # The streams that were closed to make room for those of other callers.
+        self._closed_streams = WeakSet[Execution[Any]]()
         self._detached: dict[asyncio.Task[Answer], None] = {}
         self._in_flight = 0
         self._idle = asyncio.Event()  # set when the last call ends during a drain
         engine._servers.add(self)
         engine._calls.serve()
+        # Validators are built now. Otherwise the first call would do that, and delay all others.
         for served in catalog:
-            prepare_input(served.flow, external=external)  # else the first call delays all others
+            prepare_input(served.flow, external=external)
 
     @property
     def ready(self) -> bool:
@@ -150,10 +163,13 @@ class FlowServer:
         served is not kept, as callers could send any number of them.
         """
         statistics = None if flow is None else self.statistics.get(flow)
-        (self._unmatched if statistics is None else statistics.calls)[code] += 1
+        if statistics is None:
+            self._unmatched[code] += 1
+        else:
+            statistics.calls[code] += 1
 
     def _logged(self, call: Call, answer: Answer) -> Answer:
-        """Log a failure. That of a nested call is left to the flow which gets the exception."""
+        """Log a failure, unless the call is nested: the calling flow then gets the exception."""
         if answer.code is Code.FAILED and self.logs_failures and not call.nested:
             call.span = call.span or self._span_of(call, None)
             call.failure_id = self.new_failure_id(call.idempotency_key)
@@ -183,9 +199,11 @@ class FlowServer:
                 else:
                     run = partial(self._run_with_key, call, served)
                     answer = await self._answers.once(call.idempotency_key, call, served, run)
-                    if call.span is not None:  # else it is the stored result of an earlier call
+                    # A call without a span has not run, and got the stored result of an earlier
+                    # call.
+                    if call.span is not None:
                         self._logged(call, answer)
-            except Exception as error:  # noqa: BLE001  # of the store of results
+            except Exception as error:  # noqa: BLE001  # the store of results may raise anything
                 answer = self._logged(call, Answer(Code.FAILED, error=error))
             code = answer.code
         finally:
@@ -217,10 +235,10 @@ class FlowServer:
             )
             return task
         counting = self._enter(served)
-        begun = self._started(call, served, None)
-        if isinstance(begun, Answer):
-            self._leave(counting, begun.code)
-            answered(self._logged(call, begun))
+        outcome = self._started(call, served, None)
+        if isinstance(outcome, Answer):
+            self._leave(counting, outcome.code)
+            answered(self._logged(call, outcome))
             return None
 
         def end(execution: Execution[Any]) -> None:
@@ -229,14 +247,16 @@ class FlowServer:
             self._leave(counting, answer.code)
             answered(self._logged(call, answer))
 
-        if begun.done():  # a callback would wait for the next turn of the event loop
-            end(begun)
+        if outcome.done():  # a callback would wait for the next turn of the event loop
+            end(outcome)
             return None
-        begun.add_done_callback(end)
-        return begun
+        outcome.add_done_callback(end)
+        return outcome
 
     def _found(self, call: Call) -> ServedFlow | Answer:
-        if self._draining and (self._cancelling or not call.nested):
+        """Return the flow to run for a call, or the `Answer` that rejects the call."""
+        may_start = not self._draining or (call.nested and not self._cancelling)
+        if not may_start:
             self.count_error(call.flow, Code.DRAINING)
             return _rejection()
         try:
@@ -252,7 +272,8 @@ class FlowServer:
     def _version_for(self, call: Call, versions: list[ServedFlow]) -> ServedFlow:
         """Return the version that matches the input best, and of equal ones the newest."""
         newest = versions[-1]
-        hints, parameters = entry_hints(newest.flow), entry_parameters(newest.flow)
+        hints = entry_hints(newest.flow)
+        parameters = entry_parameters(newest.flow)
         if hints and all(
             entry_parameters(other.flow) == parameters and entry_hints(other.flow) == hints
             for other in versions
@@ -262,7 +283,8 @@ class FlowServer:
         def match(served: ServedFlow) -> int:
             rank = match_of(entry_parameters(served.flow), call.input)
             is_typed = served is newest and hints and hints[0] not in (Any, object)
-            return 3 if rank == 2 and is_typed else rank  # its hint decides
+            # If the newest version has a type hint, it is tried first, and validation decides.
+            return 3 if rank == 2 and is_typed else rank
 
         versions.sort(key=match)
         for served in reversed(versions):
@@ -271,7 +293,8 @@ class FlowServer:
                 copy_context().run(coerce_input, served.flow, data)
             except FlowInputError:
                 continue
-            except Exception:  # noqa: BLE001  # of the copy or a user's validator; the run decides
+            except Exception:  # noqa: BLE001
+                # The copy or a user's validator has failed. Running the flow decides the outcome.
                 return served
             if match(served) > 1:
                 return served
@@ -295,7 +318,8 @@ class FlowServer:
             self._idle.set()
 
     async def _run_with_key(self, call: Call, served: ServedFlow) -> Answer:
-        if self._cancelling:  # while the key was looked up: nothing would cancel this flow
+        # The drain timed out while the key was looked up, so nothing would cancel this flow.
+        if self._cancelling:
             return _rejection()
         return await self._run(call, served, None)
 
@@ -360,13 +384,13 @@ class FlowServer:
         """Return the result for a record whose job 0.3.0 has stored under another id, or None."""
         if call.earlier_key is None:
             return None
-        found = await jobs.find(call.earlier_key, call.caller)
-        if found.code is Code.OK:
-            if found.value.flow is not served.flow:
+        answer = await jobs.find(call.earlier_key, call.caller)
+        if answer.code is Code.OK:
+            if answer.value.flow is not served.flow:
                 return None
             earlier = replace(call, job_id=call.earlier_key)
-            found = await jobs.answer(earlier, served, self._input_of(call, served), 0.0)
-        return None if found.code in (Code.NOT_FOUND, Code.KEY_REUSED) else found
+            answer = await jobs.answer(earlier, served, self._input_of(call, served), 0.0)
+        return None if answer.code in (Code.NOT_FOUND, Code.KEY_REUSED) else answer
 
     async def _converted(self, call: Call, answer: Answer) -> Answer:
         if call.convert is None or answer.code is not Code.OK:
@@ -390,17 +414,19 @@ class FlowServer:
         timeout_s = self._timeout_s if call.timeout is None else max(0.0, call.timeout)
         if timeout_s == 0 and not self._may_drop(served):
             timeout_s = self._timeout_s
-        above = call.trace
+        parent = call.trace
         tracer = tracer_of(self.engine)
         trace = call.span = self._span_of(call, tracer)
         try:
-            # In a copy: validators may set variables, and one task or actor starts many calls.
+            # A copy of the context is needed, because validators may set variables, and one task or
+            # actor starts many calls.
             execution = copy_context().run(self._submit_as_caller, call, served, put, timeout_s)
         except Exception as error:  # noqa: BLE001  # also whatever a validator of the user's raises
             return self._rejected(served, error)
         call.execution = execution
         if tracer is not None and trace.sampled:
-            follow_call(execution, trace, "" if above is None else above.span_id, tracer)
+            parent_id = "" if parent is None else parent.span_id
+            follow_call(execution, trace, parent_id, tracer)
             if call.on_span is not None:
                 call.on_span(trace)
         if not execution.done():
@@ -412,7 +438,8 @@ class FlowServer:
     ) -> Execution[Any]:
         """Set the variables of a call in the current context, which is its own, and submit it."""
         current_trace.set(call.span)
-        # Also without an identity: that of the code which has started the server must not count.
+        # None is set too, or the call would inherit the identity of the code that started the
+        # server.
         running.current_caller.set(call.caller)
         running.current_origin.set(call.origin)
         if running.current_step.get() is not None:
@@ -473,22 +500,23 @@ class FlowServer:
         execution = submit_stream(self.engine, flow, data, put, timeout=timeout, keeps_slot=False)
         self._streams.add(execution, caller)
         execution.add_done_callback(self._streams.discard, context=VariableContext())
-        if (excess := self._streams.pop_excess()) is not None:
+        excess = self._streams.pop_excess()
+        if excess is not None:
             self._closed_streams.add(excess)
             excess.cancel()
         return execution
 
     def _each_of(self, served: Flow[Any, Any]) -> tuple[Flow[Any, Any], Placement]:
         """Return the flow that runs `served` on a batch of inputs, and how the engine runs it."""
-        found = self._each.get(served)
-        if found is None:
+        cached = self._each.get(served)
+        if cached is None:
             self.engine._check_open()
             placement = self.engine._isolations.placement_of(served, None)
             wrapper = each(served, placement, external=self._external)
             if len(self._each) >= _EACH_MAX:
                 self._each.clear()
-            found = self._each[served] = wrapper, placement.of_wrapper(wrapper)
-        return found
+            cached = self._each[served] = wrapper, placement.of_wrapper(wrapper)
+        return cached
 
     def _may_drop(self, served: ServedFlow) -> bool:
         """Return whether to drop a call whose time was over when it came."""
@@ -502,7 +530,7 @@ class FlowServer:
         self._draining = True
         if not self._in_flight:
             self._idle.set()
-        left: tuple[asyncio.Future[Any], ...] = ()
+        unfinished: tuple[asyncio.Future[Any], ...] = ()
         try:
             async with asyncio.timeout(timeout):
                 await self._idle.wait()
@@ -511,13 +539,13 @@ class FlowServer:
             if self._answers is not None:
                 self._answers.hurry()
             answered = () if self.jobs is None else self.jobs.end_waits()
-            left = tuple(each for each in self._running if each not in answered)
-            for execution in left:
+            unfinished = tuple(future for future in self._running if future not in answered)
+            for execution in unfinished:
                 execution.cancel()
             await self._idle.wait()
         if self._answers is not None:
             await self._answers.wait_until_freed()
-        return len(left)
+        return len(unfinished)
 
 
 def _rejection() -> Answer:
@@ -538,8 +566,9 @@ def _not_started(error: Exception) -> Answer:
 class OpenStreams(Generic[S]):
     """The open streams of a server, within a limit that callers share.
 
-    A caller may use all that others do not need. At the limit, the one with the most streams loses
-    its newest to a caller that has at least two fewer. All without an identity are one caller.
+    A caller may use all the streams that others do not need. At the limit, the caller with the most
+    streams loses its newest to a caller that has at least two fewer. All callers without an
+    identity count as one.
     """
 
     def __init__(self, limit: int) -> None:
@@ -575,7 +604,9 @@ class OpenStreams(Generic[S]):
         """Remove and return the stream to close, if there are too many."""
         if len(self) <= self._limit:
             return None
-        stream = max(reversed(self._callers), key=lambda each: self._counts[self._callers[each]])
+        # Of several callers with the most streams, `max` takes the first and so the newest stream.
+        newest_first = reversed(self._callers)
+        stream = max(newest_first, key=lambda candidate: self._counts[self._callers[candidate]])
         self.discard(stream)
         return stream
 
@@ -584,8 +615,8 @@ class OpenStreams(Generic[S]):
 class DropLimit:
     """Decides which expired calls of one flow are dropped.
 
-    Usually no caller waits for such a call any more. But one that computes its deadlines with a
-    wrong clock sends nothing else, and would never get a response.
+    Usually no caller waits for such a call any more. But a caller that computes its deadlines with
+    a wrong clock sends only expired calls, and would never get a response if all were dropped.
     """
 
     _since: float = -inf
@@ -597,7 +628,9 @@ class DropLimit:
         of the flow so far.
         """
         if now - self._since >= WINDOW_S:
-            self._since, self._calls_before, self._dropped = now, calls, 0
+            self._since = now
+            self._calls_before = calls
+            self._dropped = 0
         if self._dropped >= max(DROPS_MIN, SHARE_MAX * (calls - self._calls_before)):
             return False
         self._dropped += 1

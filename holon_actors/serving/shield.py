@@ -1,4 +1,4 @@
-"""Steps that a cancellation must not cut in two."""
+"""Protects a short step, such as opening a listener, from being cancelled halfway."""
 
 from __future__ import annotations
 

@@ -12,7 +12,7 @@ from operator import add
 from holon_actors.serving.call import Code
 from holon_actors.util.wire_names import wire_named
 
-# The upper bounds of the classes of latencies. One more class has what is slower.
+# The upper bounds of the latency buckets. One more bucket counts all slower calls.
 BOUNDS_S = tuple(base * 10.0**power for power in range(-4, 2) for base in (1.0, 2.5, 5.0))
 
 
@@ -21,7 +21,7 @@ BOUNDS_S = tuple(base * 10.0**power for power in range(-4, 2) for base in (1.0, 
 class FlowStatistics:
     """The call statistics of one flow. Counts of finished calls never decrease."""
 
-    calls: Counter[Code] = field(default_factory=Counter)  # by what became of them
+    calls: Counter[Code] = field(default_factory=Counter)  # by outcome
     latencies: list[int] = field(default_factory=lambda: [0] * (len(BOUNDS_S) + 1))
     seconds: float = 0.0  # of all calls together
     in_flight: int = 0
@@ -29,13 +29,13 @@ class FlowStatistics:
     @classmethod
     def total(cls, parts: Iterable[FlowStatistics]) -> FlowStatistics:
         """Return the sum of several statistics."""
-        found = cls()
+        total = cls()
         for part in parts:
-            found.calls += part.calls
-            found.latencies = list(map(add, found.latencies, part.latencies))
-            found.seconds += part.seconds
-            found.in_flight += part.in_flight
-        return found
+            total.calls += part.calls
+            total.latencies = list(map(add, total.latencies, part.latencies))
+            total.seconds += part.seconds
+            total.in_flight += part.in_flight
+        return total
 
     def count(self, code: Code, seconds: float, calls: int = 1) -> None:
         """Count finished calls, each of which took `seconds`."""

@@ -1,4 +1,14 @@
-"""Runs the call of an idempotency key once, and returns the stored result to later calls."""
+"""Runs the call of an idempotency key once, and returns the stored result to later calls.
+
+The first call *takes* the key in the store, renews its *hold* on the key while the flow runs, and
+then stores the response. A call that has not run frees the key again.
+
+A record has a *fingerprint*, a digest of the flow and its input, so that a key which is reused for
+another input is detected. The fingerprint depends on the order of an object's members, and on
+fields that the caller has left out. It cannot change, because servers of earlier versions compare
+it. So the digests of the other *forms* of an input are stored in records of their own, under a
+*second key*.
+"""
 
 from __future__ import annotations
 
@@ -27,16 +37,19 @@ from holon_actors.serving.large_results import is_large
 from holon_actors.typed_values.responses import Response, settings_of, with_settings
 from holon_actors.util.loops.asyncio_private import quiet_shield
 
-HOLD_S = 10.0  # longer: a key of a server that died is free later; shorter: more renewals
+# With a longer hold, the key of a server that died is free later. A shorter one needs more
+# renewals.
+HOLD_S = 10.0
 KEEP_S = 24 * 3600.0
 ASK_AGAIN_S = 0.5
 STORE_RETRY_S = 1.0
-STORE_WAIT_S = 30.0  # for one step of the store
-LAST_WAIT_S = 1.0  # the same, once a drain has taken too long
+STORE_WAIT_S = 30.0  # the time limit of one operation of the store
+LAST_WAIT_S = 1.0  # replaces `STORE_WAIT_S` once a drain has taken too long
 _SEPARATOR = "\x1f"
 _ORDER_FORMAT = b"1"
 # Forms of an input: with sorted members, and also without the fields that the caller has left out.
-_SORTED, _AS_SENT = "order/1", "sent/1"
+_SORTED = "order/1"
+_AS_SENT = "sent/1"
 
 _logger = logging.getLogger("holon_actors")
 
@@ -59,7 +72,7 @@ class StoredAnswers:
         self._loads = loads_result if encoding is None else encoding.loads
         self._is_json = encoding is not None
         self._wait_s = STORE_WAIT_S
-        self._limits: dict[asyncio.Timeout, None] = {}  # of the steps in flight
+        self._limits: dict[asyncio.Timeout, None] = {}  # the timeouts of the operations in flight
         self._freeing: dict[asyncio.Future[None], None] = {}
 
     def hurry(self) -> None:
@@ -78,7 +91,7 @@ class StoredAnswers:
 
     @asynccontextmanager
     async def _in_time(self) -> AsyncIterator[None]:
-        """Limit a step of the store, which may be away. Raises `TimeoutError`."""
+        """Limit the time of an operation, as the store may be down. Raises `TimeoutError`."""
         async with asyncio.timeout(self._wait_s) as limit:
             self._limits[limit] = None
             try:
@@ -93,35 +106,39 @@ class StoredAnswers:
         if call.timeout is not None and call.timeout <= 0:  # no store could respond in time
             return Answer(Code.TIMED_OUT, error=ExecutionTimeout(served.name, 0.0, "queued"))
         try:
-            fingerprint, others = self._fingerprints(call, served)
+            fingerprint, other_digests = self._fingerprints(call, served)
         except Exception as error:  # noqa: BLE001  # whatever an encoding raises
             reason = f"it cannot be used with an idempotency key: {error}"
             return Answer(Code.INVALID_INPUT, error=FlowInputError(served.name, None, reason))
-        digests = {fingerprint, *others.values()}
-        given, key = key, key_of_caller(key, call.caller)
+        digests = {fingerprint, *other_digests.values()}
+        client_key = key
+        key = key_of_caller(client_key, call.caller)
         try:
             if call.earlier_key is not None:
                 earlier = await self._fingerprint_under(call.earlier_key)
-                key = call.earlier_key if earlier in digests else key
+                if earlier in digests:
+                    key = call.earlier_key
             record = await self._take(key, fingerprint, served, call.timeout)
             if record is not None and record.fingerprint != fingerprint:
                 must_wait = call.awaits_key and record.state == "running"
                 if not (must_wait or await self._is_same_input(key, record.fingerprint, digests)):
-                    return Answer(Code.KEY_REUSED, error=KeyReused(given))
-                if record.state == "lost":  # the first call's fingerprint may take it over
+                    return Answer(Code.KEY_REUSED, error=KeyReused(client_key))
+                # A lost record can be taken over only with the fingerprint of the first call.
+                if record.state == "lost":
                     fingerprint = record.fingerprint
                     record = await self._take(key, fingerprint, served, call.timeout)
         except Exception as error:  # noqa: BLE001  # whatever a store raises
             _logger.warning("an idempotency key could not be looked up: %r", error)
-            away = StoreUnavailable(STORE_RETRY_S)
-            return Answer(Code.OVERLOADED, error=away, retry_after=STORE_RETRY_S)
+            unavailable = StoreUnavailable(STORE_RETRY_S)
+            return Answer(Code.OVERLOADED, error=unavailable, retry_after=STORE_RETRY_S)
         if record is not None:
-            return self._answer_of(given, record, served)
+            return self._answer_of(client_key, record, served)
         call.execution = None
-        answer = Answer(Code.CANCELLED)  # if it stays so, the outcome of the call remains unknown
+        # If `run` does not return, this is stored, and the outcome of the call remains unknown.
+        answer = Answer(Code.CANCELLED)
         try:
             async with self._held(key):
-                for form, digest in others.items():
+                for form, digest in other_digests.items():
                     await self._note_form(_second_key(form, key, fingerprint), digest)
                 answer = await run()
         except (Exception, asyncio.CancelledError):
@@ -129,11 +146,8 @@ class StoredAnswers:
             raise
         return await self._stored(key, call, answer)
 
-    # The fingerprint of a record depends on the order of an object's members, and on fields that
-    # the caller has left out. Servers of earlier versions compare it. So the digests of the other
-    # forms of an input are in records of their own.
-
     async def _note_form(self, second: str, digest: str) -> None:
+        """Store the digest of another form of the input under the second key `second`."""
         try:
             async with self._in_time():
                 if await self._store.begin(second, digest, HOLD_S, again=True) is None:
@@ -152,7 +166,7 @@ class StoredAnswers:
 
     async def _fingerprint_under(self, key: str) -> str | None:
         async with self._in_time():
-            # A store cannot be read without a claim. This one is no call's fingerprint.
+            # A store can be read only by trying to claim the key. No call has the fingerprint "-".
             record = await self._store.begin(key, "-", HOLD_S, again=False)
             if record is None:
                 await self._store.forget(key)
@@ -179,7 +193,9 @@ class StoredAnswers:
             return await self._store.begin(key, fingerprint, HOLD_S, again=served.idempotent)
 
     async def _free(self, key: str, taking: Awaitable[Record | None]) -> None:
-        """Free a key once it is taken. If the store does not respond, the key may be another's."""
+        """Free a key once `taking` has taken it. If the store does not respond, the key is left
+        alone, because another call may hold it.
+        """
         try:
             if await taking is None:
                 await self._write(key, frees=True)
@@ -212,7 +228,8 @@ class StoredAnswers:
         data = b""
         if answer.code in (Code.OK, Code.FAILED, Code.REJECTED):
             try:
-                if self._is_json and is_large(answer.value):  # which is slower than the codec
+                # Encoding as JSON is slower than the codec, so a large result would block the loop.
+                if self._is_json and is_large(answer.value):
                     data = await asyncio.to_thread(self._encoded, answer)
                 else:
                     data = self._encoded(answer)
@@ -247,20 +264,30 @@ class StoredAnswers:
             data = self._encoding.dumps([served.name, served.version, value])
             return hashlib.blake2b(data, digest_size=16).hexdigest()
 
-        value = call.json or (call.input if call.key_input is None else call.key_input)
+        if call.json:
+            value: Any = call.json
+        elif call.key_input is not None:
+            value = call.key_input
+        else:
+            value = call.input
         if value is NO_INPUT:
             value = None  # as callers of earlier releases send it
         elif type(value) is Args:
             value = plain_input(served.flow, value)
-            value = call.input if type(value) is CallArguments else value
+            if type(value) is CallArguments:
+                value = call.input
         fingerprint = digest(value)
-        others: dict[str, str] = {}
-        for form, given in ((_SORTED, value), (_AS_SENT, call.sent_input)):
-            if given is not None and (in_order := _sorted(given)) is not value:
-                other = digest(in_order)
-                if other not in (fingerprint, *others.values()):
-                    others[form] = other
-        return fingerprint, others
+        other_digests: dict[str, str] = {}
+        for form, source in ((_SORTED, value), (_AS_SENT, call.sent_input)):
+            if source is None:
+                continue
+            in_order = _sorted(source)
+            if in_order is value:
+                continue
+            other = digest(in_order)
+            if other not in (fingerprint, *other_digests.values()):
+                other_digests[form] = other
+        return fingerprint, other_digests
 
     def _answer_of(self, key: str, record: Record, served: ServedFlow) -> Answer:
         if record.state == "running":
@@ -269,26 +296,28 @@ class StoredAnswers:
             return Answer(Code.OUTCOME_UNKNOWN, error=OutcomeUnknown(served.name))
         code, value, *settings = self._loads(record.answer)
         if code == Code.OK:
-            return Answer(Code.OK, with_settings(value, settings[0]) if settings else value)
+            if settings:
+                value = with_settings(value, settings[0])
+            return Answer(Code.OK, value)
         error = rebuild(value)
         return Answer(Code.REJECTED if is_rejection(error) else Code(code), error=error)
 
     def _encoded(self, answer: Answer) -> bytes:
         if type(answer.value) is Response:
-            # Beside the value and not in it, so that no result can be mistaken for settings.
+            # The settings are stored beside the value, so that no result can be mistaken for them.
             result = answer.value
             return self._dumps([answer.code.value, result.value, settings_of(result)])
         if answer.error is None:
             return self._dumps([answer.code.value, answer.value])
-        # Also a rejection: servers of earlier versions do not know its code.
+        # A rejection is stored as FAILED too, because servers of earlier versions lack its code.
         return self._dumps([Code.FAILED.value, describe(answer.error)])
 
 
 def _spends_key(call: Call, code: Code) -> bool:
-    """Return whether a call that has ended so keeps the next one with its key from running."""
+    """Return whether a call that ended with `code` keeps the next one with its key from running."""
     if call.execution is None or call.was_withdrawn or code is Code.INVALID_INPUT:
         return False
-    has_run = call.execution.status == "succeeded"  # and its result could not be converted
+    has_run = call.execution.status == "succeeded"  # even if its result could not be converted
     return (
         call.stores_failure or has_run or code not in (Code.FAILED, Code.REJECTED, Code.TIMED_OUT)
     )
@@ -318,9 +347,9 @@ def _second_key(form: str, key: str, fingerprint: str) -> str:
 
 
 def _sorted(value: Any) -> Any:
-    """Return a value with the members of its objects sorted: itself if they are."""
+    """Return a value with the members of its objects sorted, or the same object if they are."""
     if type(value) is list:
-        items = [_sorted(each) for each in value]
+        items = [_sorted(element) for element in value]
         return value if all(map(is_, items, value)) else items
     if isinstance(value, dict) and all(type(key) is str for key in value):
         members = {key: _sorted(value[key]) for key in sorted(value)}
