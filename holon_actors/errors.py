@@ -11,7 +11,8 @@ from typing import TYPE_CHECKING, Any, ClassVar
 
 from holon_actors.util.wire_names import wire_named
 
-# `RaftError` and `OutcomeUnknown` are public in `consensus`. They are here as `serving` needs them.
+# `RaftError` and `OutcomeUnknown` are public in `distributed.consensus`. They are defined here
+# because `serving` needs them too.
 __all__ = [
     "ConfigError",
     "Conflict",
@@ -65,10 +66,12 @@ def builtin_base(cls: type[BaseException]) -> Any:
     return base
 
 
-def _rebuild(cls: type[HolonError], args: tuple[Any, ...], facts: dict[str, Any]) -> HolonError:
+def _rebuild(
+    cls: type[HolonError], args: tuple[Any, ...], attributes: dict[str, Any]
+) -> HolonError:
     error: HolonError = builtin_base(cls).__new__(cls, *args)
     error.args = args
-    error.__dict__.update(facts)
+    error.__dict__.update(attributes)
     return error
 
 

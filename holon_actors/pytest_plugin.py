@@ -35,12 +35,12 @@ class _PlainImports:
 def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
     """Let Holon load from its ordinary bytecode."""
     finder = _PlainImports()
-    kinds = [type(each).__name__ for each in sys.meta_path]
-    if "AssertionRewritingHook" in kinds:  # the finders of other plugins stay ahead
-        sys.meta_path.insert(kinds.index("AssertionRewritingHook"), finder)
+    finder_names = [type(other).__name__ for other in sys.meta_path]
+    if "AssertionRewritingHook" in finder_names:  # the finders of other plugins stay ahead
+        sys.meta_path.insert(finder_names.index("AssertionRewritingHook"), finder)
 
     def remove() -> None:
-        sys.meta_path[:] = [each for each in sys.meta_path if each is not finder]
+        sys.meta_path[:] = [other for other in sys.meta_path if other is not finder]
 
     early_config.add_cleanup(remove)
 
@@ -69,7 +69,8 @@ def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, None, None]:
     """Add the timeline of the engine to the exception of a test."""
-    if call.excinfo is not None and (engines := item.stash.get(_engines, None)):
+    engines = item.stash.get(_engines, None)
+    if call.excinfo is not None and engines:
         from holon_actors.testing.engine import add_timeline  # noqa: PLC0415
 
         add_timeline(call.excinfo.value, engines[-1].timeline)

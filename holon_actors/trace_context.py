@@ -19,11 +19,12 @@ __all__ = ["TraceContext", "current_trace", "valid_baggage"]
 _HEADER = re.compile(r"([0-9a-f]{2})-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})(-.*)?")
 _NEITHER_ZERO = 1 << 64 | 1  # an id of zeros only would be malformed
 _STATE_MAX = 512  # characters; a longer one is dropped, as the standard allows
-# Characters. The standard has 8,192, but servers of HTTP and gRPC reject calls with that many.
+# In characters. The standard allows 8,192, but HTTP and gRPC servers reject that many.
 _BAGGAGE_MAX = 4_096
 
 
-@dataclass(slots=True)  # not frozen, as one is made for each call, and that takes longer
+# The class is not frozen, because a frozen one takes longer to create for each call.
+@dataclass(slots=True)
 class TraceContext:
     """Identifies a trace, and the span in it that the running code belongs to."""
 
@@ -48,9 +49,11 @@ class TraceContext:
         if match is None:
             return None
         version, trace_id, span_id, flags, more = match.groups()
-        if version == "ff" or (version == "00" and more) or not (int(trace_id, 16)):
+        if version == "ff":
             return None
-        if not int(span_id, 16):
+        if version == "00" and more:  # only later versions may have further fields
+            return None
+        if not int(trace_id, 16) or not int(span_id, 16):
             return None
         state = _header_text(tracestate) if len(tracestate) <= _STATE_MAX else ""
         return cls(trace_id, span_id, bool(int(flags, 16) & 1), state, valid_baggage(baggage))
@@ -76,8 +79,12 @@ class TraceContext:
 
     def headers(self) -> dict[str, str]:
         """Return all headers for the next call."""
-        found = {"traceparent": self.traceparent, "tracestate": self.state, "baggage": self.baggage}
-        return {name: text for name, text in found.items() if text}
+        headers = {
+            "traceparent": self.traceparent,
+            "tracestate": self.state,
+            "baggage": self.baggage,
+        }
+        return {name: text for name, text in headers.items() if text}
 
     @property
     def traceparent(self) -> str:
@@ -86,8 +93,8 @@ class TraceContext:
 
     def child(self, rng: RandomSource) -> TraceContext:
         """Return the context of a child span."""
-        own = (rng.getrandbits(64) | 1).to_bytes(8, "big").hex()
-        return TraceContext(self.trace_id, own, self.sampled, self.state, self.baggage)
+        span_id = (rng.getrandbits(64) | 1).to_bytes(8, "big").hex()
+        return TraceContext(self.trace_id, span_id, self.sampled, self.state, self.baggage)
 
 
 def valid_baggage(text: str) -> str:
@@ -100,7 +107,9 @@ def valid_baggage(text: str) -> str:
 
 
 def _header_text(text: str) -> str:
-    """Return a string that every protocol takes in a header, or nothing. Kafka takes any bytes."""
+    """Return `text` if every protocol accepts it in a header, and otherwise "". Text from Kafka
+    may contain any bytes.
+    """
     text = text.replace("\t", " ").strip(" ")
     return text if text.isascii() and text.isprintable() else ""
 

@@ -22,13 +22,12 @@ JobStatus = Literal[
 ]
 
 # The statuses that `jobs(status=)` accepts. No listed job is "unknown".
-STATUSES: tuple[JobStatus, ...] = tuple(each for each in get_args(JobStatus) if each != "unknown")
+STATUSES: tuple[JobStatus, ...] = tuple(
+    status for status in get_args(JobStatus) if status != "unknown"
+)
 FINISHED: frozenset[JobStatus] = frozenset({"done", "failed", "cancelled"})
 
 T_co = TypeVar("T_co", covariant=True)
-
-
-# What a coordinator or a store reports about a job.
 
 
 @message(name="holon.work.JobInfo")

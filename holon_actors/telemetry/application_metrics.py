@@ -1,4 +1,8 @@
-"""The metrics that a program keeps with `prometheus-client`, which is imported only if it has."""
+"""Exports the metrics that a program keeps with `prometheus-client`, together with Holon's own.
+
+That library is optional, and is imported here only if the program has imported it already. A
+*family* is its name for one metric with all of its samples.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +25,7 @@ _log = logging.getLogger("holon_actors")
 
 
 class _Families(NamedTuple):
-    """Stands for a registry."""
+    """A minimal registry, as `generate_latest` needs one."""
 
     families: list[Family]
 
@@ -37,12 +41,13 @@ def texts_of(families: Iterable[Family]) -> dict[str, str]:
     for family in families:
         registry: Any = _Families([family])
         text = generate_latest(registry).decode()
-        texts[text.split(" ", 3)[2]] = text  # "# HELP NAME ..."
+        _, _, name, _ = text.split(" ", 3)  # the text starts with "# HELP NAME ..."
+        texts[name] = text
     return texts
 
 
 class _DefaultRegistry:
-    """Reads it in a thread. If that takes long, a scrape gets the result of the read before."""
+    """Reads the default registry in a thread. If that is slow, a scrape gets the last result."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -64,7 +69,8 @@ class _DefaultRegistry:
     def _collect(self, registry: Any) -> None:
         families: list[Family] = []
         try:
-            families += registry.collect()  # it keeps those before an error
+            # With `+=`, the families that were collected before an error are kept.
+            families += registry.collect()
         except Exception as error:  # noqa: BLE001  # no caller waits for it
             if repr(error) != self._last_error:
                 self._last_error = repr(error)
@@ -96,15 +102,17 @@ class ApplicationTotals:
         """Add the metrics of a process. Without `pid`, only those that are added up."""
         for text in texts:
             family = next(_parsed(text), None)  # a second one has the times of creation
-            if family is None or (pid is None and family.type not in _ADDITIVE):
+            if family is None:
                 continue
-            own = {} if family.type in _ADDITIVE else {"pid": str(pid)}
+            if pid is None and family.type not in _ADDITIVE:
+                continue
+            pid_label = {} if family.type in _ADDITIVE else {"pid": str(pid)}
             for sample in family.samples:
-                self._add(family, sample.name, own | sample.labels, sample.value)
+                self._add(family, sample.name, pid_label | sample.labels, sample.value)
 
     def _add(self, family: Family, name: str, labels: Mapping[str, str], value: float) -> None:
-        known = self._families.setdefault(family.name, (family.documentation, family.type))
-        if known[1] == family.type:  # it may differ during a reload
+        _, first_type = self._families.setdefault(family.name, (family.documentation, family.type))
+        if first_type == family.type:  # during a reload, processes may disagree about the type
             values = self._values.setdefault(family.name, {})
             key = name, tuple(sorted(labels.items()))
             values[key] = values.get(key, 0.0) + value

@@ -1,4 +1,4 @@
-"""Metrics: what each is called and means, and what all of them read at one moment.
+"""Describes metrics, and collects their values at one moment.
 
 A part of the system declares its metrics as constants, and has a function that adds their values
 to `Readings`. Nothing is counted twice for that: the function reads the state that the part has
@@ -32,8 +32,8 @@ class Metric:
 class Distribution:
     """The value of a histogram."""
 
-    bounds: Sequence[float]  # the upper bounds of the classes
-    counts: Sequence[int]  # by class; one more than bounds, for what is above all of them
+    bounds: Sequence[float]  # the upper bounds of the buckets
+    counts: Sequence[int]  # by bucket, with one more for the values above all bounds
     total: float
 
     def __add__(self, other: Distribution) -> Distribution:
@@ -55,15 +55,15 @@ class Readings:
         """Add a value, with one label for each of `metric.labels`."""
         assert len(labels) == len(metric.labels), metric.name
         values = self._values.setdefault(metric, {})
-        known = values.get(labels)
-        if known is None:
+        previous = values.get(labels)
+        if previous is None:
             values[labels] = value
-        elif isinstance(known, Distribution):
+        elif isinstance(previous, Distribution):
             assert isinstance(value, Distribution)
-            values[labels] = known + value
+            values[labels] = previous + value
         else:
             assert not isinstance(value, Distribution)
-            values[labels] = max(known, value) if metric.largest else known + value
+            values[labels] = max(previous, value) if metric.largest else previous + value
 
     def declare(self, *metrics: Metric) -> None:
         """Have metrics in the text although they may have no value yet."""
@@ -105,9 +105,9 @@ class Readings:
             lines.append(f"# TYPE {metric.name} {metric.kind}")
             for labels, value in values.items():
                 lines += _samples(metric, labels, value)
-        own = {metric.name for metric in self._values}
-        others = (text for name, text in self.texts.items() if name not in own)
-        return "\n".join([*lines, ""]) + "".join(others)
+        own_names = {metric.name for metric in self._values}
+        foreign_texts = (text for name, text in self.texts.items() if name not in own_names)
+        return "\n".join([*lines, ""]) + "".join(foreign_texts)
 
 
 Source: TypeAlias = Callable[[Readings], None]
@@ -117,7 +117,8 @@ def _samples(metric: Metric, labels: tuple[str, ...], value: Value) -> Iterator[
     pairs = [f'{n}="{_escaped(text)}"' for n, text in zip(metric.labels, labels, strict=True)]
     braces = f"{{{','.join(pairs)}}}" if pairs else ""
     if not isinstance(value, Distribution):
-        yield f"{metric.name}{braces} {value if isinstance(value, int) else f'{value:.6f}'}"
+        number = value if isinstance(value, int) else f"{value:.6f}"
+        yield f"{metric.name}{braces} {number}"
         return
     counts = list(accumulate(value.counts))
     for bound, count in zip((*map("{:g}".format, value.bounds), "+Inf"), counts, strict=True):

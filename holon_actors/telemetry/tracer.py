@@ -4,8 +4,8 @@ An actor system with tracing on has a `Tracer`, and otherwise None. Every part t
 makes spans looks there, and at `current_trace`, which shows to which trace the running code
 belongs.
 
-Whether a trace is recorded is decided where it starts. All that it causes then is recorded too,
-also on other hosts, which learn of the decision with the context.
+Whether a trace is recorded is decided where it starts. Everything that the trace causes is then
+recorded too, also on other hosts, which receive the decision with the trace's context.
 """
 
 from __future__ import annotations
@@ -28,17 +28,18 @@ Attributes: TypeAlias = Mapping[str, str | int | float]
 # durable job.
 SpanKind: TypeAlias = Literal["node", "message", "served", "call", "job"]
 
-# With a sample, messages that are recorded in a second, and those of one trace. What is beyond them
-# goes on without a trace.
+# If only a sample of traces is recorded, these limit the recorded messages of one second, in total
+# and for one trace. Further messages are handled without a trace.
 MESSAGES_MAX = 2_000
 MESSAGES_PER_TRACE = 500
 _NONE: Attributes = MappingProxyType({})
-_PAUSE = 10_000  # messages until the next look, if there were too many
+_PAUSE = 10_000  # how many messages are skipped before the next trace, once the limit is reached
 _TURN = 64  # messages that an actor handles in one turn, at most
 
 
 @wire_named("holon_actors.tracer.SpanRecord")
-@dataclass(slots=True)  # not frozen, as one is made for each span, and that takes longer
+# The class is not frozen, because a frozen one takes longer to create for each span.
+@dataclass(slots=True)
 class SpanRecord:
     """A finished span. Times are seconds since the Unix epoch."""
 
@@ -105,19 +106,20 @@ class Tracer:
         # Name and attributes of the spans of messages, by actor and class of the message.
         self.labels: dict[tuple[int, type], tuple[str, Attributes]] = {}
         self._origin_s = wall - clock()
-        # Of the current second: messages that were recorded, in all and by trace.
+        # The end of the current second, and the messages recorded in it, in total and by trace.
         self._period_ends = 0.0
         self._recorded = 0
         self._messages: dict[str, int] = {}
-        # Messages until the next one that starts a trace. They are counted a turn at a time, so it
-        # may fall below 0, and the next gap is that much shorter.
+        # How many messages are left until the next one that starts a trace. Actors count them a
+        # turn at a time, so this may fall below 0, and the next gap is then that much shorter.
         self.left: float = math.inf if sample <= 0 else 0
         self._scale = 0.0 if not 0 < sample < 1 else 1 / math.log(1 - sample)
 
     def begin(self) -> TraceContext | None:
-        """Return the first span of a new trace, and draw which message starts the next one: as if
-        for each message it was drawn whether to record it. Returns None if this second has had
-        enough.
+        """Return the first span of a new trace, or None if this second's limit is reached.
+
+        This also draws how many messages pass until the next trace starts. That has the same effect
+        as a random decision for each message.
         """
         if self.sample >= 1:
             return TraceContext.begin(self.rng)
@@ -157,10 +159,10 @@ class Tracer:
 
     def join(self, caller: TraceContext) -> TraceContext:
         """Return the span of a call that has come in with a trace."""
-        own = caller.child(self.rng)
+        span = caller.child(self.rng)
         if not self.follows_callers:
-            own.sampled = self._is_in_sample(own.trace_id)
-        return own
+            span.sampled = self._is_in_sample(span.trace_id)
+        return span
 
     def _is_in_sample(self, trace_id: str) -> bool:
         """Decide as the ratio sampler of OpenTelemetry's SDK does, so that services agree."""
@@ -204,7 +206,7 @@ def error_line(error: BaseException) -> str:
     """Return the class and the text of an error."""
     try:
         return f"{type(error).__name__}: {without_secrets(error)}"
-    except Exception:  # noqa: BLE001  # of the user's `__str__`
+    except Exception:  # noqa: BLE001  # the user's `__str__` may raise anything
         return type(error).__name__
 
 
@@ -216,19 +218,20 @@ def hop(name: str, attributes: Attributes = _NONE) -> AbstractContextManager[obj
     """Record a call to another host during the block. `current_trace` then is what to send along.
     Outside of a trace that is recorded here this does nothing.
     """
-    above, tracer = current_trace.get(), current_tracer.get()
-    if above is None or tracer is None or not above.sampled:
+    parent = current_trace.get()
+    tracer = current_tracer.get()
+    if parent is None or tracer is None or not parent.sampled:
         return _NO_HOP
-    return _hop(name, attributes, above, tracer)
+    return _hop(name, attributes, parent, tracer)
 
 
 _NO_HOP = nullcontext()
 
 
 @contextmanager
-def _hop(name: str, attributes: Attributes, above: TraceContext, tracer: Tracer) -> Iterator[None]:
-    own = above.child(tracer.rng)
-    token = current_trace.set(own)
+def _hop(name: str, attributes: Attributes, parent: TraceContext, tracer: Tracer) -> Iterator[None]:
+    span = parent.child(tracer.rng)
+    token = current_trace.set(span)
     started = tracer.clock()
     error: BaseException | None = None
     try:
@@ -238,4 +241,4 @@ def _hop(name: str, attributes: Attributes, above: TraceContext, tracer: Tracer)
         raise
     finally:
         current_trace.reset(token)
-        tracer.record(own, above.span_id, name, "call", started, error, attributes)
+        tracer.record(span, parent.span_id, name, "call", started, error, attributes)

@@ -1,1 +1,6 @@
-"""Small helpers that several packages share. They import nothing else of Holon."""
+"""Small helpers that several packages share.
+
+They import nothing else of Holon, with one exception: `lazy_names` imports modules by name. Besides
+loading a package's public names, it imports `distributed.errors` and the modules of Holon's public
+classes when a wire name is unknown.
+"""

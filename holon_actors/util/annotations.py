@@ -27,5 +27,5 @@ def annotations_of(target: Any) -> dict[str, Any]:
     """Return the annotations of a function, or those that a class itself has, unresolved."""
     try:
         return inspect.get_annotations(target, **_LAZY)
-    except TypeError:  # it cannot have any
+    except TypeError:  # this kind of object cannot have annotations
         return {}

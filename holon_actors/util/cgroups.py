@@ -18,7 +18,8 @@ _MOUNTS = "sys/fs/cgroup"
 def available_cores(root: Path = _ROOT) -> float:
     """Return the number of cores that this process may keep busy, which need not be whole."""
     affinity = getattr(os, "sched_getaffinity", None)
-    cores = os.cpu_count() or 1 if affinity is None else len(affinity(0))
+    machine_cores = os.cpu_count() or 1
+    cores = machine_cores if affinity is None else len(affinity(0))
     return min(cores, cpu_quota(root) or cores)
 
 
@@ -37,11 +38,11 @@ def cpu_quota(root: Path = _ROOT) -> float | None:
 def memory_quota(root: Path = _ROOT) -> int | None:
     """Return the bytes of memory that the control group may use, or None without a limit."""
     names = "memory.max", "memory.limit_in_bytes"
-    found = [
+    texts = [
         _read(directory / name) for directory in _directories(root, "memory") for name in names
     ]
     # Version 1 has a number that is larger than any memory instead of no limit.
-    limits = [int(text) for text in found if text.isdecimal()]
+    limits = [int(text) for text in texts if text.isdecimal()]
     return min((limit for limit in limits if limit < _NO_LIMIT_BYTES), default=None)
 
 
@@ -56,8 +57,8 @@ def _directories(root: Path, controller: str) -> Iterator[Path]:
         # In a container, the path may be that of the host, and the mount that of the container.
         group = Path(path.lstrip("/"))
         for mount in mounts:
-            for each in (group, *group.parents):
-                yield root / _MOUNTS / mount / each
+            for ancestor in (group, *group.parents):
+                yield root / _MOUNTS / mount / ancestor
 
 
 def _read(file: Path) -> str:

@@ -1,4 +1,7 @@
-"""Released names of what is internal now. They work as before, and warn that they will go."""
+"""Marks methods that were once released as public but are internal now.
+
+They work as before, and warn that they will be removed.
+"""
 
 from __future__ import annotations
 
@@ -13,12 +16,12 @@ R = TypeVar("R")
 
 def deprecated(function: Callable[P, R]) -> Callable[P, R]:
     """Decorate a method that users were never meant to call. The reference leaves it out."""
-    said = f"{function.__qualname__} is internal and will be removed"
+    text = f"{function.__qualname__} is internal and will be removed"
 
     @wraps(function)
     def warning(*args: P.args, **kwargs: P.kwargs) -> R:
-        warnings.warn(said, DeprecationWarning, stacklevel=2)
+        warnings.warn(text, DeprecationWarning, stacklevel=2)
         return function(*args, **kwargs)
 
-    warning.__deprecated__ = said  # type: ignore[attr-defined]  # the name that PEP 702 gives it
+    warning.__deprecated__ = text  # type: ignore[attr-defined]  # the name that PEP 702 gives it
     return warning

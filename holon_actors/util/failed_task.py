@@ -32,5 +32,5 @@ def set_failed_task(error: BaseException, task: FailedTask) -> None:
 
 def failed_task_of(error: BaseException) -> FailedTask | None:
     """Return the task that has raised `error`, or None if the error is not from a task."""
-    found = vars(error).get(_KEY)
-    return None if found is None else FailedTask(*found)
+    fields = vars(error).get(_KEY)
+    return None if fields is None else FailedTask(*fields)

@@ -1,4 +1,4 @@
-"""What a process that user code forks must not inherit: a name, random state, SIGTERM handlers.
+"""Keeps a process that user code forks from inheriting a name, random state or SIGTERM handlers.
 
 `multiprocessing.Pool` ends its processes with SIGTERM, and waits for them. With an inherited
 handler that starts a graceful shutdown, it would wait forever.
@@ -24,7 +24,7 @@ _rngs: WeakSet[Random] = WeakSet()
 
 
 def this_process() -> str:
-    """Return a name that no other process has. Do not keep it in an object: copies share that."""
+    """Return a name that no other process has. Do not store it, as a fork would inherit it."""
     return f"{os.getpid()}-{_PROGRAM}"
 
 
@@ -57,7 +57,8 @@ def _block() -> None:
 
 
 def _unblock() -> None:
-    if (mask := getattr(_forking, "mask", None)) is not None:
+    mask = getattr(_forking, "mask", None)
+    if mask is not None:
         signal.pthread_sigmask(signal.SIG_SETMASK, mask)
 
 

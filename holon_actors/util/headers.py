@@ -10,13 +10,14 @@ def joined(pairs: Iterable[tuple[str, Any]]) -> dict[str, Any]:
     """Return header values by their names in lower case. Several lines with one name become one
     list, as RFC 9110 defines. Of binary values the last one counts.
     """
-    found: dict[str, Any] = {}
+    headers: dict[str, Any] = {}
     for name, value in pairs:
         name = name.lower()
-        if name in found and type(value) is str:
-            value = f"{found[name]}{'; ' if name == 'cookie' else ', '}{value}"
-        found[name] = value
-    return found
+        if name in headers and type(value) is str:
+            separator = "; " if name == "cookie" else ", "
+            value = f"{headers[name]}{separator}{value}"
+        headers[name] = value
+    return headers
 
 
 class Headers(Mapping[str, str]):

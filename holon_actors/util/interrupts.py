@@ -1,4 +1,4 @@
-"""Tells a Ctrl-C of the user from a KeyboardInterrupt that code has raised.
+"""Distinguishes a user's Ctrl-C from a KeyboardInterrupt that code has raised.
 
 asyncio ends the whole program when a task raises SystemExit or KeyboardInterrupt. That is right for
 a Ctrl-C. An exit that a flow raises is only the end of that flow. Import only light modules here,

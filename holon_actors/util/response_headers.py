@@ -27,12 +27,15 @@ def is_token(name: object) -> bool:
     return isinstance(name, str) and _TOKEN.fullmatch(name) is not None
 
 
-def check_text(what: str, text: object) -> None:
+def check_text(subject: str, text: object) -> None:
     """Raise `ValueError` unless `text` is a string that can be in a header."""
     if not isinstance(text, str):
-        raise ValueError(f"{what} must be a string, not {type(text).__name__}")
-    if (found := _CONTROL.search(text)) is not None:
-        raise ValueError(f"{what} has the control character {found[0]!r} at index {found.start()}")
+        raise ValueError(f"{subject} must be a string, not {type(text).__name__}")
+    control = _CONTROL.search(text)
+    if control is not None:
+        raise ValueError(
+            f"{subject} has the control character {control[0]!r} at index {control.start()}"
+        )
 
 
 def checked_status(status: object, lowest: int, highest: int) -> int:
@@ -64,7 +67,8 @@ class ResponseHeaders(Mapping[str, str]):
             self._lines[name.lower()] = str.__str__(name), value.strip(" ")
 
     def __getitem__(self, name: str) -> str:
-        return self._lines[name.lower()][1]
+        _, value = self._lines[name.lower()]
+        return value
 
     def __iter__(self) -> Iterator[str]:
         return (name for name, _ in self._lines.values())

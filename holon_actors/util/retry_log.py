@@ -31,7 +31,7 @@ def cause_of(error: BaseException) -> str:
     """Return the class and the text of an error, shortened and on one line."""
     try:
         text = str(without_secrets(error))
-    except Exception:  # noqa: BLE001  # a `__str__` of the user's
+    except Exception:  # noqa: BLE001  # the user's `__str__` may raise anything
         text = ""
     if len(text) > _CAUSE_CHARS:
         text = f"{text[: _CAUSE_CHARS - 3]}..."
@@ -39,11 +39,11 @@ def cause_of(error: BaseException) -> str:
     return f"{type(error).__name__}: {text}" if text else type(error).__name__
 
 
-def retry_text(what: str, attempt: int, attempts_max: int, cause: str, delay_s: float) -> str:
+def retry_text(subject: str, attempt: int, attempts_max: int, cause: str, delay_s: float) -> str:
     """Return the line for a retry. `attempt` is the one that has failed, counted from 1."""
     seconds = f"{delay_s:.3g}" if delay_s < 100 else f"{delay_s:.0f}"
     when = f"in {seconds} s" if delay_s > 0 else "at once"
-    return f"{what} failed on attempt {attempt} of {attempts_max}, retrying {when}: {cause}"
+    return f"{subject} failed on attempt {attempt} of {attempts_max}, retrying {when}: {cause}"
 
 
 class RetryLog:

@@ -23,7 +23,8 @@ class Throttle:
     def admit(self, now: float) -> bool:
         """Return whether an event at the time `now` is within the limit; otherwise count it."""
         if now - self._window_start >= self._window_s:
-            self._window_start, self._count = now, 0
+            self._window_start = now
+            self._count = 0
         self._count += 1
         if self._count <= self._most:
             return True
@@ -32,5 +33,6 @@ class Throttle:
 
     def drain(self) -> int:
         """Return the number of events left out since the last call."""
-        left_out, self._left_out = self._left_out, 0
+        left_out = self._left_out
+        self._left_out = 0
         return left_out

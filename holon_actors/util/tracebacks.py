@@ -1,4 +1,8 @@
-"""Tracebacks for people: they start at the application's code, and have no secrets."""
+"""Prepares errors for logs and terminals.
+
+A traceback starts at the application's first frame, because Holon's own frames rarely help. Secrets
+that pydantic has quoted are masked, and very long messages are shortened.
+"""
 
 from __future__ import annotations
 
@@ -23,8 +27,8 @@ _RUNNERS = ("asyncio", "concurrent", "contextlib", "threading")
 def application_frames(error: BaseException) -> TracebackType | None:
     """Return the traceback of an error from its first frame that is not Holon's.
 
-    An error of Holon itself keeps all frames. One from another process keeps none of Holon's, as a
-    note has the frames that matter.
+    An error of Holon itself keeps all frames. An error from another process keeps none of Holon's,
+    because one of its notes has the frames that matter.
     """
     trace = error.__traceback__
     while trace is not None and _is_own(trace):
@@ -32,7 +36,7 @@ def application_frames(error: BaseException) -> TracebackType | None:
     if trace is not None:
         return trace
     notes = getattr(error, "__notes__", None)
-    is_noted = isinstance(notes, list) and any(TRACEBACK_TITLE in str(each) for each in notes)
+    is_noted = isinstance(notes, list) and any(TRACEBACK_TITLE in str(note) for note in notes)
     return None if is_noted else error.__traceback__
 
 
@@ -83,10 +87,13 @@ def _linked(error: BaseException) -> list[BaseException]:
     return [*members] if before is None else [before, *members]
 
 
-def _text_size(error: BaseException, seen: set[int]) -> int:
-    seen.add(id(error))
-    own = sum(len(str(each)) for each in (error, *getattr(error, "__notes__", ())))
-    return own + sum(_text_size(each, seen) for each in _linked(error) if id(each) not in seen)
+def _text_size(error: BaseException, visited_ids: set[int]) -> int:
+    visited_ids.add(id(error))
+    size = sum(len(str(part)) for part in (error, *getattr(error, "__notes__", ())))
+    for linked in _linked(error):
+        if id(linked) not in visited_ids:
+            size += _text_size(linked, visited_ids)
+    return size
 
 
 def traceback_text(error: BaseException) -> str:
@@ -100,5 +107,6 @@ def mark_as_logged(error: BaseException, job_id: str) -> None:
 
 
 def is_logged(error: BaseException, job_id: str) -> bool:
-    """Return whether an error, or its cause, has that mark for this job."""
-    return any(vars(each).get(_LOGGED) == job_id for each in (error, error.__cause__ or error))
+    """Return whether `mark_as_logged` has marked an error, or its cause, for this job."""
+    candidates = error, error.__cause__ or error
+    return any(vars(candidate).get(_LOGGED) == job_id for candidate in candidates)

@@ -1,4 +1,8 @@
-"""Notes on errors and texts of values whose classes are the user's. Nothing here raises."""
+"""Handles errors and values of the user's classes without ever raising.
+
+Their `__str__`, `__repr__` or `__setattr__` may fail, and that must not hide the error that Holon
+is about to report.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +28,7 @@ def error_text(error: BaseException) -> str:
     """Return `str(error)`, also if that raises an error of its own."""
     try:
         return str(error)
-    except Exception as broken:  # noqa: BLE001  # a `__str__` of the user's
+    except Exception as broken:  # noqa: BLE001  # the user's `__str__` may raise anything
         return f"(str() of the error raised {type(broken).__name__})"
 
 
@@ -32,7 +36,7 @@ def safe_repr(value: object) -> str:
     """Return `repr(value)`, or the name of its class if that raises."""
     try:
         return repr(value)
-    except Exception as broken:  # noqa: BLE001  # a `__repr__` of the user's
+    except Exception as broken:  # noqa: BLE001  # the user's `__repr__` may raise anything
         return f"{type(value).__name__} (its repr() raised {type(broken).__name__})"
 
 
@@ -40,7 +44,7 @@ def traceback_entries(error: BaseException, frames: TracebackType | None) -> lis
     """Return what `traceback.format_exception` does, or without causes and notes if that raises."""
     try:
         return traceback.format_exception(type(error), error, frames)
-    except Exception:  # noqa: BLE001  # a `__bool__` or `__getattr__` of the user's
+    except Exception:  # noqa: BLE001  # the user's `__bool__` or `__getattr__` may raise anything
         return [*traceback.format_tb(frames), f"{type(error).__name__}: {error_text(error)}\n"]
 
 

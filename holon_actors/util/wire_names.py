@@ -18,7 +18,8 @@ _NAMES = "__holon_wire_names__"
 # The usual names of the directory that contains a project's packages.
 SOURCE_ROOTS = ("src", "lib", "python")
 
-# The present names of modules and packages, by a former one. It belongs to the process, as they do.
+# The present name of each renamed module or package, by its former name. Like the modules
+# themselves, this belongs to the whole process.
 _FORMER_MODULES: dict[str, str] = {}
 # The modules whose file is the main script of another node.
 _SCRIPTS: set[str] = set()

@@ -32,15 +32,15 @@ def steps_in(context: Context, work: Coroutine[Any, Any, T]) -> Generator[Any, A
     while True:
         try:
             if error is None:
-                wanted = context.run(work.send, None)
+                awaited = context.run(work.send, None)
             else:
-                wanted = context.run(work.throw, error)
+                awaited = context.run(work.throw, error)
         except StopIteration as stop:
             result: T = stop.value
             return result
         error = None
         try:
-            yield wanted
+            yield awaited
         except GeneratorExit:
             context.run(work.close)
             raise
@@ -113,10 +113,11 @@ class _SpareTask:
         """True if neither the spare task nor its latest coroutine was cancelled."""
         return not (self.task.done() or self.task.cancelling())
 
-    def take_over(self, work: Work, wanted: Any, context: Context) -> None:
-        """Go on with `work` when `wanted`, which its first step yielded, is done."""
-        self._taken_over = (work, wanted, context)
-        # If it is done, `work` has cancelled its task, and gets the cancellation where it waits.
+    def take_over(self, work: Work, awaited: Any, context: Context) -> None:
+        """Go on with `work` when `awaited`, which its first step yielded, is done."""
+        self._taken_over = (work, awaited, context)
+        # If `_wake` is already done, `work` has cancelled its own task, and gets the cancellation
+        # where it waits.
         if not self._wake.done():
             self._wake.set_result(None)
 
@@ -131,30 +132,31 @@ class _SpareTask:
                 raise
             # The task was cancelled before this step. As asyncio does for any task, cancel first
             # what the coroutine waits for.
-            if not _cancel_awaited(self._taken_over[1]):
+            _, awaited, _ = self._taken_over
+            if not _cancel_awaited(awaited):
                 error = cancelled
         assert self._taken_over is not None
-        work, wanted, context = self._taken_over
+        work, awaited, context = self._taken_over
         # asyncio has entered the task's context already, and a context cannot be entered twice.
         run: Callable[..., Any] = operator.call if context is self.context else context.run
         while True:
             if error is None:
                 try:
-                    yield wanted
+                    yield awaited
                 except GeneratorExit:
                     run(work.close)
                     raise
                 except BaseException as thrown:  # noqa: BLE001  # goes to the coroutine
                     error = thrown
             try:
-                wanted = run(work.send, None) if error is None else run(work.throw, error)
+                awaited = run(work.send, None) if error is None else run(work.throw, error)
             except StopIteration:
                 return
             error = None
 
 
-def _cancel_awaited(wanted: Any) -> bool:
-    return asyncio.isfuture(wanted) and wanted.cancel()
+def _cancel_awaited(awaited: Any) -> bool:
+    return asyncio.isfuture(awaited) and awaited.cancel()
 
 
 class SpareTasks:
@@ -184,7 +186,7 @@ class SpareTasks:
             leave_task(loop, outer)
         enter_task(loop, spare.task)
         try:
-            wanted = context.run(work.send, None)
+            awaited = context.run(work.send, None)
         except BaseException as ended:  # StopIteration, or the exception of `work`
             if spare.reusable:
                 spares.append(spare)
@@ -195,7 +197,7 @@ class SpareTasks:
             leave_task(loop, spare.task)
             if outer is not None:
                 enter_task(loop, outer)
-        spare.take_over(work, wanted, context)
+        spare.take_over(work, awaited, context)
         return spare.task
 
     async def close(self) -> None:
@@ -230,9 +232,9 @@ class StartsFirst(Coroutine[Any, Any, T]):
 
     def throw(self, *error: Any) -> Any:
         if not self._started:
-            wanted = self.send(None)
-            if _cancel_awaited(wanted):  # as asyncio does for any task
-                return wanted
+            awaited = self.send(None)
+            if _cancel_awaited(awaited):  # as asyncio does for any task
+                return awaited
         return self.work.throw(*error)
 
     def close(self) -> None:

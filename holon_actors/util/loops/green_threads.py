@@ -69,7 +69,7 @@ def new_event_loop() -> asyncio.AbstractEventLoop:
         def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
             ready = super().select(timeout)
             if os.getpid() != pid:
-                self.close()  # or the parent's sockets would keep waking this process
+                self.close()  # otherwise the parent's sockets would keep waking this process
                 halt_if_forked(pid)
             return ready
 
@@ -82,7 +82,8 @@ def _keep_running_loops_apart() -> None:
 
     Only switches to and from gevent's hub count: SQLAlchemy's greenlets need their parent's loop.
     """
-    hub, greenlet = sys.modules["gevent"].get_hub(), sys.modules["greenlet"]
+    hub = sys.modules["gevent"].get_hub()
+    greenlet = sys.modules["greenlet"]
     if hub in _traced_hubs:
         return
     _traced_hubs.add(hub)
@@ -90,7 +91,8 @@ def _keep_running_loops_apart() -> None:
 
     def on_switch(event: str, greenlets: tuple[Any, Any]) -> None:
         origin, target = greenlets
-        if target is hub and (loop := running_loop()) is not None:
+        loop = running_loop() if target is hub else None
+        if loop is not None:
             hidden[origin] = loop, sys.get_asyncgen_hooks()
             set_running_loop(None)
             sys.set_asyncgen_hooks(None, None)

@@ -16,7 +16,7 @@ def is_simulated(loop: asyncio.AbstractEventLoop) -> bool:
 def precise_clock(loop: asyncio.AbstractEventLoop) -> Callable[[], float]:
     """Return a clock with the time of `loop`, which any thread may read.
 
-    uvloop's own counts whole milliseconds of the monotonic clock, and reading it changes the loop.
+    uvloop's own clock counts whole milliseconds, and reading it changes the state of the loop.
     """
     if type(loop).__module__ == "uvloop" and abs(loop.time() - time.monotonic()) < 0.1:
         return time.monotonic

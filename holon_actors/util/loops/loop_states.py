@@ -1,4 +1,8 @@
-"""What a client has for each event loop that uses it, until that loop ends."""
+"""Lets one client be used from several event loops, with separate connections for each.
+
+Connections of asyncio belong to the loop that opened them. So a client keeps them in `LoopStates`,
+which has one *state* for each loop and closes it when that loop shuts down.
+"""
 
 from __future__ import annotations
 
@@ -14,8 +18,8 @@ S = TypeVar("S")
 
 class LoopStates(Generic[S]):
     """A state for each event loop, such as connections. It is closed and dropped when the loop
-    shuts down, as at the end of `asyncio.run`. That of a loop which is only closed is dropped when
-    the next one comes.
+    shuts down, as at the end of `asyncio.run`. If a loop is closed without a shutdown, its state is
+    dropped when the next state is added.
 
     A forked process has states of its own. It keeps those of its parent, unused: closing one would
     end a connection of the parent.
@@ -23,7 +27,7 @@ class LoopStates(Generic[S]):
 
     def __init__(self, close: Callable[[S], Awaitable[object]] | None = None) -> None:
         self._close = close
-        self._states: dict[tuple[int, asyncio.AbstractEventLoop], S] = {}  # with the process id
+        self._states: dict[tuple[int, asyncio.AbstractEventLoop], S] = {}  # by process id and loop
 
     def get(self) -> S | None:
         """Return the state of the running loop, if it has one."""
@@ -31,7 +35,11 @@ class LoopStates(Generic[S]):
 
     def is_inherited(self) -> bool:
         """Return whether the latest state is that of a parent process."""
-        return next(reversed(self._states.copy()), (os.getpid(),))[0] != os.getpid()
+        keys = list(self._states.copy())  # another thread may change the dict
+        if not keys:
+            return False
+        latest_pid, _ = keys[-1]
+        return latest_pid != os.getpid()
 
     def put(self, state: S) -> S:
         """Set and return the state of the running loop."""
@@ -40,7 +48,8 @@ class LoopStates(Generic[S]):
             if pid == os.getpid() and other.is_closed():
                 self._states.pop((pid, other), None)
         self._states[os.getpid(), loop] = state
-        if not hasattr(loop, "holon_platform"):  # a simulation reports generators that are open
+        # A simulation would report the generator of `_users_of` as left open.
+        if not hasattr(loop, "holon_platform"):
             _users_of(loop).add(self)
         return state
 
@@ -51,7 +60,10 @@ class LoopStates(Generic[S]):
 
 
 def _users_of(loop: asyncio.AbstractEventLoop) -> WeakSet[LoopStates[Any]]:
-    """Return those that a loop releases. Its only hook for that is to close async generators."""
+    """Return the `LoopStates` whose states a loop releases when it shuts down.
+
+    A loop's only hook for its shutdown is that it closes async generators, so this starts one.
+    """
     users: WeakSet[LoopStates[Any]] | None = vars(loop).get("holon_states")
     if users is None:
         users = vars(loop)["holon_states"] = WeakSet()

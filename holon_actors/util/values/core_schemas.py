@@ -1,4 +1,8 @@
-"""Reads and changes pydantic's core schemas, without changing the schemas that classes own."""
+"""Reads and changes pydantic's core schemas, without changing the schemas that classes own.
+
+A *core schema* is the tree of dicts from which pydantic builds a validator. Each schema in it has a
+string under the key "type". Changes are made in copies.
+"""
 
 from __future__ import annotations
 
@@ -20,19 +24,22 @@ def schemas_in(
     and so are those within a schema whose type is among `leaves`.
     """
     if isinstance(part, Mapping):
-        # Else it has schemas by the names of fields, which may be "type" or "metadata".
+        # Any other mapping holds schemas by the names of fields, and a field may be called "type"
+        # or "metadata".
         is_schema = type(part.get("type")) is str
         if is_schema:
             yield part
             if part["type"] in leaves:
                 return
-        for key, each in part.items():
+        for key, child in part.items():
             is_skipped = key in _NO_SCHEMAS and not (serializers and key == "serialization")
             if not (is_schema and (is_skipped or key == without)):
-                yield from schemas_in(each, serializers=serializers, without=without, leaves=leaves)
+                yield from schemas_in(
+                    child, serializers=serializers, without=without, leaves=leaves
+                )
     elif isinstance(part, list | tuple):
-        for each in part:
-            yield from schemas_in(each, serializers=serializers, without=without, leaves=leaves)
+        for child in part:
+            yield from schemas_in(child, serializers=serializers, without=without, leaves=leaves)
 
 
 def choices_of(union: Schema) -> list[Schema]:
@@ -76,11 +83,11 @@ def _part(part: Any, change: Change) -> Any:
     if isinstance(part, dict):
         if type(part.get("type")) is str:
             return change(part)
-        # Schemas by the names of fields; one may be called "type".
-        return _changed(part, {key: _part(each, change) for key, each in part.items()})
+        # This dict holds schemas by the names of fields, and a field may be called "type".
+        return _changed(part, {key: _part(child, change) for key, child in part.items()})
     if isinstance(part, list | tuple):
-        items = [_part(each, change) for each in part]
-        unchanged = all(item is each for item, each in zip(items, part, strict=True))
+        items = [_part(child, change) for child in part]
+        unchanged = all(item is child for item, child in zip(items, part, strict=True))
         return part if unchanged else type(part)(items)
     return part
 

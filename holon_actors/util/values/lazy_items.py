@@ -18,7 +18,7 @@ from typing import Any
 
 from holon_actors.util.values.core_schemas import schemas_in
 
-_ITEMS_MAX = 1_000_000  # of a generator, which may be endless
+_ITEMS_MAX = 1_000_000  # how many items are read from a generator, which may be endless
 _LAZY = ("ValidatorIterator", "SerializationIterator", "LazyReader", "ValidatedCollection")
 _REWINDABLE: tuple[type, ...] = (type(iter([])), type(iter(())))
 _SIMPLE = frozenset({type(None), bool, int, float, str, bytes})
@@ -37,7 +37,7 @@ def has_lazy_fields(cls: type) -> bool:
 
 def makes_iterators(schema: Any) -> bool:
     """Return whether a core schema of pydantic has an `Iterable` or a `Generator` in it."""
-    return any(each["type"] == "generator" for each in schemas_in(schema, serializers=True))
+    return any(part["type"] == "generator" for part in schemas_in(schema, serializers=True))
 
 
 def with_lists(value: Any) -> tuple[Any, bool]:
@@ -57,26 +57,31 @@ def dump_model(model: Any, **options: Any) -> Any:
     if not has_lazy_fields(cls):
         return model.model_dump(**options)
     with_lists(model)
-    return model.model_dump(**options, warnings=False)  # it would warn of these lists
+    return model.model_dump(**options, warnings=False)  # pydantic would warn about the lists
 
 
 class _Replacer:
+    """Walks one value for `with_lists`, and visits each object in it once."""
+
     def __init__(self) -> None:
         self.has_replaced = False
-        self._seen: dict[int, tuple[Any, Any]] = {}  # by id: an object and its replacement
+        self._replacements: dict[int, tuple[Any, Any]] = {}  # by id: an object and its replacement
 
     def replaced(self, value: Any, *, is_field: bool = False) -> Any:
         if type(value) in _SIMPLE:
             return value
-        if id(value) not in self._seen:
-            self._seen[id(value)] = value, value  # it may contain itself
+        if id(value) not in self._replacements:
+            self._replacements[id(value)] = value, value  # the value may contain itself
             new = self._listed(value, is_field) if is_lazy(type(value)) else self._within(value)
-            self._seen[id(value)] = value, new
-        return self._seen[id(value)][1]
+            self._replacements[id(value)] = value, new
+        _, replacement = self._replacements[id(value)]
+        return replacement
 
     def _listed(self, lazy: Iterator[Any], is_field: bool) -> Any:
-        if (unread := getattr(lazy, "unread_items", None)) is not None:  # a `LazyReader`
-            lazy, is_field = unread(), True
+        unread = getattr(lazy, "unread_items", None)  # only a `LazyReader` has this method
+        if unread is not None:
+            lazy = unread()
+            is_field = True
         items = None if unread else _read_and_rewind(lazy)
         if items is None:
             if not is_field:
@@ -93,15 +98,18 @@ class _Replacer:
             items = [*map(self.replaced, value)]
             return value if all(map(is_, items, value)) else tuple.__new__(type(value), items)
         if isinstance(value, list | deque | dict):
-            for key, item in list(value.items() if isinstance(value, dict) else enumerate(value)):
-                if (new := self.replaced(item)) is not item:
+            entries = value.items() if isinstance(value, dict) else enumerate(value)
+            for key, item in list(entries):
+                new = self.replaced(item)
+                if new is not item:
                     value[key] = new
             return value
         self.replaced(getattr(value, "__pydantic_extra__", None))
         for name in _field_names(value):
             item = getattr(value, name, None)
-            if (new := self.replaced(item, is_field=True)) is not item:
-                object.__setattr__(value, name, new)  # also of a frozen class
+            new = self.replaced(item, is_field=True)
+            if new is not item:
+                object.__setattr__(value, name, new)  # this also works for a frozen class
         return value
 
 
@@ -120,12 +128,14 @@ def _read_and_rewind(lazy: Iterator[Any]) -> list[Any] | None:
     """
     source: Any = lazy
     while is_lazy(type(source)):  # no attribute leads to the iterator that it reads from
-        source = next((each for each in gc.get_referents(source) if isinstance(each, Iterator)), ())
+        referents = gc.get_referents(source)
+        source = next((referent for referent in referents if isinstance(referent, Iterator)), ())
     if type(source) not in _REWINDABLE:
         return None
     count = length_hint(source)
     if count == 0:
         return []
+    # The third item of an iterator's reduction is its position.
     position = source.__reduce__()[2]
     try:
         return list(islice(lazy, count))  # after one more `next`, it could not be rewound

@@ -32,7 +32,8 @@ def shown_progress(value: Any) -> ShownProgress:
     if _is_amount(value) and value <= 1:
         # Rounded down, so that 100% means done. The first rounding undoes that of 0.29 * 100.
         return ShownProgress(float(value), f"{int(round(value * 100, 6))}%")
-    done, total = _field(value, "done"), _field(value, "total")
+    done = _field(value, "done")
+    total = _field(value, "total")
     if _is_amount(done) and _is_amount(total):
         fraction = min(done / total, 1.0) if total else 0.0
         amount = f"{_number_text(done)}/{_number_text(total)}"

@@ -45,21 +45,23 @@ def without_secrets(error: E) -> E:
     """
     if "pydantic_core" in sys.modules:
         with suppress(Exception):  # the error's class is the application's code
-            found: E = _replaced(error, {})
-            return found
+            cleaned: E = _replaced(error, {})
+            return cleaned
     return error
 
 
 def _replaced(error: BaseException, done: dict[int, Any]) -> Any:
     if id(error) in done:
-        return done[id(error)][1]
+        _, replacement = done[id(error)]
+        return replacement
     new = error
     done[id(error)] = error, new  # the reference keeps the id from being reused
-    if _is_validation_error(error) and (secrets := _validated_type(error)) is not None:
-        inputs = [each["input"] for each in error.errors()]  # type: ignore[attr-defined]
+    secrets = _validated_type(error) if _is_validation_error(error) else None
+    if secrets is not None:
+        inputs = [line["input"] for line in error.errors()]  # type: ignore[attr-defined]
         new = _rebuilt(error, _Hidden(list(_leaves(inputs)), [], secrets))
     elif isinstance(error, BaseExceptionGroup):
-        members = [_replaced(each, done) for each in error.exceptions]
+        members = [_replaced(member, done) for member in error.exceptions]
         if any(one is not other for one, other in zip(members, error.exceptions, strict=True)):
             new = error.derive(members).with_traceback(error.__traceback__)
     if new is not error:
@@ -67,7 +69,8 @@ def _replaced(error: BaseException, done: dict[int, Any]) -> Any:
         done[id(error)] = error, new
     is_suppressed = error.__suppress_context__
     for name in ("__cause__", "__context__"):
-        if (linked := getattr(error, name)) is not None:
+        linked = getattr(error, name)
+        if linked is not None:
             getattr(BaseException, name).__set__(new, _replaced(linked, done))
     vars(BaseException)["__suppress_context__"].__set__(new, is_suppressed)
     return new
@@ -103,10 +106,10 @@ def _schema_of(validating: Any) -> Any:
 class _Hidden:
     """The strings and numbers of an input that may be secret, and those that are not."""
 
-    def __init__(self, hidden: list[Any], shown: list[Any], secrets: SecretType) -> None:
-        self._hidden = {each for each in hidden if each not in secrets.field_names}
-        self._shown = set(shown) - self._hidden
-        texts = {text for each in self._hidden for text in _spellings(each) if text}
+    def __init__(self, hidden: list[Any], public: list[Any], secrets: SecretType) -> None:
+        self._hidden = {leaf for leaf in hidden if leaf not in secrets.field_names}
+        self._shown = set(public) - self._hidden
+        texts = {text for leaf in self._hidden for text in _spellings(leaf) if text}
         self._texts = sorted(texts, key=len, reverse=True)
         self._searches_left = _SEARCHES_MAX
 
@@ -121,15 +124,17 @@ class _Hidden:
         self._searches_left -= len(self._texts)
         if self._searches_left < 0:
             return MASK
-        for each in [each for each in self._texts if each in text]:
-            if len(each) >= _SHORT:
-                text = text.replace(each, MASK)
+        secrets_in_text = [secret for secret in self._texts if secret in text]
+        for secret in secrets_in_text:
+            if len(secret) >= _SHORT:
+                text = text.replace(secret, MASK)
             else:
-                text = re.sub(rf"(?<![\w*]){re.escape(each)}(?![\w*])", MASK, text)
+                text = re.sub(rf"(?<![\w*]){re.escape(secret)}(?![\w*])", MASK, text)
         return text
 
 
 def _spellings(value: Any) -> Iterator[str]:
+    """Yield the ways in which a message may quote a string, bytes or a number."""
     if isinstance(value, bytes):
         yield repr(value)[2:-1]
         value = value.decode(errors="replace")
@@ -144,32 +149,34 @@ def _leaves(value: Any, depth_left: int = _DEPTH_MAX) -> Iterator[Any]:
     elif depth_left and hasattr(type(value), "get_secret_value"):
         yield from _leaves(value.get_secret_value(), depth_left - 1)
     elif depth_left and isinstance(value, Mapping | list | tuple | set | frozenset):
-        for each in value.items() if isinstance(value, Mapping) else value:
-            yield from _leaves(each, depth_left - 1)
+        children = value.items() if isinstance(value, Mapping) else value
+        for child in children:
+            yield from _leaves(child, depth_left - 1)
 
 
-def _split(value: Any, masked: Any, hidden: list[Any], shown: list[Any]) -> None:
-    """Add each string and number of a value to one of two lists."""
+def _split(value: Any, masked: Any, hidden: list[Any], public: list[Any]) -> None:
+    """Add each string and number of a value to `hidden` if `masked` hides it, else to `public`."""
     if masked is MASK or hasattr(type(value), "get_secret_value"):
         hidden += _leaves(value)
     elif masked is value:
-        shown += _leaves(value)
+        public += _leaves(value)
     elif isinstance(masked, dict):
         for key, part in masked.items():
-            _split(value[key], part, hidden, shown)
+            _split(value[key], part, hidden, public)
     else:
-        for each, part in zip(value, masked, strict=True):
-            _split(each, part, hidden, shown)
+        for element, part in zip(value, masked, strict=True):
+            _split(element, part, hidden, public)
 
 
 def _cleaned(error: Exception, value: Any, secrets: SecretType) -> Exception:
-    parts: tuple[list[Any], list[Any]] = [], []
-    _split(value, secrets.masked(value), *parts)
-    hidden = _Hidden(*parts, secrets)
+    secret_leaves: list[Any] = []
+    public_leaves: list[Any] = []
+    _split(value, secrets.masked(value), secret_leaves, public_leaves)
+    hidden = _Hidden(secret_leaves, public_leaves, secrets)
     if _is_validation_error(error):
         return _rebuilt(error, hidden)
-    # pydantic passes on what else a validator raises.
-    args = tuple(hidden.text(each) if type(each) is str else each for each in error.args)
+    # pydantic passes on any other error of a validator unchanged.
+    args = tuple(hidden.text(arg) if type(arg) is str else arg for arg in error.args)
     vars(BaseException)["args"].__set__(error, args)
     return without_secrets(error)
 
@@ -177,11 +184,11 @@ def _cleaned(error: Exception, value: Any, secrets: SecretType) -> Exception:
 def _rebuilt(error: Any, hidden: _Hidden) -> Exception:
     lines = [
         {
-            "loc": tuple(map(hidden.step, each["loc"])),
-            "input": hidden.input(each["input"]),
-            **_reason(each, hidden),
+            "loc": tuple(map(hidden.step, line["loc"])),
+            "input": hidden.input(line["input"]),
+            **_reason(line, hidden),
         }
-        for each in error.errors()
+        for line in error.errors()
     ]
     new: Exception = type(error).from_exception_data(error.title, lines)
     return new.with_traceback(error.__traceback__)
@@ -189,12 +196,13 @@ def _rebuilt(error: Any, hidden: _Hidden) -> Exception:
 
 def _reason(line: dict[str, Any], hidden: _Hidden) -> dict[str, Any]:
     """Return the type and the context from which pydantic makes the message of a line."""
-    core, kind = sys.modules["pydantic_core"], line["type"]
+    core = sys.modules["pydantic_core"]
+    kind = line["type"]
     context = dict(line.get("ctx", {}))
-    with suppress(KeyError, TypeError):  # a custom type
+    with suppress(KeyError, TypeError):  # pydantic does not know the type of a custom error
         if core.PydanticKnownError(kind, context or None).message() == line["msg"]:
             if kind in _QUOTING:
-                context = {name: hidden.text(str(each)) for name, each in context.items()}
+                context = {name: hidden.text(str(value)) for name, value in context.items()}
             if kind in _QUOTING and "error" in context:
                 context["error"] = ValueError(context["error"])
             return {"type": kind, "ctx": context} if context else {"type": kind}

@@ -25,9 +25,8 @@ _PLAIN = (str, bytes, bytearray, int, float, Mapping, *_SEQUENCES)
 
 def secret_type(schema: Schema) -> SecretType | None:
     """Return the type of a core schema if it has a secret at any depth, else None."""
-    return (
-        SecretType(schema) if any(map(_is_secret, schemas_in(schema, serializers=True))) else None
-    )
+    has_secret = any(map(_is_secret, schemas_in(schema, serializers=True)))
+    return SecretType(schema) if has_secret else None
 
 
 class SecretType:
@@ -36,10 +35,10 @@ class SecretType:
     def __init__(self, schema: Schema) -> None:
         self._schema = schema
         parts = list(schemas_in(schema, serializers=True))
-        self._definitions = {each["ref"]: each for each in parts if "ref" in each}
+        self._definitions = {part["ref"]: part for part in parts if "ref" in part}
         self._has_secret: dict[int, bool] = {}  # by the id of a schema
-        records = (each for each in parts if each["type"] in _RECORDS)
-        self.field_names = frozenset(key for each in records for key, _ in _fields_of(each))
+        records = (part for part in parts if part["type"] in _RECORDS)
+        self.field_names = frozenset(key for record in records for key, _ in _fields_of(record))
 
     def masked(self, value: Any) -> Any:
         """Return a value with `MASK` for each part that may be a secret. Objects of other classes
@@ -53,15 +52,18 @@ class SecretType:
     def _masked(self, schema: Schema, value: Any) -> Any:
         if not isinstance(value, _PLAIN) or not self._has(schema):
             return value
-        if (alternatives := self._alternatives(schema, value)) is not None:
-            for each in alternatives:
-                value = self._masked(each, value)
+        alternatives = self._alternatives(schema, value)
+        if alternatives is not None:
+            for alternative in alternatives:
+                value = self._masked(alternative, value)
             return value
         kind = schema["type"]
         if isinstance(value, Mapping) and kind in _RECORDS:
             return self._masked_fields(schema, value)
         if isinstance(value, Mapping) and kind == "dict" and not self._has(schema["keys_schema"]):
-            return {key: self._masked(schema["values_schema"], each) for key, each in value.items()}
+            return {
+                key: self._masked(schema["values_schema"], member) for key, member in value.items()
+            }
         if isinstance(value, _SEQUENCES) and kind in ("list", "set", "frozenset", "tuple"):
             return self._masked_items(schema, list(value))
         return MASK
@@ -76,27 +78,28 @@ class SecretType:
             case "union" | "tagged-union" | "every":
                 return choices_of(schema)
             case "input":  # the parameters of a flow
-                is_list = isinstance(value, list | tuple)
-                return [
-                    schema["dict" if isinstance(value, Mapping) else "list" if is_list else "other"]
-                ]
+                if isinstance(value, Mapping):
+                    return [schema["dict"]]
+                if isinstance(value, list | tuple):
+                    return [schema["list"]]
+                return [schema["other"]]
         return None
 
     def _masked_fields(self, schema: Schema, value: Mapping[Any, Any]) -> dict[Any, Any]:
-        found = dict.fromkeys(value, MASK)
-        left = dict(value)  # several fields may read the same key
+        masked = dict.fromkeys(value, MASK)
+        current = dict(value)  # several fields may read the same key
         for key, field in _fields_of(schema):
-            if key in left:
+            if key in current:
                 is_path = isinstance(field.get("validation_alias"), list)
                 is_hidden = is_path and self._has(field["schema"])
-                left[key] = MASK if is_hidden else self._masked(field["schema"], left[key])
-                found[key] = left[key]
-        return found
+                current[key] = MASK if is_hidden else self._masked(field["schema"], current[key])
+                masked[key] = current[key]
+        return masked
 
     def _masked_items(self, schema: Schema, items: list[Any]) -> Any:
         inner = schema["items_schema"]
         if schema["type"] != "tuple":
-            return [self._masked(inner, each) for each in items]
+            return [self._masked(inner, element) for element in items]
         if "variadic_item_index" in schema and len(inner) == 1:
             inner = inner * len(items)
         if len(inner) != len(items):  # any item may be at the wrong position
@@ -104,18 +107,20 @@ class SecretType:
         return [self._masked(*pair) for pair in zip(inner, items, strict=True)]
 
     def _has(self, schema: Schema) -> bool:
+        """Return whether a schema has a secret at any depth."""
         if id(schema) not in self._has_secret:
             self._has_secret[id(schema)] = any(map(_is_secret, self._reachable(schema)))
         return self._has_secret[id(schema)]
 
     def _reachable(self, schema: Schema) -> Iterator[Schema]:
-        waiting, seen = [schema], set()
+        waiting = [schema]
+        followed_refs = set()
         while waiting:
-            for each in schemas_in(waiting.pop(), serializers=True):
-                yield each
-                name = each.get("schema_ref")
-                if name in self._definitions and name not in seen:
-                    seen.add(name)
+            for part in schemas_in(waiting.pop(), serializers=True):
+                yield part
+                name = part.get("schema_ref")
+                if name in self._definitions and name not in followed_refs:
+                    followed_refs.add(name)
                     waiting.append(self._definitions[name])
 
 
@@ -138,7 +143,8 @@ def _fields_of(record: Schema) -> Iterator[tuple[str, Schema]]:
         if isinstance(alias, str):
             yield alias, field
         elif alias:
-            for path in alias if isinstance(alias[0], list) else [alias]:
+            paths = alias if isinstance(alias[0], list) else [alias]
+            for path in paths:
                 yield path[0], field
 
 
@@ -154,11 +160,11 @@ def with_masks(value: Any, paths: list[Path]) -> Any:
     """Put `MASK` at some paths of a JSON value, and return it. Raises `LookupError` and
     `TypeError` for a path that the value does not have.
     """
-    whole = [value]
+    holder = [value]  # so that an empty path can replace the value itself
     for path in paths:
         *steps, last = 0, *path
-        part: Any = whole
+        part: Any = holder
         for step in steps:
             part = part[step]
         part[last] = MASK
-    return whole[0]
+    return holder[0]
