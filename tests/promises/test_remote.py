@@ -13,7 +13,7 @@ import pytest
 
 from holon_actors import LinkDown, NodeUnreachable, OneForOne, RemoteError
 from holon_actors.actors.remote._windows import ReceiveWindow
-from holon_actors.actors.remote.conversation import Watches
+from holon_actors.actors.remote.watches import Watches
 from holon_actors.testing import FaultPlan, LinkProfile, SimulationFailure, explore
 from tests.promises import checks
 from tests.promises.kit import SEEDS_REMOTE

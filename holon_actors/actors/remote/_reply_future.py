@@ -19,6 +19,7 @@ class ReplyFuture(asyncio.Future[Any]):
     all else is as with any future.
     """
 
+    # The callback that resumes the awaiting task, and the context of that task.
     _awaiter: tuple[Callable[[Any], object], Context] | None = None
 
     def add_done_callback(
@@ -34,30 +35,31 @@ class ReplyFuture(asyncio.Future[Any]):
         if awaiter is None:
             self.set_result(value)
             return
-        step, context = awaiter
-        self.remove_done_callback(step)
+        resume_task, context = awaiter
+        self.remove_done_callback(resume_task)
         self.set_result(value)
         try:
-            context.run(step, self)
-        # The loop reports the error, as if it had called the task itself.
+            context.run(resume_task, self)
         except BaseException as error:  # noqa: BLE001
-            self.get_loop().call_soon(_leave, error)
+            # The loop reports the error, as if it had resumed the task itself.
+            self.get_loop().call_soon(_raise, error)
 
 
 def deliver(replies: list[tuple[asyncio.Future[Any], Any]], at_once: int) -> None:
     """Resolve the futures of the replies in one packet. Up to `at_once` of the awaiting tasks are
     resumed at once, if no task is running; the loop resumes the others.
     """
-    left = at_once if asyncio.current_task() is None else 0
+    resumptions_left = at_once if asyncio.current_task() is None else 0
     for future, value in replies:
-        if future.done():  # cancelled by code that an earlier reply has run
+        # A task that an earlier reply has resumed may have cancelled this future.
+        if future.done():
             continue
-        if left > 0 and type(future) is ReplyFuture:
-            left -= 1
+        if resumptions_left > 0 and type(future) is ReplyFuture:
+            resumptions_left -= 1
             future.set_result_now(value)
         else:
             future.set_result(value)
 
 
-def _leave(error: BaseException) -> None:
+def _raise(error: BaseException) -> None:
     raise error

@@ -1,11 +1,16 @@
-"""The sending and the receiving half of a session. Pure.
+"""Makes packets arrive once and in order, over a network that loses, repeats and reorders them.
+
+`SendWindow` keeps each packet until the peer acknowledges it. `ReceiveWindow` puts packets in
+order, drops duplicates, and decides when to acknowledge. An acknowledgement has two parts: `ack`,
+the number of the next packet that is expected, and `sack`, a bit field of the later packets that
+have arrived already (a *selective* acknowledgement).
 
 Packets are sent again by the rules of TCP: at once when the peer reports that later packets have
 arrived (RFC 5681, 6675, with a tolerance for reordering), else when a timer expires (RFC 6298). A
 packet keeps its number and its bytes when it is sent again, so that the receiver can drop the
 duplicate. A large packet gets more time, as resending it would delay all others.
 
-Pure: times are arguments.
+This module reads no clock: times are arguments.
 """
 
 from __future__ import annotations
@@ -33,14 +38,8 @@ _BACKOFF_MAX = 16
 _RATE_MIN = 1024 * 1024
 
 
-# The receiving half of a session: puts DATA packets in order, drops duplicates, and decides when to
-# acknowledge.
-#
-# Pure: times are arguments.
-
-
 class ReceiveWindow:
-    """The receive window of a session."""
+    """The receiving half of a session."""
 
     __slots__ = (
         "_ack_delay_s",
@@ -55,7 +54,8 @@ class ReceiveWindow:
     def __init__(self, settings: LinkSettings) -> None:
         self._settings = settings
         self._ack_delay_s = min(0.02, settings.heartbeat_s / 50)
-        # Invariant: all keys are above `expected`, by less than the window.
+        # Packets that arrived before an earlier one, by number. Each number is above `expected`,
+        # by less than the size of the window.
         self.early: dict[int, Packet] = {}
         self._early_bytes = 0
         self._unacknowledged = 0
@@ -66,7 +66,7 @@ class ReceiveWindow:
         """Take in a DATA packet. Returns the packets that are now next in order, if any."""
         number = packet.number
         if number != self.expected:
-            self._keep(packet)
+            self._keep_early(packet)
             self.due = now  # tell the sender at once of the gap, or of the duplicate
             return []
         ready = [packet]
@@ -79,19 +79,17 @@ class ReceiveWindow:
             ready.append(follower)
             self.expected += 1
         self._unacknowledged += 1
-        if (
-            self.early
-            or self._unacknowledged >= _ACK_EVERY
-            or len(ready) > 1
-            or (packet.buffers and _size(packet) >= _ACK_BYTES)
-        ):
+        gap_is_open_or_just_filled = self.early or len(ready) > 1
+        is_large = _size(packet) >= _ACK_BYTES if packet.buffers else False
+        if gap_is_open_or_just_filled or is_large or self._unacknowledged >= _ACK_EVERY:
             self.due = now
         elif self.due is None:
             self.due = now + self._ack_delay_s
         return ready
 
-    def _keep(self, packet: Packet) -> None:
-        number, size = packet.number, _size(packet)
+    def _keep_early(self, packet: Packet) -> None:
+        number = packet.number
+        size = _size(packet)
         if number < self.expected or number in self.early:
             return
         # A packet that does not fit is dropped: the sender repeats it.
@@ -107,9 +105,9 @@ class ReceiveWindow:
         """The numbers above `expected` that have arrived already, as a bit field."""
         bits = 0
         for number in self.early:
-            place = number - self.expected - 1
-            if place < _SACK_BITS:
-                bits |= 1 << place
+            bit_index = number - self.expected - 1
+            if bit_index < _SACK_BITS:
+                bits |= 1 << bit_index
         return bits
 
     def ack_sent(self) -> None:
@@ -144,16 +142,16 @@ class PendingPacket:
 
 
 class SendWindow:
-    """The send window of a session."""
+    """The sending half of a session. A `parcel` is a `PendingPacket`."""
 
     __slots__ = (
         "_backoff",
         "_in_flight_bytes",
-        "_probe_until",
         "_rto_min_s",
         "_rttvar_s",
         "_settings",
         "_srtt_s",
+        "_timed_out_below",
         "due",
         "held_bytes",
         "held_messages",
@@ -177,13 +175,15 @@ class SendWindow:
         self.own_messages = 0
         self.own_bytes = 0
         self.next_number = 1  # the next number to assign; no packet has it or a larger one
+        # The names are those of RFC 6298: the smoothed round-trip time, its variation, and the
+        # least retransmission timeout.
         self._srtt_s: float | None = None
         self._rttvar_s = 0.0
         self._rto_min_s = min(0.1, settings.heartbeat_s / 10)
         self._backoff = 1
-        # Packets below this number that were sent before the last timeout count as lost with the
-        # packet that timed out.
-        self._probe_until = 0
+        # The packets below this number were in flight at the last timeout. They count as lost
+        # together with the packet that timed out.
+        self._timed_out_below = 0
         self.due: float | None = None  # when the oldest packet is sent again
 
     @property
@@ -211,7 +211,10 @@ class SendWindow:
 
     def split_waiting(self, split: Callable[[PendingPacket], Sequence[PendingPacket]]) -> None:
         """Replace each packet that was not sent yet by its parts, which have the same sums."""
-        self.waiting = deque(part for parcel in self.waiting for part in split(parcel))
+        parts: deque[PendingPacket] = deque()
+        for parcel in self.waiting:
+            parts.extend(split(parcel))
+        self.waiting = parts
 
     def next(self) -> PendingPacket | None:
         """Return the packet to send now, or None. The caller confirms by `sent` that it was
@@ -224,11 +227,13 @@ class SendWindow:
             self.to_resend.popleft()
         if not self.waiting:
             return None
-        settings, parcel = self._settings, self.waiting[0]
-        if self.in_flight and (
-            len(self.in_flight) >= settings.window_packets
-            or self._in_flight_bytes + parcel.size > settings.window_bytes
-        ):
+        settings = self._settings
+        parcel = self.waiting[0]
+        if not self.in_flight:
+            return parcel  # One packet is always allowed, however large it is.
+        if len(self.in_flight) >= settings.window_packets:
+            return None
+        if self._in_flight_bytes + parcel.size > settings.window_bytes:
             return None
         return parcel
 
@@ -268,34 +273,37 @@ class SendWindow:
             if parcel.own_size or parcel.own_messages:
                 self.own_messages -= parcel.own_messages
                 self.own_bytes -= parcel.own_size
-            # After a repetition it is unknown which copy was acknowledged (Karn).
+            # A packet that was sent twice gives no round-trip time, as it is unknown which copy
+            # was acknowledged (Karn's algorithm).
             if parcel.sends == 1:
-                self._measure(now - parcel.sent_at)
+                self._measure_round_trip(now - parcel.sent_at)
         if progress:
             self._backoff = 1
             self.due = now + self._rto_s() if in_flight else None
-            if in_flight and ack < self._probe_until:
-                self._repeat_older(self._probe_until, now)
+            if in_flight and ack < self._timed_out_below:
+                self._resend_older(self._timed_out_below, now)
         if sack and in_flight:
-            self._mark(ack, sack, now)
+            self._apply_sack(ack, sack, now)
 
-    def _mark(self, ack: int, sack: int, now: float) -> None:
+    def _apply_sack(self, ack: int, sack: int, now: float) -> None:
+        """Mark the packets that `sack` reports, and resend those that later ones have overtaken."""
         highest = ack + sack.bit_length()
         first = self.in_flight[0].number
         for parcel in self.in_flight:
-            n = parcel.number
-            if n > highest:
+            if parcel.number > highest:
                 break
-            if n > ack and sack >> (n - ack - 1) & 1:
+            bit_index = parcel.number - ack - 1
+            if bit_index >= 0 and (sack >> bit_index) & 1:
                 parcel.arrived = True
-        # At most once per round trip: else every acknowledgement that shows a gap would fill it
-        # again.
+
+        # A packet is resent at most once per round trip. Otherwise every acknowledgement that
+        # shows the gap would cause another copy.
         patience_s = self._srtt_s or self._rto_min_s
         for parcel in self.in_flight:
-            if parcel.number > highest - _REORDER or parcel.number - first > 64:
+            if parcel.number > highest - _REORDER or parcel.number - first > _SACK_BITS:
                 break
             if not parcel.arrived and now - parcel.sent_at >= patience_s:
-                self._repeat(parcel)
+                self._resend(parcel)
 
     def newest(self) -> PendingPacket | None:
         """Return the packet that was added last, or None if all packets are acknowledged."""
@@ -314,32 +322,33 @@ class SendWindow:
         if self.due is None or now < self.due or not self.in_flight:
             return
         self._backoff = min(self._backoff * 2, _BACKOFF_MAX)
-        self._repeat(self.in_flight[0])
-        self._probe_until = self.next_number
+        self._resend(self.in_flight[0])
+        self._timed_out_below = self.next_number
         self.due = now + self._rto_s()
 
-    def _repeat_older(self, until: int, now: float) -> None:
+    def _resend_older(self, until: int, now: float) -> None:
         """Resend the packets before `until`, but none that may still be in transit."""
-        self._probe_until = 0
+        self._timed_out_below = 0
         transit_s = 0.0
         for parcel in self.in_flight:
             if parcel.number < until and not parcel.arrived:
                 transit_s += self._transit_s(parcel)
                 if now - parcel.sent_at < transit_s:
                     return
-                self._repeat(parcel)
+                self._resend(parcel)
 
     def _transit_s(self, parcel: PendingPacket) -> float:
         """Return how much longer than an ordinary packet this one may take."""
         return max(0, parcel.size - 2 * self._settings.packet_bytes) / _RATE_MIN
 
-    def _repeat(self, parcel: PendingPacket) -> None:
+    def _resend(self, parcel: PendingPacket) -> None:
         if parcel not in self.to_resend:
             self.to_resend.append(parcel)
 
-    def _measure(self, rtt_s: float) -> None:
+    def _measure_round_trip(self, rtt_s: float) -> None:
         if self._srtt_s is None:
-            self._srtt_s, self._rttvar_s = rtt_s, rtt_s / 2
+            self._srtt_s = rtt_s
+            self._rttvar_s = rtt_s / 2
             return
         self._rttvar_s += (abs(self._srtt_s - rtt_s) - self._rttvar_s) / 4
         self._srtt_s += (rtt_s - self._srtt_s) / 8
@@ -348,10 +357,10 @@ class SendWindow:
         """Return the timeout of the oldest packet in flight."""
         heartbeat_s = self._settings.heartbeat_s
         if self._srtt_s is None:
-            first_s = min(0.25, heartbeat_s / 4)
+            base_s = min(0.25, heartbeat_s / 4)
         else:
-            first_s = max(self._rto_min_s, self._srtt_s + 4 * self._rttvar_s)
-        rto_s = min(first_s * self._backoff, max(heartbeat_s / 2, self._rto_min_s))
+            base_s = max(self._rto_min_s, self._srtt_s + 4 * self._rttvar_s)
+        rto_s = min(base_s * self._backoff, max(heartbeat_s / 2, self._rto_min_s))
         if self._in_flight_bytes > self._settings.packet_bytes:
             rto_s += self._transit_s(self.in_flight[0]) * self._backoff
         return rto_s

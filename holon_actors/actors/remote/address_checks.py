@@ -37,16 +37,18 @@ class _Check:
     """The checks of one conversation. While `channel` is set, a reply to `nonce` is awaited."""
 
     checked_at: float
-    beats: int = _FIRST_BEATS
-    doubted: bool = False  # by the link's user, since the last check
-    for_user: bool = False  # the present check follows such a doubt
+    beats: int = _FIRST_BEATS  # the heartbeats until the next check
+    # Whether `doubt` was called since the last check, and whether it caused the present check.
+    doubted: bool = False
+    for_user: bool = False
     nonce: int = 0
     channel: Channel | None = None
 
     def end(self) -> None:
         if self.channel is not None:
             self.channel.close()
-        self.channel, self.nonce = None, 0
+        self.channel = None
+        self.nonce = 0
 
 
 @dataclass(slots=True, eq=False, repr=False)
@@ -61,7 +63,8 @@ class AddressChecks:
         conversation = self._node.known(endpoint)
         check = None if conversation is None else self._checks.get(conversation)
         if check is not None:
-            check.doubted, check.beats = True, _FIRST_BEATS
+            check.doubted = True
+            check.beats = _FIRST_BEATS
 
     def forget(self, conversation: Conversation) -> None:
         """End the checks of a conversation that is over."""
@@ -70,8 +73,9 @@ class AddressChecks:
             check.end()
 
     def add(self, conversation: Conversation, now: float) -> None:
-        """Take in a conversation whose session has come up."""
-        link, peer = conversation.link, conversation.session.peer
+        """Check a new session from now on, if its peer has another endpoint than was dialled."""
+        link = conversation.link
+        peer = conversation.session.peer
         if peer is not None and link.dialled is not None and peer.endpoint != link.endpoint:
             self._checks[conversation] = _Check(now)
 
@@ -79,25 +83,38 @@ class AddressChecks:
         """Start the checks that are due."""
         node = self._node
         beat_s = node.settings.heartbeat_s
-        due = [(c, k) for c, k in self._checks.items() if now >= k.checked_at + k.beats * beat_s]
+        due = [
+            (conversation, check)
+            for conversation, check in self._checks.items()
+            if now >= check.checked_at + check.beats * beat_s
+        ]
         if not due:
             return
-        wanted = Counter(e for each in node.conversations() for e in _dialled_endpoints(each))
-        wanted[node.addresses.endpoint] += 1
+
+        # An endpoint that is counted twice has a second link, or is that of this node.
+        uses_by_endpoint = Counter([node.addresses.endpoint])
+        for conversation in node.conversations():
+            uses_by_endpoint.update(_dialled_endpoints(conversation))
+
         for conversation, check in due:
             check.end()
-            check.checked_at, check.beats = now, min(2 * check.beats, _BEATS_MAX)
+            check.checked_at = now
+            check.beats = min(2 * check.beats, _BEATS_MAX)
             peer = conversation.session.peer
-            if peer is not None and (check.doubted or wanted[peer.endpoint] > 1):
+            if peer is None:
+                continue
+            if check.doubted or uses_by_endpoint[peer.endpoint] > 1:
                 self._begin(conversation, check)
 
     def _begin(self, conversation: Conversation, check: _Check) -> None:
-        node, link = self._node, conversation.link
+        node = self._node
+        link = conversation.link
         try:
             check.channel = node._transports.dial(link.endpoint, link.expected)
         except TransportError:
-            return  # the key of the peer has been removed, which ends the link as well
-        check.for_user, check.doubted = check.doubted, False
+            return  # The key of the peer has been removed, which ends the link as well.
+        check.for_user = check.doubted
+        check.doubted = False
         check.nonce = node.system.rng.getrandbits(64) or 1
         greeting = node.greeting(link, link.expected)
         check.channel.send((packets.head(packets.HELLO, 0, check.nonce) + greeting.pack(),))
@@ -110,17 +127,24 @@ class AddressChecks:
                 self._compare(conversation, check, packet)
 
     def _compare(self, conversation: Conversation, check: _Check, packet: Packet) -> None:
+        """End the session if another node than its peer has replied to the check."""
         try:
-            found = Greeting.parse(packet.body)
+            responder = Greeting.parse(packet.body)
         except PacketError:
             return
-        session, peer = conversation.session, conversation.session.peer
-        if peer is None or (found.endpoint, found.incarnation) == (peer.endpoint, peer.incarnation):
+        session = conversation.session
+        peer = conversation.session.peer
+        if peer is None:
             return
-        node, endpoint = self._node, conversation.link.endpoint
-        # A load balancer leads to another node each time. Among nodes that have links of their own,
-        # one is as good as another.
-        is_balanced = found.endpoint != endpoint and node.peer_at(found.endpoint) is not None
+        if responder.endpoint == peer.endpoint and responder.incarnation == peer.incarnation:
+            return
+        node = self._node
+        endpoint = conversation.link.endpoint
+        # A load balancer leads to another node each time. If this node has a direct link to the
+        # responder too, the endpoint is taken for a balancer, and the link is kept.
+        is_balanced = (
+            responder.endpoint != endpoint and node.peer_at(responder.endpoint) is not None
+        )
         if check.for_user or not is_balanced:
             session.abort(f"{endpoint} now leads to another node than {peer.endpoint}")
             node.pump(conversation)
@@ -128,7 +152,8 @@ class AddressChecks:
 
 def _dialled_endpoints(conversation: Conversation) -> set[str]:
     """Return the endpoint that a conversation has dialled, and the one that it has reached."""
-    link, peer = conversation.link, conversation.session.peer
+    link = conversation.link
+    peer = conversation.session.peer
     if link.dialled is None:
         return set()
     return {link.endpoint} if peer is None else {link.endpoint, peer.endpoint}

@@ -1,8 +1,8 @@
 """Compression of addresses: each address is written out once per session, and sent as a small
 number from then on.
 
-Pure. The tables are bounded. When a table is full, numbers are assigned again from the first on.
-The receiver learns of each new meaning in order, as of everything in a session.
+The tables are bounded. When a table is full, numbers are assigned again from the first on. That is
+safe because a session keeps the order: the receiver learns a number's new meaning before its use.
 """
 
 from __future__ import annotations
@@ -28,10 +28,11 @@ class CompressionTable:
 
     def assign(self, key: Hashable) -> int:
         """Assign a number to a key that has none. The caller sends the number to the peer."""
-        number = self._last = self._last % self._capacity + 1
-        old = self._by_number.get(number)
-        if old is not None:
-            del self.numbers[old]
+        number = self._last % self._capacity + 1
+        self._last = number
+        replaced_key = self._by_number.get(number)
+        if replaced_key is not None:
+            del self.numbers[replaced_key]
         self._by_number[number] = key
         self.numbers[key] = number
         return number

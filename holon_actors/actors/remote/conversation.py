@@ -1,7 +1,10 @@
 """The exchange of envelopes between two nodes during one session.
 
-A conversation starts and ends with its session. So do its tables: codec, numbers of addresses,
-pending asks, watches. `outbound` sends envelopes, `inbound` processes those of the peer.
+An *envelope* is one operation, such as a tell, an ask or a reply; `envelopes` lists the kinds. The
+session carries them in packets. `outbound` writes envelopes, and `inbound` processes the peer's.
+
+A conversation starts and ends with its session. So do its tables: the classes that the codec has
+defined, the numbers of addresses, the pending asks and the watches.
 
 When the session ends, pending asks fail with `NodeUnreachable`, watchers get
 `Terminated(reason="node-lost")`, and messages that may not have arrived become dead letters.
@@ -13,7 +16,7 @@ import asyncio
 from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 from holon_transports import Buffer, Channel, CodecError
 from holon_transports.codec import Decoder
@@ -21,22 +24,20 @@ from holon_transports.codec import Decoder
 from holon_actors.actors.errors import MailboxFull, NodeUnreachable
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.asks.reject import reject
-from holon_actors.actors.kernel.reasons import NODE_LOST
 from holon_actors.actors.kernel.ref import ActorRef
-from holon_actors.actors.kernel.signals import Terminated
 from holon_actors.actors.remote import envelopes
 from holon_actors.actors.remote._windows import PendingPacket
 from holon_actors.actors.remote.address_compression import DecompressionTable
 from holon_actors.actors.remote.datagrams import Datagrams
 from holon_actors.actors.remote.error_codec import describe
-from holon_actors.actors.remote.errors import RemoteProtocolError
 from holon_actors.actors.remote.incoming_sends import IncomingSends
 from holon_actors.actors.remote.large_messages import Assembly, received_limits
 from holon_actors.actors.remote.outbound import Outbound
 from holon_actors.actors.remote.packets import PARTS, Greeting
-from holon_actors.actors.remote.proxies import AskerProxy, WatcherProxy, is_own, mark_undelivered
+from holon_actors.actors.remote.proxies import AskerProxy, is_own, mark_undelivered
 from holon_actors.actors.remote.session import Phase, Session
 from holon_actors.actors.remote.traced_messages import tell_of, with_trace
+from holon_actors.actors.remote.watches import Watches
 
 if TYPE_CHECKING:
     from holon_actors.actors.remote.link import Link
@@ -44,105 +45,9 @@ if TYPE_CHECKING:
     from holon_actors.actors.remote.remote_ref import RemoteRef
 
 
-# With more own messages unacknowledged, replies count as users'. No protocol has that many in
-# flight: only a peer that keeps asking and does not acknowledge gets there.
+# Replies of Holon's own protocols are sent even over a full link, until this many such messages are
+# unacknowledged. Only a peer that keeps asking and does not acknowledge reaches the limit.
 _OWN_MAX = 1_000_000
-
-
-class _Watched(NamedTuple):
-    ref: RemoteRef
-    watchers: dict[Any, None]
-
-
-class Watches:
-    """The watches of one session, numbered by the watching node. A single watch serves all actors
-    of the node with the same target.
-    """
-
-    __slots__ = ("_conversation", "_last", "_numbers", "served", "watched")
-
-    def __init__(self, conversation: Conversation) -> None:
-        self._conversation = conversation
-        self._last = 0
-        self._numbers: dict[RemoteRef, int] = {}
-        self.watched: dict[int, _Watched] = {}  # actors of the peer that are watched from here
-        self.served: dict[int, WatcherProxy] = {}  # actors here that the peer watches
-
-    def __len__(self) -> int:
-        return len(self.watched)
-
-    # --- watches of this node ---
-
-    def add(self, ref: RemoteRef, watcher: Any) -> None:
-        """Have `watcher` notified of the end of an actor of the peer."""
-        number = self._numbers.get(ref)
-        if number is None:
-            number = self._last = self._last + 1
-            self._numbers[ref] = number
-            self.watched[number] = _Watched(ref, {})
-            outbound = self._conversation.outbound
-            outbound.add((envelopes.WATCH, outbound.target(ref), number))
-        self.watched[number].watchers[watcher] = None
-
-    def remove(self, ref: RemoteRef, watcher: Any) -> None:
-        """Undo `add`."""
-        number = self._numbers.get(ref)
-        if number is None:
-            return
-        watchers = self.watched[number].watchers
-        watchers.pop(watcher, None)
-        if not watchers:
-            self._forget(number)
-            self._conversation.outbound.add((envelopes.UNWATCH, number))
-
-    def ended(self, number: int, reason: str) -> None:
-        """Notify the watchers of an actor of the peer that has ended."""
-        watched = self._forget(number)
-        if watched is not None:
-            watched.ref.note_end()
-            self._notify(watched, reason)
-
-    def _forget(self, number: int) -> _Watched | None:
-        watched = self.watched.pop(number, None)
-        if watched is not None:
-            del self._numbers[watched.ref]
-        return watched
-
-    # --- watches of the peer ---
-
-    def serve(self, number: Any, target: ActorRef[Any], most: int) -> None:
-        """Start a watch of the peer on `target`. Raises `RemoteProtocolError`."""
-        if type(number) is not int or number in self.served:
-            raise RemoteProtocolError(f"duplicate watch {number!r}")
-        if len(self.served) >= most:
-            raise RemoteProtocolError(f"more than {most} watches")
-        watch = self.served[number] = WatcherProxy(self._conversation, number, target)
-        target._add_watcher(watch)  # type: ignore[arg-type]  # see `proxies`
-
-    def unserve(self, number: int) -> None:
-        """End a watch of the peer."""
-        watch = self.served.pop(number, None)
-        if watch is not None:
-            watch.cancel()
-
-    # --- the end ---
-
-    def close(self) -> None:
-        """End all watches with the session. Watchers of the peer's actors get `Terminated` with the
-        reason "node-lost".
-        """
-        watches, self.watched = self.watched, {}
-        self._numbers.clear()
-        for watched in watches.values():
-            self._notify(watched, NODE_LOST)
-        served, self.served = self.served, {}
-        for watch in served.values():
-            watch.cancel()
-
-    def _notify(self, watched: _Watched, reason: str) -> None:
-        signal = Terminated(watched.ref, reason)
-        for watcher in list(watched.watchers):
-            self._conversation.incoming_sends.signal(watcher, signal)
 
 
 class Exchange(Protocol):
@@ -216,12 +121,13 @@ class Conversation:
         self.datagrams = Datagrams(self)
         self.incoming_sends = IncomingSends(self)
         self.watches = Watches(self)
-        self.placement: Exchange | None = None  # from its first use
-        self.steps: deque[tuple[PendingPacket, Callable[[], None]]] = deque()  # see `when_arrived`
-        # Pending asks to the peer, with the reference that was asked; and asks that the peer has
-        # pending here.
+        self.placement: Exchange | None = None  # created at its first use
+        # The callbacks of `when_arrived`, each with the packet that it waits for.
+        self.steps: deque[tuple[PendingPacket, Callable[[], None]]] = deque()
+        # The pending asks to the peer, by number: the future, and the reference that was asked.
         self.asks: dict[int, tuple[asyncio.Future[Any], RemoteRef]] = {}
         self._last_ask = 0
+        # The pending asks of the peer to this node, by number.
         self.askers: dict[int, AskerProxy] = {}
         self._up_waiters: list[asyncio.Future[None]] = []  # resolved when the session is up or over
 
@@ -240,7 +146,10 @@ class Conversation:
     def tell_always(
         self, ref: RemoteRef, message: Any, sender: ActorRef[Any] | None, *, copy: bool
     ) -> int:
-        """See `flow_control`. The message joins no run, as a run is encoded too late to raise."""
+        """Send a message even if the link is full, and return its size. See `flow_control`.
+
+        The message is not batched with others, as a batch is encoded too late to raise an error.
+        """
         outbound = self.outbound
         source = 0 if sender is None else outbound.source(sender)
         header: tuple[Any, ...] = (envelopes.TELL, outbound.target(ref), source)
@@ -262,18 +171,21 @@ class Conversation:
         `CodecError`, and for a user's message `MailboxFull`.
         """
         outbound = self.outbound
-        own = is_own(type(message))
-        if outbound.free_slots <= 0 and not own:
+        is_holon_message = is_own(type(message))
+        if outbound.free_slots <= 0 and not is_holon_message:
             outbound.check_capacity(ref)
         target = outbound.target(ref)
         source = 0 if sender is None else outbound.source(sender)
-        number = self._last_ask = self._last_ask + 1
-        self.asks[number] = (reply, ref)  # first: sending may find that the session is over
+        self._last_ask += 1
+        number = self._last_ask
+        # The ask is registered before it is sent, so that it fails if sending ends the session.
+        self.asks[number] = (reply, ref)
         header: tuple[Any, ...] = (envelopes.ASK, target, source, number, limit_s)
         if self.system._tracer is not None:
             header = with_trace(self, header)
+        add_envelope = outbound.add_own if is_holon_message else outbound.add
         try:
-            self.add_urgent(outbound.add_own if own else outbound.add, header, message)
+            self.add_urgent(add_envelope, header, message)
         except CodecError as error:
             del self.asks[number]
             mark_undelivered(error)
@@ -287,14 +199,15 @@ class Conversation:
         sender: ActorRef[Any] | None,
         accepted: asyncio.Future[Any],
     ) -> int:
-        """Send a message, and have `accepted` resolved when the mailbox has accepted it. Otherwise
-        as `ask`.
+        """Send a message, and have `accepted` resolved when the mailbox has accepted it. Returns
+        and raises what `ask` does.
         """
         outbound = self.outbound
         outbound.check_capacity(ref)
         target = outbound.target(ref)
         source = 0 if sender is None else outbound.source(sender)
-        number = self._last_ask = self._last_ask + 1
+        self._last_ask += 1
+        number = self._last_ask
         outbound.add((envelopes.SEND, target, source, number), message)
         self.asks[number] = (accepted, ref)
         return number
@@ -315,9 +228,10 @@ class Conversation:
         return self._last_ask
 
     def spawn(self, ref: RemoteRef, order: list[Any], reply: asyncio.Future[Any]) -> int:
-        """Ask the peer's system to spawn an actor. Otherwise as `ask`."""
+        """Ask the peer's system to spawn an actor. Returns and raises what `ask` does."""
         self.outbound.check_capacity(ref)
-        number = self._last_ask = self._last_ask + 1
+        self._last_ask += 1
+        number = self._last_ask
         self.outbound.add((envelopes.SPAWN, number), order)
         self.asks[number] = (reply, ref)
         return number
@@ -333,7 +247,8 @@ class Conversation:
         in flight. Otherwise it waits for the end of the turn, and shares a packet with later
         envelopes (Nagle's algorithm).
         """
-        outbound, session = self.outbound, self.session
+        outbound = self.outbound
+        session = self.session
         if (
             outbound.flush_scheduled
             or session.phase is not Phase.UP
@@ -342,6 +257,7 @@ class Conversation:
         ):
             add(header, message)
             return
+        # The flag keeps `add` from scheduling a flush, as the packet is sent right below.
         outbound.flush_scheduled = True
         try:
             add(header, message)
@@ -356,8 +272,8 @@ class Conversation:
         if self.over:
             return
         if self.outbound.overfull:
-            most = self.node.settings.buffer_messages
-            self.fail(ask, MailboxFull(Address(self.system.name, "/"), most, "link"))
+            capacity = self.node.settings.buffer_messages
+            self.fail(ask, MailboxFull(Address(self.system.name, "/"), capacity, "link"))
             return
         try:
             self.outbound.add((envelopes.ANSWER, ask), value)
@@ -386,20 +302,20 @@ class Conversation:
     def sweep(self) -> None:
         """Remove the peer's asks whose deadline has passed."""
         for asker in list(self.askers.values()):
-            asker.done()
+            asker.done()  # An asker removes itself when it finds that its deadline has passed.
 
     def terminated(self, watch: int, reason: str) -> None:
         """Notify the peer of the end of a watched actor, after all that the actor has sent there.
-        If the peer was dialled by several names, that may be on its way by another link.
+        If the peer was dialled by several names, the actor's messages may be using another link.
         """
         if self.watches.served.pop(watch, None) is None or self.over:
             return
         peer = self.session.peer
-        other = None if peer is None else self.node.known(peer.endpoint)
-        if other is None or other is self:
+        main_conversation = None if peer is None else self.node.known(peer.endpoint)
+        if main_conversation is None or main_conversation is self:
             self._report_end(watch, reason)
         else:
-            other.when_arrived(partial(self._report_end, watch, reason))
+            main_conversation.when_arrived(partial(self._report_end, watch, reason))
 
     def _report_end(self, watch: int, reason: str) -> None:
         if not self.over:
@@ -417,14 +333,19 @@ class Conversation:
     def take_steps(self) -> None:
         """Call the steps of `when_arrived` that are due."""
         all_arrived = self.session.send_window.all_arrived
-        while self.steps and (self.over or all_arrived(self.steps[0][0])):
-            self.steps.popleft()[1]()
+        while self.steps:
+            awaited_packet, step = self.steps[0]
+            if not self.over and not all_arrived(awaited_packet):
+                return
+            self.steps.popleft()
+            step()
 
     # --- the channel ---
 
     def pump(self, now: float) -> None:
         """Send all packets that the session and the channel allow."""
-        channel, session = self.channel, self.session
+        channel = self.channel
+        session = self.session
         if self.outbound.has_unsent:
             self.outbound.close_packet()
         if channel is None:
@@ -448,13 +369,15 @@ class Conversation:
         session = self.session
         beats = 0.5 if session.own_nonce < session.peer_nonce else 1.0
         if now - self.channel_received_at >= beats * self.node.settings.heartbeat_s:
-            self.channel, self.channel_received_at = channel, now
+            self.channel = channel
+            self.channel_received_at = now
             self.blocked = False
 
     def session_up(self, channel: Channel, now: float) -> None:
         """Note that the session is up, and that packets of the peer arrive by `channel`."""
         self.was_up = True
-        self.channel, self.channel_received_at = channel, now
+        self.channel = channel
+        self.channel_received_at = now
         self.blocked = False
         peer = self.session.peer
         self.outbound.session_up(takes_parts=peer is not None and PARTS in peer.capabilities)
@@ -462,16 +385,16 @@ class Conversation:
 
     def _release_up_waiters(self) -> None:
         waiters, self._up_waiters = self._up_waiters, []
-        for turn in waiters:
-            if not turn.done():
-                turn.set_result(None)
+        for waiter in waiters:
+            if not waiter.done():
+                waiter.set_result(None)
 
     async def wait_up(self, address: Address) -> Greeting:
         """Wait for the session, and return the peer's greeting. Raises `NodeUnreachable`."""
         while self.session.phase is Phase.OPENING and not self.over:
-            turn: asyncio.Future[None] = self.system.loop.create_future()
-            self._up_waiters.append(turn)
-            await turn
+            waiter: asyncio.Future[None] = self.system.loop.create_future()
+            self._up_waiters.append(waiter)
+            await waiter
         peer = self.session.peer
         if self.over or peer is None:
             raise NodeUnreachable(address, self.reason)
@@ -491,12 +414,13 @@ class Conversation:
         session = self.session
         if self.over:
             return 0, f"link lost: {self.reason}"
+        unacknowledged, _ = session.held
         if session.busy:
             silent_s = session.silent_s(self.clock())
-            return session.held[0], f"its node is busy: silent for {silent_s:.3g} s, but alive"
+            return unacknowledged, f"its node is busy: silent for {silent_s:.3g} s, but alive"
         if session.phase is Phase.OPENING:
-            return session.held[0], "link not up yet"
-        return session.held[0], f"link up, last packet {session.silent_s(self.clock()):.3g} s ago"
+            return unacknowledged, "link not up yet"
+        return unacknowledged, f"link up, last packet {session.silent_s(self.clock()):.3g} s ago"
 
     # --- the end ---
 
@@ -514,7 +438,8 @@ class Conversation:
         for asker in list(self.askers.values()):
             asker.drop()
         if self.placement is not None:
-            placement, self.placement = self.placement, None  # old references keep `self`
+            # Old references keep this conversation alive, so it must let go of the exchange.
+            placement, self.placement = self.placement, None
             placement.close()
         self.watches.close()
         self.take_steps()

@@ -30,9 +30,13 @@ if TYPE_CHECKING:
     from holon_actors.actors.remote.packets import Packet
 
 
-_NAMES_BYTES = 8_192  # the limit for addresses elsewhere; they are kept in a table
-_LARGE = 1 << 17  # from this size on `tell` is used, as the codec does not copy the bytes
-_SIZES = struct.Struct(">HI")  # sizes of the names and of the data that follows them
+# The *names* of a datagram are the addresses of its recipient and its sender. Their size is
+# limited because the receiver keeps them in a table.
+_NAMES_BYTES = 8_192
+# Data above this size is sent by `tell`, whose codec does not copy the bytes.
+_LARGE = 1 << 17
+# The header of a datagram: the size of its names, and the size of the data that follows them.
+_SIZES = struct.Struct(">HI")
 
 # Up to this size, a packet with a single message is handed to an idle actor at once. Larger packets
 # are a sign of load, when handling messages together costs less.
@@ -49,14 +53,14 @@ class DatagramRoute:
 
     to: ActorRef[Any]
     _sender: ActorRef[Any]
-    _datagrams: Datagrams | None = None  # of the present conversation
+    _datagrams: Datagrams | None = None  # those of the conversation that was last used
     _names: bytes = b""
 
     def send(self, data: bytes) -> None:
         """Send `data`, as a datagram if possible."""
         datagrams = self._datagrams
         if datagrams is None or datagrams.over:
-            datagrams = self._datagrams = self._find()
+            datagrams = self._datagrams = self._find_datagrams()
         if datagrams is None:
             if not self._sender.system.is_busy(self.to):
                 self.tell(data)
@@ -69,14 +73,16 @@ class DatagramRoute:
         """Send `data` by `tell`."""
         self.to.tell(data, self._sender)
 
-    def _find(self) -> Datagrams | None:
+    def _find_datagrams(self) -> Datagrams | None:
+        """Return the datagrams of the link to the recipient, or None if `tell` must be used."""
         to = self.to
         if not isinstance(to, RemoteRef):
             return None
         conversation = to._conversation
         if conversation is None or conversation.session.phase is not Phase.UP:
             return None
-        self._names = f"{to.wire} {conversation.node.addresses.text_of(self._sender)}".encode()
+        sender_address = conversation.node.addresses.text_of(self._sender)
+        self._names = f"{to.wire} {sender_address}".encode()
         return conversation.datagrams if len(self._names) <= _NAMES_BYTES else None
 
 
@@ -109,10 +115,11 @@ class Datagrams:
         self._unread_since = conversation.clock()
         self._answered = True  # the peer has sent datagrams since this end did
         self._single = True  # the last packet had a single datagram
-        # To be sent at the end of the turn.
+        # The datagrams to send at the end of the turn: route, data, and the data with its header.
         self._gathered: list[tuple[DatagramRoute, bytes, bytes]] = []
         self._size = 0
-        self._ends: dict[bytes, tuple[ActorRef[Any], ActorRef[Any]]] = {}  # by names
+        # The recipient and the sender that the names of a received datagram stand for.
+        self._ends: dict[bytes, tuple[ActorRef[Any], ActorRef[Any]]] = {}
 
     @property
     def over(self) -> bool:
@@ -135,7 +142,8 @@ class Datagrams:
             self._flush()
 
     def _flush(self) -> None:
-        gathered, self._gathered, self._size = self._gathered, [], 0
+        gathered, self._gathered = self._gathered, []
+        self._size = 0
         if not gathered:
             return
         self._single = len(gathered) == 1
@@ -148,16 +156,15 @@ class Datagrams:
         not overtake messages in the queue, as earlier datagrams may be among the messages.
         """
         conversation = self._conversation
-        session, channel = conversation.session, conversation.channel
-        if (
-            channel is None
-            or conversation.over
-            or conversation.blocked
-            or conversation.outbound.has_unsent
-            or session.has_unsent
-            or len(entries) > _LARGE
-            or (self._unread >= UNREAD_MAX // 2 and not self._peer_has_read())
-        ):
+        session = conversation.session
+        channel = conversation.channel
+        if channel is None or conversation.over or conversation.blocked:
+            return False
+        if conversation.outbound.has_unsent or session.has_unsent:
+            return False
+        if len(entries) > _LARGE:
+            return False
+        if self._unread >= UNREAD_MAX // 2 and not self._peer_has_read():
             return False
         self._unread += 1
         if not self._head:
@@ -168,37 +175,46 @@ class Datagrams:
         return True
 
     def _peer_has_read(self) -> bool:
-        """Start a new count if the peer has sent a packet since the last one started."""
+        """Return whether the peer has sent a packet since `_unread_since`. If so, start to count
+        the unread packets anew.
+        """
         now = self._conversation.clock()
-        if now - self.session.silent_s(now) <= self._unread_since:
+        last_heard_at = now - self.session.silent_s(now)
+        if last_heard_at <= self._unread_since:
             return False
-        self._unread, self._unread_since = 0, now
+        self._unread = 0
+        self._unread_since = now
         return True
 
     def received(self, packet: Packet) -> None:
         """Deliver the messages of a packet to their actors. Raises `RemoteProtocolError`."""
-        self._answered, self._unread = True, 0
-        body, at = packet.body, 0
-        alone = self._single and len(body) <= _SMALL
-        while at < len(body):
-            start = at + _SIZES.size
-            if start > len(body):
+        self._answered = True
+        self._unread = 0
+        body = packet.body
+        may_run_at_once = self._single and len(body) <= _SMALL
+        offset = 0
+        while offset < len(body):
+            names_start = offset + _SIZES.size
+            if names_start > len(body):
                 raise RemoteProtocolError("a truncated datagram")
-            names_size, size = _SIZES.unpack_from(body, at)
-            at = start + names_size + size
-            if at > len(body):
+            names_size, data_size = _SIZES.unpack_from(body, offset)
+            data_start = names_start + names_size
+            offset = data_start + data_size
+            if offset > len(body):
                 raise RemoteProtocolError("a truncated datagram")
             if names_size > _NAMES_BYTES:
                 raise RemoteProtocolError("a datagram with addresses that are too long")
-            names = bytes(body[start : start + names_size])
-            to, sender = self._ends.get(names) or self._learn(names)
-            cell = to.now() if type(to) is PathRef else to
-            if alone and type(cell) is Cell:
-                cell._hand(bytes(body[at - size : at]), sender)
-            else:
-                cell.tell(bytes(body[at - size : at]), sender)
 
-    def _learn(self, names: bytes) -> tuple[ActorRef[Any], ActorRef[Any]]:
+            names = bytes(body[names_start:data_start])
+            data = bytes(body[data_start:offset])
+            to, sender = self._ends.get(names) or self._resolve_names(names)
+            cell = to.now() if type(to) is PathRef else to
+            if may_run_at_once and type(cell) is Cell:
+                cell._hand(data, sender)
+            else:
+                cell.tell(data, sender)
+
+    def _resolve_names(self, names: bytes) -> tuple[ActorRef[Any], ActorRef[Any]]:
         addresses = self._conversation.node.addresses
         try:
             to, _, sender = names.decode().partition(" ")

@@ -41,15 +41,16 @@ class EndpointProbes:
 
         `peer` is the name that selects the key, or "". The node may have any name.
         """
-        node, system = self._node, self._node.system
-        connected = node.peer_at(endpoint)
-        if connected is not None:
-            on_response(connected)
+        node = self._node
+        system = self._node.system
+        linked_peer = node.peer_at(endpoint)
+        if linked_peer is not None:
+            on_response(linked_peer)
             return
         try:
             channel = node._transports.dial(endpoint, peer)
         except TransportError:
-            return  # as if the node did not respond
+            return  # To the caller, this is the same as a node that does not respond.
         nonce = system.rng.getrandbits(64) or 1
         expiry = system.loop.call_later(
             node.settings.opening_s, self._finish, nonce, context=system._context

@@ -18,7 +18,9 @@ from holon_actors.actors.errors import InvalidAddress
 
 CLIENT = "client"
 _SCHEMES = ("ipc", "inproc", "sim", "tcp", CLIENT)
-_EVERYWHERE = ("*", "0.0.0.0", "[::]")  # noqa: S104  # recognised, not bound to
+# The hosts that mean all interfaces. This module only recognises them, and binds nothing.
+_EVERYWHERE = ("*", "0.0.0.0", "[::]")  # noqa: S104
+# The characters that need no percent-encoding in an address.
 _SAFE = ":[]-_.~*+=,"
 
 
@@ -40,7 +42,8 @@ def checked_endpoint(url: str) -> str:
     """Return `endpoint_text` of an endpoint after checking all of it, down to the port. Raises
     `InvalidAddress`.
     """
-    if not url.startswith("sim://"):  # endpoints of simulations
+    # Only the simulation knows the scheme `sim`, so the transports cannot check such an endpoint.
+    if not url.startswith("sim://"):
         try:
             parse_endpoint(url)
         except InvalidEndpoint as error:
@@ -53,7 +56,8 @@ def absolute_url(url: str) -> str:
     path of a socket file is made absolute. Other endpoints, and invalid ones, are returned as they
     are.
     """
-    if not str(url).startswith("ipc://"):  # what is no text at all is returned as well
+    # `str` is called because a user may have passed a value of another type.
+    if not str(url).startswith("ipc://"):
         return url
     try:
         endpoint = parse_endpoint(url)
@@ -61,7 +65,7 @@ def absolute_url(url: str) -> str:
         _, question_mark, query = url.partition("?")
         return f"{absolute_endpoint(endpoint)}{question_mark}{query}"
     except InvalidEndpoint:
-        return url  # the check of the address reports it
+        return url  # `checked_endpoint` reports the error later.
 
 
 def findable_endpoint(url: str) -> str:
@@ -78,13 +82,15 @@ def named_peer(url: str) -> str:
     """Return the name of the system in an endpoint such as `tcp://10.0.0.5:7400?peer=orders`, or
     "".
     """
-    return parse_qs(url.partition("?")[2]).get("peer", [""])[0]
+    _, _, query = url.partition("?")
+    peers = parse_qs(query).get("peer")
+    return peers[0] if peers else ""
 
 
 def endpoint_url(text: str) -> str:
     """Return the URL of an endpoint in an address: the reverse of `endpoint_text`."""
     scheme = scheme_of(text)
-    rest = text if not text.startswith(f"{scheme}:") else text[len(scheme) + 1 :]
+    rest = text.removeprefix(f"{scheme}:")
     return f"{scheme}://{unquote(rest)}"
 
 

@@ -3,6 +3,10 @@
 An envelope is an item of the codec, `[kind, ..., class id, payload]`. An address is written out
 once (NAME) and sent as a number from then on. An address that starts with a slash is an actor of
 the receiver; any other address is complete. Number 0 stands for no actor.
+
+The comment of each kind lists the fields of its header and then, after a semicolon, its payload.
+`target` and `sender` are numbers of addresses. `ask` and `watch` are numbers that the asking or
+watching node has chosen.
 """
 
 from __future__ import annotations
@@ -11,9 +15,9 @@ from typing import Final
 
 TELL: Final = 0  # target, sender; the message
 ASK: Final = 1  # target, sender, ask, seconds left or None; the message
-# Target, sender, ask; the message. Acknowledged when the mailbox has accepted it, with the number
-# of messages that may be sent ahead. These get no reply, and have a negative number instead of an
-# ask, the same for all messages of a `SendPipeline`.
+# Target, sender, ask; the message. The reply comes when the mailbox has accepted the message, and
+# says how many more may be sent ahead. A message that is sent ahead gets no reply. In place of an
+# ask it has the number of its `SendPipeline`, negated.
 SEND: Final = 2
 ANSWER: Final = 3  # ask; the value
 FAILURE: Final = 4  # ask; the error, see `error_codec`

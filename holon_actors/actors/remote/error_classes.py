@@ -27,8 +27,8 @@ STAND_IN = "_holon_stand_in"
 
 _BASES_MAX = 16
 
-# A function may make several classes of one name, as botocore does for each client. By that name:
-# the class that was stored last, and the one that was the newest at that time.
+# A function may make several classes of one name, as botocore does for each client. For such a
+# name, these tables have the class that was stored last, and the newest class at that time.
 _LAST_STORED: WeakValueDictionary[str, type] = WeakValueDictionary()
 _NEWEST_THEN: WeakValueDictionary[str, type] = WeakValueDictionary()
 
@@ -108,7 +108,11 @@ def _loaded() -> list[type]:
 
 
 def _with_name(name: str) -> list[type]:
-    return [cls for cls in _loaded() if stored_name(cls) == name or name in former_names(cls)]
+    return [cls for cls in _loaded() if _has_name(cls, name)]
+
+
+def _has_name(cls: type, name: str) -> bool:
+    return stored_name(cls) == name or name in former_names(cls)
 
 
 def _package_of(dotted_name: str) -> str:
@@ -139,10 +143,12 @@ def _bound_to(module: str, qualified: str) -> object:
 
 
 def _is_bound(cls: type) -> bool:
+    """Return whether the module of a class has that very class under its name."""
     return _bound_to(cls.__module__, cls.__qualname__) is cls
 
 
 def _is_own(cls: type) -> bool:
+    """Return whether a class is from the user's own files."""
     package = _package_of(cls.__module__)
     if package in ("builtins", "holon_actors", "holon_transports"):
         return False
@@ -167,6 +173,8 @@ def allow_attribute_types(cls: type) -> None:
 
 @lru_cache(256)
 def _attribute_types(cls: type) -> list[type]:
-    with suppress(Exception):  # an annotation is any expression
-        return hinted_classes([*resolved_hints(cls).values(), *hints_of(cls).values()])
+    # An annotation may be any expression, so its evaluation may raise anything.
+    with suppress(Exception):
+        hints = [*resolved_hints(cls).values(), *hints_of(cls).values()]
+        return hinted_classes(hints)
     return []

@@ -6,8 +6,9 @@ and the traceback, except that a `Rejected` becomes its nearest built-in class. 
 its causes, and for the members of a group. Data from a peer never causes the constructor of an
 exception to run, or a module to be imported.
 
-An exception is sent as a record of `error_records`, within the summary that releases up to 0.3 read
-and send: its class, and its plain arguments and attributes.
+An exception is sent in two forms at once. The *summary* has its class, its plain arguments, and its
+plain attributes, which are called *facts* here. Releases up to 0.3 read and send only that. The
+*record*, see `error_records`, has all details, and travels as one of the facts.
 """
 
 from __future__ import annotations
@@ -37,18 +38,21 @@ _ENTRY_CHARS = 1_000  # of one frame or message in a traceback
 _ELSEWHERE = "On the other node:\n"
 _TEXT_CHARS = 8_000
 _FACTS_MAX = 32
-# Among the attributes: the class for a node that lacks the user's subclass. No error gets it.
-_REJECTION = "_rejection"
 _PLAIN = (str, int, float, bool, bytes, type(None))
-# Among the attributes too: the record. Another form needs another key.
+# This fact names the built-in `Rejected` class to use on a node that lacks the user's subclass.
+_REJECTION = "_rejection"
+# This fact has the record. A record of another format needs another key.
 _RECORD_KEY = "_record/1"
-_RECORD_BYTES_MAX = 64 * 1024  # a coordinator keeps errors, and a result may have many
-# A future cannot fail with `StopIteration`, and the other one would end the caller's stream.
-_BUILTINS = frozenset(
+# The limit is low because a coordinator keeps errors, and one result may have many.
+_RECORD_BYTES_MAX = 64 * 1024
+
+_ALL_BUILTINS = frozenset(
     name
     for name, cls in vars(builtins).items()
     if isinstance(cls, type) and issubclass(cls, Exception)
-) - {"StopIteration", "StopAsyncIteration"}
+)
+# A future cannot fail with `StopIteration`, and `StopAsyncIteration` would end the caller's stream.
+_BUILTINS = _ALL_BUILTINS - {"StopIteration", "StopAsyncIteration"}
 
 
 def register_error(cls: E) -> E:
@@ -70,17 +74,22 @@ def describe(error: BaseException) -> list[Any]:
     error = without_secrets(error)
     cls = _sent_class(error)
     name = _wire_name(cls)
-    args = [_plain(arg) for arg in _args_of(error)[:_FACTS_MAX]] if name is not None else []
-    facts = {k: _plain(v) for k, v in vars(error).items() if _is_fact(k, v)} if name else {}
+    args = []
+    facts = {}
+    if name is not None:
+        args = [_plain(arg) for arg in _args_of(error)[:_FACTS_MAX]]
+        facts = {key: _plain(value) for key, value in vars(error).items() if _is_fact(key, value)}
     if isinstance(error, Rejected):
         facts = {_REJECTION: stable_name(rejection_class(error)), **facts}
     facts = dict(list(facts.items())[:_FACTS_MAX])
-    with suppress(CodecError):  # such as a name that UTF-8 cannot encode: the summary remains
+    # If the record cannot be encoded, as with a name that is invalid UTF-8, the summary is enough.
+    with suppress(CodecError):
         facts[_RECORD_KEY] = dumps(_Writer(_RECORD_BYTES_MAX).record(error, 0))
     return [name, stable_name(cls), _text(error), args, facts, _traceback_of(error)]
 
 
 def _sent_class(error: BaseException) -> type[BaseException]:
+    """Return the class that the other node is told. A stand-in is sent as the class it replaces."""
     cls: Any = type(error)
     if STAND_IN in vars(cls) and cls.__qualname__ == cls.__base__.__qualname__:
         cls = cls.__base__
@@ -105,17 +114,21 @@ class _Writer(Writer):
 
     def _notes(self, error: BaseException, before: ErrorRecord) -> ErrorRecord:
         notes = map(str, getattr(error, "__notes__", ()))
-        own = [note for note in notes if not _is_traceback(note)]
-        return {"notes": [self._text(note) for note in self._within_limits(own)]}
+        plain_notes = [note for note in notes if not _is_traceback(note)]
+        return {"notes": [self._text(note) for note in self._within_limits(plain_notes)]}
 
     def _is_kept(self, error: BaseException, name: str) -> bool:
         """Leave out what Holon has noted on an exception for this process."""
         is_registered = "__holon_error__" in vars(_sent_class(error))
-        return not name.startswith(("_holon", "__") if is_registered else "_")
+        if is_registered:
+            return not name.startswith(("_holon", "__"))
+        return not name.startswith("_")
 
     def _attribute(self, value: Any) -> bytes | None:
         data = None if isinstance(value, Address) else super()._attribute(value)
-        return self._encoded(_plain(value)) if data is None and _is_fact("", value) else data
+        if data is None and _is_fact("", value):
+            return self._encoded(_plain(value))
+        return data
 
 
 def _is_traceback(note: str) -> bool:
@@ -126,21 +139,32 @@ class _Reader(Reader):
     """Makes only exceptions of the classes that have a wire name."""
 
     def _of_best_class(self, record: ErrorRecord, members: list[Exception]) -> Exception:
-        error, text = None, str(record["text"])
-        if (cls := _find(record.get("name", ""), record.get("classes"))) is not None:
-            error = self._of_class(cls, record, members, is_own=True)
-        elif (cls := _find(record.get("rejection", ""))) is not None:
-            error = self._made(cls, record, [])
-            error.args = (text,)
+        text = str(record["text"])
+        error = self._of_named_class(record, members)
         if error is None:
             return RemoteError(str(record["type"]), text, "")
+
         facts = vars(error)
-        for key in [key for key in facts if key.startswith(("_holon", "__"))]:
+        internal_keys = [key for key in facts if key.startswith(("_holon", "__"))]
+        for key in internal_keys:
             del facts[key]
         if STAND_IN in vars(type(error)):
-            facts[RECORD] = {"classes": identity_of(type(error).__mro__[1]), "text": text}
+            _, replaced_class, *_ = type(error).__mro__
+            facts[RECORD] = {"classes": identity_of(replaced_class), "text": text}
         if "address" in facts:
             facts["address"] = _address(facts["address"])
+        return error
+
+    def _of_named_class(self, record: ErrorRecord, members: list[Exception]) -> Exception | None:
+        """Return an exception of the record's own class, or else of its built-in `Rejected`."""
+        cls = _find(record.get("name", ""), record.get("classes"))
+        if cls is not None:
+            return self._of_class(cls, record, members, is_own=True)
+        rejection = _find(record.get("rejection", ""))
+        if rejection is None:
+            return None
+        error = self._instantiate(rejection, record, [])
+        error.args = (str(record["text"]),)
         return error
 
 
@@ -151,8 +175,8 @@ def _traceback_of(error: BaseException) -> str:
     """Return the traceback. A long one loses its middle: the first cause is at its start, and the
     line that raised at its end. A long message does not displace the frames.
     """
-    whole = traceback_entries(error, application_frames(error))
-    entries = (_abridged(entry, _ENTRY_CHARS) for entry in whole)
+    full_entries = traceback_entries(error, application_frames(error))
+    entries = (_abridged(entry, _ENTRY_CHARS) for entry in full_entries)
     return _clean(_abridged("".join(entries), _TRACEBACK_CHARS))
 
 
@@ -167,8 +191,8 @@ def _abridged(text: str, length: int) -> str:
 def remote_traceback(error: BaseException) -> str:
     """Return the traceback that an error had on another node, or "" if it was not raised there."""
     notes = (note for note in getattr(error, "__notes__", ()) if isinstance(note, str))
-    found = next((note for note in notes if note.startswith(_ELSEWHERE)), "")
-    return found.removeprefix(_ELSEWHERE) if 'File "' in found else ""
+    traceback_note = next((note for note in notes if note.startswith(_ELSEWHERE)), "")
+    return traceback_note.removeprefix(_ELSEWHERE) if 'File "' in traceback_note else ""
 
 
 def _args_of(error: BaseException) -> tuple[Any, ...]:
@@ -188,9 +212,9 @@ def rebuild(value: Any) -> BaseException:
         return RemoteError("unknown", f"an error that cannot be decoded: {value!r:.200}", "")
     error = _of_record(name, facts, str(trace))
     if error is None:
-        error = _known(name, args, facts)
+        error = _of_summary(name, args, facts)
     if error is None and isinstance(facts, dict) and _REJECTION in facts:
-        error = _known(facts[_REJECTION], [str(text)], facts)
+        error = _of_summary(facts[_REJECTION], [str(text)], facts)
     if error is None:
         error = RemoteError(str(type_name), str(text), str(trace))
     if trace:
@@ -209,14 +233,15 @@ def _of_record(name: Any, facts: Any, trace: str) -> BaseException | None:
     return error
 
 
-def _known(name: Any, args: Any, facts: Any) -> BaseException | None:
+def _of_summary(name: Any, args: Any, facts: Any) -> BaseException | None:
     """Return an exception of the named class, or None if this node cannot make one."""
     cls = _find(name) if isinstance(name, str) else None
     if cls is None or not isinstance(args, list) or not isinstance(facts, dict):
         return None
     try:
         is_builtin = cls.__module__ == "builtins"
-        error: BaseException = builtin_base(cls).__new__(cls, *(args if is_builtin else ()))
+        new_args = args if is_builtin else ()
+        error: BaseException = builtin_base(cls).__new__(cls, *new_args)
     except (TypeError, ValueError, OverflowError):  # the class does not take these arguments
         return None
     if not is_builtin:
@@ -230,8 +255,8 @@ def _known(name: Any, args: Any, facts: Any) -> BaseException | None:
 def _wire_name(cls: type[BaseException]) -> str | None:
     if cls.__module__ == "builtins":
         return cls.__name__ if cls.__name__ in _BUILTINS else None
-    known = issubclass(cls, HolonError) or "__holon_error__" in cls.__dict__
-    return stable_name(cls) if known else None
+    keeps_its_type = issubclass(cls, HolonError) or "__holon_error__" in cls.__dict__
+    return stable_name(cls) if keeps_its_type else None
 
 
 def _find(name: str, identity: list[list[Any]] | None = None) -> type[BaseException] | None:
@@ -255,11 +280,11 @@ def _find(name: str, identity: list[list[Any]] | None = None) -> type[BaseExcept
 def _loaded_classes() -> Iterator[type[BaseException]]:
     """Yield the exception classes that exist already, as a peer must not cause an import."""
     pending: list[type[BaseException]] = [HolonError, Exception]
-    seen = set()
+    visited = set()
     while pending:
         cls = pending.pop()
-        if cls not in seen and STAND_IN not in vars(cls):
-            seen.add(cls)
+        if cls not in visited and STAND_IN not in vars(cls):
+            visited.add(cls)
             yield cls
             pending.extend(cls.__subclasses__())
 
@@ -291,5 +316,5 @@ def _clean(text: str) -> str:
 def _text(value: object) -> str:
     try:
         return _clean(str(value)[:_TEXT_CHARS])
-    except Exception as broken:  # noqa: BLE001  # a `__str__` of the user's
+    except Exception as broken:  # noqa: BLE001  # A user's `__str__` may raise anything.
         return f"(str() of the error raised {type(broken).__name__})"

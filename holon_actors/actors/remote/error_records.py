@@ -3,6 +3,9 @@
 Each argument and attribute in a record is encoded by itself, so one that cannot be serialized or
 read does not affect the others. An exception is restored without a call of its constructor, and
 never causes an import. `error_codec` limits the classes that another node can name.
+
+If the class of a record is not loaded, or no longer gives the same message, the exception gets a
+*stand-in*: a new subclass of the nearest loaded class, with the stored name and message.
 """
 
 from __future__ import annotations
@@ -37,13 +40,16 @@ _ITEMS_MAX = 256  # arguments, attributes, notes or validation errors of one exc
 _ERRORS_MAX = 1000
 _DEPTH_MAX = 8
 
-RECORD = "_holon_stored"  # in a restored exception: the record that it was made from
-_SELF = "is_self"  # in a record that stands for the exception in whose attribute it is
-_OWN_FILES = str(Path(__file__).parents[2]) + os.sep
+# A restored exception keeps the record that it was made from in this attribute.
+RECORD = "_holon_stored"
+# This key marks a record within an attribute that refers back to the exception itself.
+_SELF = "is_self"
+_HOLON_DIRECTORY = str(Path(__file__).parent.parent.parent) + os.sep
 _TRACE_NOTE = "Original traceback (most recent call last):\n"
 _NOT_ATTRIBUTES = frozenset({RECORD, "__notes__", "__suppress_context__", "__weakref__"})
 _BUILT_IN_SKIPPED = frozenset({"obj", "message", "exceptions"})
-_BASE: Any = BaseException  # its descriptors also set the attributes of frozen exceptions
+# The descriptors of `BaseException` can also set the attributes of a frozen exception.
+_BASE: Any = BaseException
 
 
 def record_of(error: BaseException) -> ErrorRecord:
@@ -60,12 +66,17 @@ def restored(record: ErrorRecord) -> Exception:
 
 
 class Writer:
-    """Makes the records of one exception and of those within it, within the limits on size."""
+    """Makes the records of one exception and of those within it, within the limits on size.
+
+    In its methods, `before` is the record that the exception was restored from, or empty. Details
+    that could not be restored are copied from there, so that storing it again loses nothing.
+    """
 
     def __init__(self, bytes_max: int = _DETAILS_BYTES_MAX) -> None:
         self._bytes_left = bytes_max
         self._count = 0
-        self._open: list[BaseException] = []  # from the outermost to the current one
+        # The exceptions whose records are being written, from the outermost to the current one.
+        self._open: list[BaseException] = []
         self._extensions = Extensions(extension(BaseException, "error", self._inner, restored))
 
     def record(self, error: BaseException, depth: int) -> ErrorRecord:
@@ -73,18 +84,18 @@ class Writer:
         self._count += 1
         self._open.append(error)
         before: ErrorRecord = vars(error).get(RECORD, {})
-        is_stand_in = error_classes.STAND_IN in vars(type(error)) and before
-        record: ErrorRecord = {
-            "classes": before["classes"] if is_stand_in else error_classes.identity_of(type(error)),
-            "text": self._text(error_text(error)),
-        }
-        for add in self._details(error):
+        if before and error_classes.STAND_IN in vars(type(error)):
+            classes = before["classes"]
+        else:
+            classes = error_classes.identity_of(type(error))
+        record: ErrorRecord = {"classes": classes, "text": self._text(error_text(error))}
+        for detail_of in self._details(error):
             with suppress(Exception):  # properties and `__repr__` may raise anything
-                record |= add(error, before)
+                record |= detail_of(error, before)
         with suppress(Exception):
-            record |= self._others(error, depth)
+            record |= self._related_errors(error, depth)
         self._open.pop()
-        return {key: item for key, item in record.items() if item or key == "text"}
+        return {key: value for key, value in record.items() if value or key == "text"}
 
     def _details(self, error: BaseException) -> list[Callable[[Any, ErrorRecord], ErrorRecord]]:
         return [self._arguments, self._attributes, self._notes, self._problems]
@@ -92,7 +103,8 @@ class Writer:
     def _text(self, text: str, max_chars: int = _TEXT_CHARS_MAX) -> str:
         max_chars = max(min(max_chars, self._bytes_left), _TEXT_CHARS_MIN)
         if len(text) > max_chars:
-            text = f"{text[: max_chars // 2 - 4]} [...] {text[-(max_chars // 2 - 4) :]}"
+            half = max_chars // 2 - 4
+            text = f"{text[:half]} [...] {text[-half:]}"
         data = text.encode("utf-8", "backslashreplace")
         self._bytes_left -= len(data)
         return data.decode()
@@ -109,7 +121,10 @@ class Writer:
         """Return a value as bytes, or else as its `str`, its `repr` and the name of its class."""
         if isinstance(value, _Described):
             return [str(value), repr(value), type(value).__name__]
-        return self._encoded(value) or [
+        data = self._encoded(value)
+        if data:
+            return data
+        return [
             self._text(error_text(value)),
             self._text(repr(value), _FRAMES_CHARS_MAX),
             type(value).__name__,
@@ -122,14 +137,16 @@ class Writer:
             yield item
 
     def _inner(self, error: BaseException) -> ErrorRecord:
-        if error is self._open[-1]:  # as in the `error_list` of Django's `ValidationError`
+        """Return the record of an exception that is within an argument or an attribute."""
+        # Django's `ValidationError` contains itself, in its `error_list`.
+        if error is self._open[-1]:
             return {"classes": error_classes.identity_of(type(error)), "text": "", _SELF: True}
         if not self._may_add(error, len(self._open)):
             raise CodecError("too many exceptions within one another")
         return self.record(error, len(self._open))
 
     def _may_add(self, error: BaseException, depth: int) -> bool:
-        is_open = any(error is each for each in self._open)
+        is_open = any(error is outer_error for outer_error in self._open)
         return not is_open and depth < _DEPTH_MAX and self._count < _ERRORS_MAX
 
     def _arguments(self, error: BaseException, before: ErrorRecord) -> ErrorRecord:
@@ -137,11 +154,13 @@ class Writer:
         if isinstance(error, BaseExceptionGroup):
             return {"title": self._text(error.message)}
         args = _BASE.args.__get__(error)
-        stored = before.get("args", ())
-        parts = [
-            stored[at] if isinstance(arg, _Described) and at < len(stored) else self._part(arg)
-            for at, arg in enumerate(self._within_limits(args))
-        ]
+        stored_parts = before.get("args", ())
+        parts = []
+        for index, arg in enumerate(self._within_limits(args)):
+            if isinstance(arg, _Described) and index < len(stored_parts):
+                parts.append(stored_parts[index])
+            else:
+                parts.append(self._part(arg))
         return {"args": parts}
 
     def _attributes(self, error: BaseException, before: ErrorRecord) -> ErrorRecord:
@@ -154,11 +173,14 @@ class Writer:
                     values[name] = value
         if _is_django_validation_error(error) and "message" in values:
             values |= self._django_message(error)
-        found = dict(before.get("unread", {}))
+        attributes = dict(before.get("unread", {}))
         for name, value in self._within_limits(values.items()):
-            if self._is_kept(error, name) and (data := self._attribute(value)) is not None:
-                found[self._text(name)] = data
-        return {"attributes": found}
+            if not self._is_kept(error, name):
+                continue
+            data = self._attribute(value)
+            if data is not None:
+                attributes[self._text(name)] = data
+        return {"attributes": attributes}
 
     def _is_kept(self, error: BaseException, name: str) -> bool:
         return name not in _NOT_ATTRIBUTES
@@ -166,17 +188,21 @@ class Writer:
     def _attribute(self, value: Any) -> bytes | None:
         data = self._encoded(value)
         if data is None and isinstance(value, Enum) and isinstance(value, int | str):
-            return self._encoded(value.value)  # no hint names its class, but this is equal to it
+            # No hint names the class of the enum, but such a member is equal to its plain value.
+            return self._encoded(value.value)
         return data
 
     def _django_message(self, error: Any) -> dict[str, Any]:
-        """Return `message` filled in, as it may be a lazy string whose plural depends on `params`.
-        Those may have model instances. Django applies `%` again whenever it reads the message.
+        """Return the `message` and `params` of a Django `ValidationError` in a form to store.
+
+        The message is filled in, as it may be a lazy string whose plural depends on `params`. Its
+        `%` are doubled, as Django fills it in again whenever it is read. A parameter that cannot be
+        encoded, such as a model instance, becomes its text.
         """
         (text,) = error.messages
         if not error.params or not isinstance(error.params, dict):
             return {"message": self._text(text), "params": None}
-        params = {key: self._or_text(each) for key, each in error.params.items()}
+        params = {key: self._or_text(value) for key, value in error.params.items()}
         return {"message": text.replace("%", "%%"), "params": params}
 
     def _or_text(self, value: Any) -> Any:
@@ -184,13 +210,13 @@ class Writer:
 
     def _notes(self, error: BaseException, before: ErrorRecord) -> ErrorRecord:
         notes = [str(note) for note in getattr(error, "__notes__", ())]
-        own = [note for note in notes if not note.startswith(_TRACE_NOTE)]
+        plain_notes = [note for note in notes if not note.startswith(_TRACE_NOTE)]
         frames = ""
         if self._bytes_left > 0:
             frames = _frames_of(error) + before.get("frames", "")
         return {
             "frames": self._text(frames, _FRAMES_CHARS_MAX),
-            "notes": [self._text(note) for note in self._within_limits(own)],
+            "notes": [self._text(note) for note in self._within_limits(plain_notes)],
         }
 
     def _problems(self, error: Any, before: ErrorRecord) -> ErrorRecord:
@@ -201,54 +227,66 @@ class Writer:
             return {}
         shows_input = "input_value=" in str(error)
         problems = [
-            [
-                self._text(each["type"]),
-                [step if type(step) is int else self._text(step) for step in each["loc"]],
-                self._text(each["msg"]),
-                self._part(each["input"]) if shows_input else None,
-                {key: self._part(item) for key, item in each.get("ctx", {}).items()},
-            ]
-            for each in self._within_limits(error.errors())
+            self._problem(problem, shows_input=shows_input)
+            for problem in self._within_limits(error.errors())
         ]
         return {"title": self._text(error.title), "problems": problems}
 
-    def _others(self, error: BaseException, depth: int) -> ErrorRecord:
-        found: ErrorRecord = {}
+    def _problem(self, problem: dict[str, Any], *, shows_input: bool) -> list[Any]:
+        kind = self._text(problem["type"])
+        location = [step if type(step) is int else self._text(step) for step in problem["loc"]]
+        message = self._text(problem["msg"])
+        input_part = self._part(problem["input"]) if shows_input else None
+        context = {key: self._part(value) for key, value in problem.get("ctx", {}).items()}
+        return [kind, location, message, input_part, context]
+
+    def _related_errors(self, error: BaseException, depth: int) -> ErrorRecord:
+        """Return the records of the members of a group, and of the cause or context."""
+        related: ErrorRecord = {}
         if isinstance(error, BaseExceptionGroup):
-            found["members"] = [
+            related["members"] = [
                 self.record(member, depth + 1)
                 for member in _distinct_first(error.exceptions)
                 if self._may_add(member, depth // 2)
             ]
         link = "cause"
-        other = error.__cause__
-        if other is None and not error.__suppress_context__:
+        linked_error = error.__cause__
+        if linked_error is None and not error.__suppress_context__:
             link = "context"
-            other = error.__context__
-        if other is not None and self._may_add(other, depth + 1):
-            found[link] = self.record(other, depth + 1)
-        return found
+            linked_error = error.__context__
+        if linked_error is not None and self._may_add(linked_error, depth + 1):
+            related[link] = self.record(linked_error, depth + 1)
+        return related
 
 
 def _distinct_first(members: tuple[BaseException, ...]) -> list[BaseException]:
     """Return the members of a group. If not all are kept, one of each class comes first."""
     if len(members) < _ERRORS_MAX // 2:
         return list(members)
-    firsts = {type(member): at for at, member in reversed(list(enumerate(members)))}
-    order = sorted(range(len(members)), key=lambda at: firsts[type(members[at])] != at)
-    return [members[at] for at in order]
+    classes: set[type] = set()
+    first_of_their_class = []
+    further_members = []
+    for member in members:
+        if type(member) in classes:
+            further_members.append(member)
+        else:
+            classes.add(type(member))
+            first_of_their_class.append(member)
+    return first_of_their_class + further_members
 
 
 @lru_cache(256)
 def _slots_of(cls: type) -> dict[str, Any]:
     """Return the descriptors of attributes that are not in `__dict__`, such as `errno`."""
-    return {
-        name: slot
-        for base in reversed(cls.__mro__)
-        for name, slot in vars(base).items()
-        if type(slot) is MemberDescriptorType
-        if base.__module__ != "builtins" or name not in _BUILT_IN_SKIPPED
-    }
+    slots: dict[str, Any] = {}
+    for base in reversed(cls.__mro__):
+        skipped_names = _BUILT_IN_SKIPPED if base.__module__ == "builtins" else ()
+        slots |= {
+            name: slot
+            for name, slot in vars(base).items()
+            if type(slot) is MemberDescriptorType and name not in skipped_names
+        }
+    return slots
 
 
 def _is_validation_error(cls: type) -> bool:
@@ -263,16 +301,16 @@ def _is_django_validation_error(error: BaseException) -> bool:
 # --- reading ---
 
 
-class _Described(str):  # noqa: SLOT000  # it has an attribute
-    """Replaces an argument that could not be stored. It prints as that did."""
+class _Described(str):  # noqa: SLOT000  # Its instances need a `__dict__`.
+    """Replaces an argument that could not be stored, and has the same `str` and `repr`."""
 
-    shown: str
+    repr_text: str
 
     def __repr__(self) -> str:
-        return self.shown
+        return self.repr_text
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return _described, ([str(self), self.shown, type(self).__name__],)
+        return _described, ([str(self), self.repr_text, type(self).__name__],)
 
 
 @lru_cache(256)
@@ -281,8 +319,9 @@ def _described_class(name: str) -> type[_Described]:
 
 
 def _described(part: list[str]) -> _Described:
-    described = _described_class(part[2])(part[0])
-    described.shown = part[1]
+    text, repr_text, class_name = part
+    described = _described_class(class_name)(text)
+    described.repr_text = repr_text
     return described
 
 
@@ -309,28 +348,29 @@ class Reader:
     def _of_best_class(self, record: ErrorRecord, members: list[Exception]) -> Exception:
         """Return the exception as one of its own class, or of the nearest base that is loaded."""
         identity = record["classes"]
-        for at in range(len(identity)):
-            base = error_classes.find_class(identity[at:])
+        for index in range(len(identity)):
+            base = error_classes.find_class(identity[index:])
             if base is not None and Exception in base.__mro__:
-                error = self._of_class(base, record, members, is_own=at == 0)
+                error = self._of_class(base, record, members, is_own=index == 0)
                 if error is not None:
                     return error
-        last = ExceptionGroup if members else Exception
-        return self._made(_stand_in_for(record, last), record, members)
+        fallback_base = ExceptionGroup if members else Exception
+        return self._instantiate(_stand_in_for(record, fallback_base), record, members)
 
     def _of_class(
         self, cls: type, record: ErrorRecord, members: list[Exception], *, is_own: bool
     ) -> Exception | None:
         """Return an exception of its own class if that keeps its message, or else a stand-in."""
         error = None
-        with suppress(Exception):  # of the user's class
-            error = self._made(cls, record, members) if is_own else None
+        if is_own:
+            with suppress(Exception):  # The user's class may raise anything.
+                error = self._instantiate(cls, record, members)
         if error is None or not _is_intact(error, record):
-            with suppress(Exception):  # it may allow no subclasses
-                error = self._made(_stand_in_for(record, cls), record, members)
+            with suppress(Exception):  # The class may allow no subclasses.
+                error = self._instantiate(_stand_in_for(record, cls), record, members)
         return error
 
-    def _made(self, cls: Any, record: ErrorRecord, members: list[Exception]) -> Exception:
+    def _instantiate(self, cls: Any, record: ErrorRecord, members: list[Exception]) -> Exception:
         error_classes.allow_attribute_types(cls)
         error = self._with_arguments(cls, record, members)
         slots = _slots_of(cls)
@@ -359,7 +399,7 @@ class Reader:
         else:
             try:
                 error = builtin_base(cls).__new__(cls)
-            except TypeError:  # a class of an extension module
+            except TypeError:  # A class of an extension module needs its own `__new__`.
                 error = cls.__new__(cls)
             _BASE.args.__set__(error, tuple(map(self._value_of, record.get("args", ()))))
         return error
@@ -373,6 +413,8 @@ class Reader:
             return _described(["<unreadable>", "<unreadable>", "object"])
 
     def _within(self, error: Exception) -> Extensions:
+        """Return the extensions for an attribute that refers back to its own exception."""
+
         def inner(record: ErrorRecord) -> Exception:
             return error if _SELF in record else self.restored(record)
 
@@ -380,7 +422,7 @@ class Reader:
 
     def _validation_error(self, cls: Any, record: ErrorRecord) -> Exception:
         problems = record.get("problems", ())
-        hide_input = any(given is None for _, _, _, given, _ in problems)
+        hide_input = any(input_part is None for _, _, _, input_part, _ in problems)
         lines = [self._line(cls, problem) for problem in problems]
         error: Exception = cls.from_exception_data(
             record.get("title", ""), lines, hide_input=hide_input
@@ -388,11 +430,12 @@ class Reader:
         return error
 
     def _line(self, cls: Any, problem: list[Any]) -> dict[str, Any]:
-        kind, place, message, given, context = problem
+        """Return a stored problem in the form that pydantic's `from_exception_data` takes."""
+        kind, location, message, input_part, context = problem
         values = {key: self._value_of(part) for key, part in context.items()}
-        given = given and self._value_of(given)
-        line = {"type": kind, "loc": tuple(place), "input": given, "ctx": values}
-        with suppress(KeyError, TypeError):  # not a type of pydantic's own
+        input_value = self._value_of(input_part) if input_part else input_part
+        line = {"type": kind, "loc": tuple(location), "input": input_value, "ctx": values}
+        with suppress(KeyError, TypeError):  # pydantic raises these for a kind that is not its own.
             if cls.from_exception_data("", [line]).errors()[0]["msg"] == message:
                 return line
         custom = sys.modules["pydantic_core"].PydanticCustomError(kind, message, values or None)
@@ -404,15 +447,18 @@ _READER = Reader()
 
 def _stand_in_for(record: ErrorRecord, base: type) -> type:
     name, qualified, _ = record["classes"][0]
-    return _stand_in(base, name.removesuffix(f".{qualified}").partition("(")[0], qualified)
+    # The stored module of a script has the file in parentheses, as in `__main__(app)`.
+    module, _, _ = name.removesuffix(f".{qualified}").partition("(")
+    return _stand_in(base, module, qualified)
 
 
 def _is_intact(error: Exception, record: ErrorRecord) -> bool:
     """Return whether an exception works without the attributes that it has lost."""
     try:
-        hasattr(error, "__notes__")  # urllib's `HTTPError` looks it up in its response
+        # This raises for urllib's `HTTPError`, which looks up attributes in its lost response.
+        hasattr(error, "__notes__")
         return bool(str(error) == record["text"])
-    except Exception:  # noqa: BLE001  # of the user's class
+    except Exception:  # noqa: BLE001  # The user's class may raise anything.
         return False
 
 
@@ -432,7 +478,8 @@ def _stand_in(base: type, module: str, qualified: str) -> type:
         "__repr__": lambda self: f"{type(self).__name__}({str(self)!r})",
         "__reduce__": lambda self: (restored, (record_of(self),)),
     }
-    return type(qualified.rpartition(".")[2], (base,), namespace)
+    _, _, class_name = qualified.rpartition(".")
+    return type(class_name, (base,), namespace)
 
 
 def _frames_of(error: BaseException) -> str:
@@ -440,10 +487,12 @@ def _frames_of(error: BaseException) -> str:
     one in which the error was first raised.
     """
     frames = traceback.extract_tb(error.__traceback__)
-    others = [frame for frame in frames[:-1] if not frame.filename.startswith(_OWN_FILES)]
-    if frames and frames[-1].filename.startswith(_OWN_FILES) and _was_stored(error):
-        return "".join(traceback.format_list(others))
-    return "".join(traceback.format_list([*others, *frames[-1:]]))
+    user_frames = [
+        frame for frame in frames[:-1] if not frame.filename.startswith(_HOLON_DIRECTORY)
+    ]
+    if frames and frames[-1].filename.startswith(_HOLON_DIRECTORY) and _was_stored(error):
+        return "".join(traceback.format_list(user_frames))
+    return "".join(traceback.format_list([*user_frames, *frames[-1:]]))
 
 
 def _was_stored(error: BaseException) -> bool:

@@ -3,7 +3,7 @@
 A link keeps two counts. Users' messages have the limits of `LinkSettings` to themselves: beyond
 them `tell` gives dead letters and `ask` raises. Holon's own messages are always accepted, and their
 senders limit them. Own messages are those of `tell_always`, asks with a message class of one of
-Holon's protocols, and the replies to such asks (see `own_messages`).
+Holon's protocols (see `proxies.is_own`), and the replies to such asks.
 
 All functions are for the event loop's thread.
 """

@@ -3,6 +3,9 @@
 Nothing in an envelope is trusted. Wrong shapes, unknown numbers and undecodable bytes raise
 `RemoteProtocolError` or `CodecError`, and the link is dropped. A message that cannot be decoded
 does no harm to the link: it becomes a dead letter, or the error reply of its ask.
+
+Each kind of envelope has a method, which gets the envelope as a list and the buffers of its packet.
+`envelopes` describes the fields.
 """
 
 from __future__ import annotations
@@ -36,18 +39,20 @@ if TYPE_CHECKING:
 # The errors that reading a malformed envelope raises.
 _MISSHAPEN = (TypeError, ValueError, IndexError, KeyError, OverflowError)
 
+_ADDRESS_CHARS_MAX = 4_096
+
 
 class Inbound:
     """Processes the envelopes of one conversation."""
 
     __slots__ = (
         "_conversation",
+        "_handlers",
         "_items",
         "_joining",
         "_run",
         "_sends",
         "_sources",
-        "_take",
         "_targets",
         "_value",
         "replies",
@@ -55,7 +60,8 @@ class Inbound:
 
     def __init__(self, conversation: Conversation) -> None:
         self._conversation = conversation
-        # Of asks from here; `deliver` resolves them after the packet.
+        # The replies to asks of this node, with their futures. `deliver` resolves the futures when
+        # the whole packet is processed.
         self.replies: list[tuple[asyncio.Future[Any], Any]] = []
         self._items = conversation.decoder.items
         self._value = conversation.decoder.value
@@ -64,7 +70,7 @@ class Inbound:
         self._sources = conversation.sources.meanings
         self._joining = False  # the packet being processed was joined from parts
         self._sends = conversation.incoming_sends
-        self._take: dict[int, Callable[[list[Any], Sequence[Buffer]], None]] = {
+        self._handlers: dict[int, Callable[[list[Any], Sequence[Buffer]], None]] = {
             envelopes.RUN: self._tell_all,
             envelopes.ASK: self._ask,
             envelopes.SEND: self._send,
@@ -86,16 +92,20 @@ class Inbound:
     def packet(self, packet: Packet) -> None:
         """Process one packet. Raises `RemoteProtocolError` or `CodecError`."""
         buffers = packet.buffers
-        value, targets, sources = self._value, self._targets, self._sources
+        value = self._value
+        targets = self._targets
+        sources = self._sources
         conversation = self._conversation
-        for item in self._items(packet.body):
+        for envelope in self._items(packet.body):
             try:
-                if item[0] == envelopes.TELL:
-                    _, target, source, class_id, payload = item
+                # A TELL is by far the most common envelope, so `_tell` is inlined here.
+                if envelope[0] == envelopes.TELL:
+                    _, target, source, class_id, payload = envelope
                     ref = targets[target]
                     sender = sources[source] if source else None
                 else:
-                    self._take[item[0]](item, buffers)
+                    handle = self._handlers[envelope[0]]
+                    handle(envelope, buffers)
                     if conversation.over:
                         return
                     continue
@@ -110,48 +120,50 @@ class Inbound:
             if conversation.over:
                 return
 
-    def _part(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        _, ending, is_last, _, _ = item
+    def _part(self, envelope: list[Any], buffers: Sequence[Buffer]) -> None:
+        _, ending, is_last, _, _ = envelope
         if self._joining:
             raise RemoteProtocolError("a part within a part")
         frames = self._conversation.assembly.add(buffers, ending, is_last is True)
         if frames is not None:
             self._joining = True
             self.packet(Packet(DATA, 0, 0, 0, 0, 0, memoryview(frames[0]), frames[1:]))
-            self._joining = False  # after an error the session is over
+            self._joining = False  # No `finally` is needed, as an error ends the session.
 
-    def _placed(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
+    def _placed(self, envelope: list[Any], buffers: Sequence[Buffer]) -> None:
         conversation = self._conversation
         exchange = conversation.placement or conversation.system._placement.exchange(conversation)
-        exchange.take(item, buffers)
+        exchange.take(envelope, buffers)
 
-    def _tell_all(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        _, target, source, class_id, fields = item
-        ref, sender = self._targets[target], self._sources[source] if source else None
+    def _tell_all(self, envelope: list[Any], buffers: Sequence[Buffer]) -> None:
+        _, target, source, class_id, fields = envelope
+        ref = self._targets[target]
+        sender = self._sources[source] if source else None
         messages, errors = self._run(class_id, fields)
         for error in errors:
             self._unreadable(error, sender, ref)
         if messages:
             _deliver_all(ref, messages, sender, plain=class_id > 0 and sender is None)
 
-    def _traced(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
+    def _traced(self, envelope: list[Any], buffers: Sequence[Buffer]) -> None:
         """Process an envelope as if it was sent from within its trace."""
-        _, parent, state, *inner = item
+        _, parent, state, *inner = envelope
         state, _, baggage = str.partition(state, "\n")
         token = current_trace.set(TraceContext.parse(parent, state, baggage))
         try:
             if inner[0] == envelopes.TELL:
                 self._tell(inner, buffers)
             elif inner[0] in (envelopes.ASK, envelopes.SEND, envelopes.PLACED):
-                self._take[inner[0]](inner, buffers)
+                self._handlers[inner[0]](inner, buffers)
             else:
                 raise RemoteProtocolError(f"envelope {inner[0]!r} in a trace")
         finally:
             current_trace.reset(token)
 
-    def _tell(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        _, target, source, class_id, payload = item
-        ref, sender = self._targets[target], self._sources[source] if source else None
+    def _tell(self, envelope: list[Any], buffers: Sequence[Buffer]) -> None:
+        _, target, source, class_id, payload = envelope
+        ref = self._targets[target]
+        sender = self._sources[source] if source else None
         try:
             message = self._value(class_id, payload, buffers)
         except CodecError as error:
@@ -167,19 +179,22 @@ class Inbound:
 
     # --- asks of the peer ---
 
-    def _ask(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        _, target, source, number, limit_s, class_id, payload = item
-        ref, sender = self._targets[target], self._sources[source] if source else None
+    def _ask(self, envelope: list[Any], buffers: Sequence[Buffer]) -> None:
+        _, target, source, number, limit_s, class_id, payload = envelope
+        ref = self._targets[target]
+        sender = self._sources[source] if source else None
         if limit_s is not None and not 0 <= limit_s < math.inf:
             raise RemoteProtocolError(f"an ask with {limit_s!r} seconds left")
         deadline = None if limit_s is None else self._conversation.clock() + limit_s
-        message, asker = self._begin(ref, number, deadline, class_id, payload, buffers)
+        message, asker = self._begin_ask(ref, number, deadline, class_id, payload, buffers)
         if asker is not None:
             _deliver(ref, message, sender, asker, limit_s)
 
-    def _send(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        _, target, source, number, class_id, payload = item
-        ref, sender = self._targets[target], self._sources[source] if source else None
+    def _send(self, envelope: list[Any], buffers: Sequence[Buffer]) -> None:
+        _, target, source, number, class_id, payload = envelope
+        ref = self._targets[target]
+        sender = self._sources[source] if source else None
+        # A negative number marks a message that was sent ahead, and names its pipeline.
         if type(number) is int and number < 0:
             try:
                 message = self._value(class_id, payload, buffers)
@@ -189,20 +204,20 @@ class Inbound:
             else:
                 self._sends.take_ahead(target, message, sender, -number)
             return
-        message, asker = self._begin(ref, number, None, class_id, payload, buffers)
+        message, asker = self._begin_ask(ref, number, None, class_id, payload, buffers)
         if asker is not None:
             self._sends.take(target, message, sender, asker)
 
-    def _flush(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        _, target, pipeline, number, class_id, payload = item
+    def _flush(self, envelope: list[Any], buffers: Sequence[Buffer]) -> None:
+        _, target, pipeline, number, class_id, payload = envelope
         if type(pipeline) is not int:
             raise RemoteProtocolError(f"a flush of the invalid pipeline {pipeline!r}")
         ref = self._targets[target]
-        _, asker = self._begin(ref, number, None, class_id, payload, buffers)
+        _, asker = self._begin_ask(ref, number, None, class_id, payload, buffers)
         if asker is not None:
             self._sends.flush(target, pipeline, asker)
 
-    def _begin(
+    def _begin_ask(
         self,
         ref: ActorRef[Any],
         number: int,
@@ -211,6 +226,9 @@ class Inbound:
         payload: Any,
         buffers: Sequence[Buffer],
     ) -> tuple[Any, AskerProxy | None]:
+        """Decode the message of an ask, and return it with the proxy that takes the reply. If the
+        ask fails here, the peer gets the error and the proxy is None.
+        """
         conversation = self._conversation
         if type(number) is not int or number in conversation.askers:
             raise RemoteProtocolError(f"duplicate ask {number!r}")
@@ -221,27 +239,27 @@ class Inbound:
             mark_undelivered(error)
             conversation.fail(number, error)
             return None, None
-        if len(conversation.askers) >= conversation.node.settings.served_asks_max:
-            most = conversation.node.settings.served_asks_max
-            conversation.fail(number, MailboxFull(ref.address, most, "node"))
+        asks_max = conversation.node.settings.served_asks_max
+        if len(conversation.askers) >= asks_max:
+            conversation.fail(number, MailboxFull(ref.address, asks_max, "node"))
             return None, None
         proxy = OwnAskerProxy if is_own(type(message)) else AskerProxy
         asker = proxy(conversation, number, deadline)
         conversation.askers[number] = asker
         return message, asker
 
-    def _spawn(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        _, number, class_id, payload = item
+    def _spawn(self, envelope: list[Any], buffers: Sequence[Buffer]) -> None:
+        _, number, class_id, payload = envelope
         system = self._conversation.system
-        order, asker = self._begin(system._user, number, None, class_id, payload, buffers)
+        order, asker = self._begin_ask(system._user, number, None, class_id, payload, buffers)
         if asker is not None:
             spawn_for_peer(system, order, asker)
 
     # --- replies of the peer ---
     # Decoding a reply runs code of its class, which may cancel the ask or end the conversation.
 
-    def _answer(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        _, number, class_id, payload = item
+    def _answer(self, envelope: list[Any], buffers: Sequence[Buffer]) -> None:
+        _, number, class_id, payload = envelope
         future = self._awaited(number)
         if future is None:
             return
@@ -251,8 +269,8 @@ class Inbound:
             reject(future, error)
         self._conversation.asks.pop(number, None)
 
-    def _failure(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        _, number, class_id, payload = item
+    def _failure(self, envelope: list[Any], buffers: Sequence[Buffer]) -> None:
+        _, number, class_id, payload = envelope
         future = self._awaited(number)
         if future is None:
             return
@@ -267,9 +285,11 @@ class Inbound:
         table until its reply has been decoded: if decoding raises an unexpected error, the session
         ends, and the ask with it.
         """
-        waiting = self._conversation.asks.get(number)
-        if waiting is not None and not waiting[0].done():
-            return waiting[0]
+        pending_ask = self._conversation.asks.get(number)
+        if pending_ask is not None:
+            future, _ = pending_ask
+            if not future.done():
+                return future
         system = self._conversation.system
         system._counts["late_answers"] += 1
         system.events.publish(LateAnswer(system._nobody, None))
@@ -277,10 +297,10 @@ class Inbound:
 
     # --- addresses ---
 
-    def _name(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        _, number, text, _, _ = item
+    def _name(self, envelope: list[Any], buffers: Sequence[Buffer]) -> None:
+        _, number, text, _, _ = envelope
         conversation = self._conversation
-        if not (type(number) is int and type(text) is str and len(text) <= 4_096):
+        if type(number) is not int or type(text) is not str or len(text) > _ADDRESS_CHARS_MAX:
             raise RemoteProtocolError("an invalid name")
         addresses = conversation.node.addresses
         try:
@@ -294,27 +314,31 @@ class Inbound:
 
     # --- orders of the peer ---
 
-    def _watch(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        _, target, number, _, _ = item
-        most = self._conversation.node.settings.served_watches_max
+    def _watch(self, envelope: list[Any], buffers: Sequence[Buffer]) -> None:
+        _, target, number, _, _ = envelope
+        watches_max = self._conversation.node.settings.served_watches_max
         ref = self._targets[target]
         ref = ref.now() if isinstance(ref, PathRef) else ref
-        self._conversation.watches.serve(number, ref, most)
+        self._conversation.watches.serve(number, ref, watches_max)
 
-    def _unwatch(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        self._conversation.watches.unserve(item[1])
+    def _unwatch(self, envelope: list[Any], buffers: Sequence[Buffer]) -> None:
+        _, number, *_ = envelope
+        self._conversation.watches.unserve(number)
 
-    def _terminated(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        _, number, reason, _, _ = item
+    def _terminated(self, envelope: list[Any], buffers: Sequence[Buffer]) -> None:
+        _, number, reason, _, _ = envelope
         self._conversation.watches.ended(number, str(reason))
 
-    def _stop(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        ref = self._targets[item[1]]
+    def _stop(self, envelope: list[Any], buffers: Sequence[Buffer]) -> None:
+        _, target, *_, class_id, payload = envelope
+        ref = self._targets[target]
         if not is_protected(ref):
-            ref.stop(drain=self._value(item[-2], item[-1], buffers) is True)
+            drain = self._value(class_id, payload, buffers)
+            ref.stop(drain=drain is True)
 
-    def _kill(self, item: list[Any], buffers: Sequence[Buffer]) -> None:
-        ref = self._targets[item[1]]
+    def _kill(self, envelope: list[Any], buffers: Sequence[Buffer]) -> None:
+        _, target, *_ = envelope
+        ref = self._targets[target]
         if not is_protected(ref):
             ref.kill()
 
@@ -327,8 +351,8 @@ def _now(ref: ActorRef[Any]) -> ActorRef[Any]:
 def _deliver_all(
     ref: ActorRef[Any], messages: list[Any], sender: ActorRef[Any] | None, *, plain: bool
 ) -> None:
-    """Put all messages into the actor's mailbox. `plain` means that the messages need no
-    envelopes.
+    """Put all messages into the actor's mailbox. With `plain`, the mailbox may hold them as they
+    are, without a tuple that adds the sender.
     """
     cell = _now(ref)
     if isinstance(cell, Cell):
@@ -347,10 +371,11 @@ def _deliver(
 ) -> None:
     """Deliver an ask: run an idle actor at once, else put the ask into the mailbox."""
     cell = ref if type(ref) is Cell else _now(ref)
+    # A pool, or an actor in another process, has an `ask` of its own, which must be awaited.
     if not isinstance(cell, Cell) or type(cell).ask is not Cell.ask:
         limit = math.inf if limit_s is None else limit_s
         asking = cell.ask(message, limit, sender=sender)
-        cell.system._start_now(_through(asking, asker))
+        cell.system._start_now(_reply_with(asking, asker))
         return
     if not cell.is_alive:
         asker.set_exception(cell._ended_error())
@@ -358,7 +383,7 @@ def _deliver(
     cell.hand_ask((message, sender, asker))
 
 
-async def _through(work: Any, asker: AskerProxy) -> None:
+async def _reply_with(work: Any, asker: AskerProxy) -> None:
     """Await `work`, and reply with its result or error."""
     try:
         value = await work
@@ -366,7 +391,7 @@ async def _through(work: Any, asker: AskerProxy) -> None:
         if not asker.done():
             asker.drop()
         raise
-    except Exception as error:  # noqa: BLE001  # sent to the asker
+    except Exception as error:  # noqa: BLE001  # Any error is sent to the asker.
         if not asker.done():
             asker.set_exception(error)
     else:

@@ -28,17 +28,14 @@ if TYPE_CHECKING:
     from holon_actors.actors.remote.conversation import Conversation
 
 
-# Stands for a message in steps that send none.
+# In `PendingSends`, an entry with this in place of a message only calls its callback.
 _NOTHING = object()
 
-# Called when the mailbox has accepted a message, with None, or with the error.
+# The callback gets None when the mailbox has accepted the message, or else the error.
 SendCallback: TypeAlias = Callable[[Exception | None], object]
 
 # The number of pipelines whose errors are kept.
 _FAILED_MAX = 1_024
-
-
-# Messages that were sent ahead, and have to wait because their mailbox is full after all.
 
 
 class PendingSends(PathRef):
@@ -54,7 +51,8 @@ class PendingSends(PathRef):
         super().__init__(cell.system, cell.address)
         self._cell = cell
         self._waiting: deque[tuple[Any, ActorRef[Any] | None, SendCallback]] = deque()
-        self.replaced: dict[int, ActorRef[Any]] = {}  # the references that this one stands for
+        # The entries of the table of targets that this object has replaced, by number.
+        self.replaced: dict[int, ActorRef[Any]] = {}
 
     def __len__(self) -> int:
         return len(self._waiting)
@@ -101,7 +99,7 @@ async def send_to(
     """Send a message, and report the outcome."""
     try:
         await ref.send(message, sender)
-    except Exception as error:  # noqa: BLE001  # sent to the peer
+    except Exception as error:  # noqa: BLE001  # Any error is sent to the peer.
         done(error)
     else:
         done(None)
@@ -135,10 +133,10 @@ class IncomingSends:
         actor = _actor(ref)
         if type(ref) is PendingSends:
             ref.add(message, sender, done)
-        elif _enter(actor, message, sender):
+        elif _try_enqueue(actor, message, sender):
             asker.set_result(self._free_slots(actor))
         else:
-            # Started now, so that later messages of the peer do not overtake this one.
+            # The send starts now, so that later messages of the peer do not overtake this one.
             actor.system._start_now(send_to(actor, message, sender, done))
 
     def take_ahead(
@@ -147,7 +145,7 @@ class IncomingSends:
         """Put a message that was sent ahead into its mailbox. Raises `RemoteProtocolError`."""
         ref = self._targets[target]
         actor = _actor(ref)
-        if type(ref) is not PendingSends and _enter(actor, message, sender):
+        if type(ref) is not PendingSends and _try_enqueue(actor, message, sender):
             return
 
         def done(error: Exception | None) -> None:
@@ -246,7 +244,7 @@ def _has_mailbox(actor: ActorRef[Any]) -> TypeGuard[Cell]:
     return isinstance(actor, Cell) and type(actor).send is Cell.send
 
 
-def _enter(actor: ActorRef[Any], message: Any, sender: ActorRef[Any] | None) -> bool:
+def _try_enqueue(actor: ActorRef[Any], message: Any, sender: ActorRef[Any] | None) -> bool:
     """Put a message into the mailbox of an actor, unless the message has to wait for capacity.
     Returns whether the mailbox has the message.
     """

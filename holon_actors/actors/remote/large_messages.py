@@ -5,7 +5,7 @@ whole. A peer with the capability PARTS gets its frames, the body and then the b
 of moderate size. Each has a single PART envelope, and whole frames or pieces as its buffers. The
 parts of a packet follow each other without other packets in between.
 
-No size is announced, so the receiver's memory grows only with the bytes that have arrived. Pure.
+No size is announced, so the receiver's memory grows only with the bytes that have arrived.
 """
 
 from __future__ import annotations
@@ -24,9 +24,9 @@ from holon_actors.actors.remote._windows import PendingPacket
 from holon_actors.actors.remote.errors import RemoteProtocolError
 from holon_actors.actors.remote.settings import LinkSettings
 
-# What a part reports of its last piece: its frame is complete, or continues in the next part. Such
-# a frame is joined to the type that its value needs, which saves a copy: `bytes`, or a writable
-# view.
+# The *ending* of a part says whether its last frame is complete, or continues in the next part. In
+# the second case it also says whether the receiver is to join the frame as `bytes` or as a writable
+# view. Joining to the type that the value needs saves a copy.
 COMPLETE: Final = 0
 MORE_BYTES: Final = 1
 MORE_VIEW: Final = 2
@@ -40,15 +40,16 @@ def _limits(size: int, buffers: int) -> Limits:
     )
 
 
-# Of an input or a result: 2 GiB, and its encoding. Every buffer has at least 16 KiB.
+# An input or a result may have 2 GiB, plus room for its encoding. That needs no more than 2**17
+# buffers, as every buffer has at least 16 KiB.
 VALUE_LIMITS = _limits(2_064 * _MIB, 2**17)
-# Of a message, which has such a value and other fields.
+# A message may have such a value, and other fields beside it.
 MESSAGE_LIMITS = _limits(2_112 * _MIB, 2**18)
-# Of a message to a peer without PARTS. It could not pass on more than 512 MiB.
+# A peer without the capability PARTS could not pass on a message of more than 512 MiB.
 UNSPLIT_LIMITS = Limits(buffers_max=900, buffer_max=256 * _MIB, size_max=512 * _MIB)
 
 _PART_MAX = 4 * _MIB
-_FRAMES_MAX = 1_000  # of one packet, which transports limit
+_FRAMES_MAX = 1_000  # Transports limit the frames of one packet.
 # Space for the smaller messages that precede a message in its packet.
 _OTHERS_BYTES = 64 * _MIB
 
@@ -76,14 +77,14 @@ def needs_parts(parcel: PendingPacket, settings: LinkSettings) -> bool:
 def objection_unsplit(parcel: PendingPacket) -> str | None:
     """Return why a peer without PARTS would reject a packet that was not sent yet, or None."""
     limits = UNSPLIT_LIMITS
-    for size, most, unit in (
+    for size, limit, unit in (
         (sum(map(len, parcel.parts)), limits.frame_max, "bytes"),
         (max(map(len, parcel.buffers), default=0), limits.buffer_max, "bytes"),
         (len(parcel.buffers), _FRAMES_MAX, "buffers"),
     ):
-        if size > most:
+        if size > limit:
             return (
-                f"a message of {size} {unit}: the peer runs an older release, with at most {most}"
+                f"a message of {size} {unit}: the peer runs an older release, with at most {limit}"
             )
     return None
 
@@ -95,11 +96,13 @@ def split(
 
     The last part is `parcel` itself, which keeps the messages: they have arrived when it has.
     """
-    *before, large = parcel.parts  # the message that has filled the packet is not copied
-    frames = [(large, True), *((buffer, True) for buffer in parcel.buffers)]
-    if before:
-        frames.insert(0, (b"".join(before), False))
-    *groups, (last, _) = _grouped(frames, _part_bytes(settings))
+    # The last message has filled the packet, and is not copied. The smaller ones before it are
+    # joined, and continue in the same frame.
+    *small_messages, large_message = parcel.parts
+    frames = [(large_message, True), *((buffer, True) for buffer in parcel.buffers)]
+    if small_messages:
+        frames.insert(0, (b"".join(small_messages), False))
+    *groups, (last_pieces, _) = _grouped(frames, _part_bytes(settings))
     parts = []
     for pieces, ending in groups:
         envelope = pack((envelopes.PART, ending, False), None)
@@ -108,31 +111,36 @@ def split(
         parcel.size -= part.size
         parcel.own_size -= part.own_size
         parts.append(part)
-    parcel.parts, parcel.buffers = [pack((envelopes.PART, COMPLETE, True), None)], last
+    parcel.parts = [pack((envelopes.PART, COMPLETE, True), None)]
+    parcel.buffers = last_pieces
     return [*parts, parcel]
 
 
 def _grouped(
-    frames: Sequence[tuple[Buffer, bool]], most: int
+    frames: Sequence[tuple[Buffer, bool]], part_bytes: int
 ) -> Iterator[tuple[list[Buffer], int]]:
-    """Yield the pieces of each part, and the ending of the last one. The others end their
-    frames.
+    """Yield the pieces and the ending of each part. `frames` has each buffer to send, and whether
+    it ends a frame. Within a part, each piece but the last ends its frame.
     """
     pieces: list[Buffer] = []
     size = 0
     for content, ends_frame in frames:
-        if pieces and (size + len(content) > most or len(pieces) >= _FRAMES_MAX):
+        is_part_full = size + len(content) > part_bytes or len(pieces) >= _FRAMES_MAX
+        if pieces and is_part_full:
             yield pieces, COMPLETE
-            pieces, size = [], 0
+            pieces = []
+            size = 0
         rest = memoryview(content)
-        while len(rest) > most:
-            yield [rest[:most]], MORE_BYTES if type(content) is bytes else MORE_VIEW
-            rest = rest[most:]
+        continued = MORE_BYTES if type(content) is bytes else MORE_VIEW
+        while len(rest) > part_bytes:
+            yield [rest[:part_bytes]], continued
+            rest = rest[part_bytes:]
         pieces.append(rest)
         size += len(rest)
         if not ends_frame:
             yield pieces, MORE_BYTES
-            pieces, size = [], 0
+            pieces = []
+            size = 0
     yield pieces, COMPLETE
 
 
@@ -143,15 +151,17 @@ class Assembly:
     _limits: Limits
     _frames: list[Buffer] = field(default_factory=list)
     _size: int = 0
-    _unfinished: io.BytesIO | None = None  # it grows in place, and is not copied at the end
-    _ending: int = COMPLETE  # of the last part
+    # The frame that is still being joined. A `BytesIO` grows in place, and needs no final copy.
+    _unfinished: io.BytesIO | None = None
+    _ending: int = COMPLETE  # the ending of the previous part
 
     def add(self, pieces: Sequence[Buffer], ending: int, is_last: bool) -> list[Buffer] | None:
         """Take in a part. Returns the body and the buffers after the last part, else None. Raises
         `RemoteProtocolError`.
         """
         limits = self._limits
-        if not pieces or (is_last and ending != COMPLETE):
+        ends_within_frame = is_last and ending != COMPLETE
+        if not pieces or ends_within_frame:
             raise RemoteProtocolError("an incomplete part of a message")
         self._size += sum(map(len, pieces))
         if self._size > limits.size_max or len(self._frames) > limits.buffers_max:
@@ -168,7 +178,8 @@ class Assembly:
         self._ending = ending
         if not is_last:
             return None
-        frames, self._frames, self._size = self._frames, [], 0
+        frames, self._frames = self._frames, []
+        self._size = 0
         return frames
 
     def _finish(self, piece: Buffer) -> None:
@@ -180,4 +191,6 @@ class Assembly:
 
     def clear(self) -> None:
         """Free an unfinished message, as its session is over."""
-        self._frames, self._size, self._unfinished = [], 0, None
+        self._frames = []
+        self._size = 0
+        self._unfinished = None

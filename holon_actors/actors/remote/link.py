@@ -26,8 +26,8 @@ class Link:
     key: str  # its key in `LinkTable`
     endpoint: str
     expected: str = ""  # the name of the system that should be there
-    dialled: Channel | None = None
-    heard_by: Channel | None = None  # carried the last packet of a session that is up
+    dialled: Channel | None = None  # the channel that this node has opened, if any
+    heard_by: Channel | None = None  # the channel of the last packet of a session that is up
     current: Conversation | None = None
     candidate: Conversation | None = None
 
@@ -40,8 +40,9 @@ class Link:
     def peer(self) -> Greeting | None:
         """The greeting of the peer, if the session is up."""
         current = self.current
-        up = current is not None and current.session.phase is Phase.UP
-        return current.session.peer if current is not None and up else None
+        if current is None or current.session.phase is not Phase.UP:
+            return None
+        return current.session.peer
 
     def conversation_for(self, packet: Packet) -> Conversation | None:
         """Return the conversation for a HELLO, or None if the HELLO needs a new conversation."""
@@ -58,23 +59,22 @@ class Link:
         peer: Greeting | None = self.current.session.peer if self.current is not None else None
         if peer is not None and name not in ("", peer.name):
             return f"{self.endpoint} is the system {peer.name}, not {name}"
-        if peer is None and self.dialled is not None and name and self.expected not in ("", name):
+        is_being_dialled = peer is None and self.dialled is not None
+        if is_being_dialled and name and self.expected not in ("", name):
             return f"{self.endpoint} is being dialled as the system {self.expected}, not {name}"
         return None
 
 
-# Finds the link for an endpoint.
-#
-# A peer can be dialled at several endpoints (`localhost:7400`, `127.0.0.1:7400`), while the
-# addresses of its actors carry only the advertised endpoint. Each dialled endpoint has its own
-# session, so that a second session does not replace the first. The listening node therefore files
-# an incoming link under the caller's endpoint *and* the dialled endpoint, unless the dialled
-# endpoint is the advertised one. If a peer has no link at its advertised endpoint, a link to
-# another of its endpoints is used.
-
-
 class LinkTable:
-    """The links of a node, by endpoint."""
+    """The links of a node, by endpoint.
+
+    A peer can be dialled at several endpoints (`localhost:7400`, `127.0.0.1:7400`), while the
+    addresses of its actors carry only the advertised endpoint. Each dialled endpoint has its own
+    session, so that a second session does not replace the first. The listening node therefore files
+    an incoming link under the caller's endpoint *and* the dialled endpoint, unless the dialled
+    endpoint is the advertised one. If a peer has no link at its advertised endpoint, a link to
+    another of its endpoints is used.
+    """
 
     __slots__ = ("_links",)
 
@@ -94,19 +94,17 @@ class LinkTable:
         """Return the link for messages to an endpoint, created if missing."""
         return self._links.get(endpoint) or self._new(Link(endpoint, endpoint))
 
-    def link_from(self, greeting: Greeting, own: str) -> Link:
-        """Return the link of the node that has sent `greeting`, created if missing. `own` is the
-        endpoint of this node.
-        """
-        key = _key(greeting, own)
+    def link_from(self, greeting: Greeting, own_endpoint: str) -> Link:
+        """Return the link of the node that has sent `greeting`, created if missing."""
+        key = _key(greeting, own_endpoint)
         link = self._links.get(key)
         if link is None or link.key != key:
             link = self._new(Link(key, greeting.endpoint))
         return link
 
-    def knows(self, greeting: Greeting, own: str) -> bool:
+    def knows(self, greeting: Greeting, own_endpoint: str) -> bool:
         """Return whether the node that has sent `greeting` has a link."""
-        return _key(greeting, own) in self._links
+        return _key(greeting, own_endpoint) in self._links
 
     def add_endpoint(self, link: Link, endpoint: str) -> None:
         """File a link under its peer's advertised endpoint as well, unless another link is in use
@@ -138,6 +136,8 @@ class LinkTable:
         return link
 
 
-def _key(greeting: Greeting, own: str) -> str:
+def _key(greeting: Greeting, own_endpoint: str) -> str:
     dialled = greeting.dialled_endpoint
-    return greeting.endpoint if dialled in ("", own) else f"{greeting.endpoint} at {dialled}"
+    return (
+        greeting.endpoint if dialled in ("", own_endpoint) else f"{greeting.endpoint} at {dialled}"
+    )

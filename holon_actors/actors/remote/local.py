@@ -1,4 +1,8 @@
-"""References to actors of this system for use by other nodes."""
+"""Finds the actor of this system that another node has named by its address.
+
+An address with a uid means one actor. An address without a uid means whichever actor lives at the
+path, and gets a `PathRef`, which looks the actor up each time it is used.
+"""
 
 from __future__ import annotations
 
@@ -101,9 +105,9 @@ def own_ref(system: ActorSystem, address: Address) -> ActorRef[Any]:
     """Return the reference for an address of this system."""
     if address.uid is None:
         return PathRef(system, address)
-    found = system._cell_at(address.path)
-    if found is not None and found.uid == address.uid:
-        return found
+    cell = system._cell_at(address.path)
+    if cell is not None and cell.uid == address.uid:
+        return cell
     return _inside_process(system, address)
 
 
@@ -119,4 +123,6 @@ def is_protected(ref: ActorRef[Any]) -> bool:
     actors.
     """
     cell = ref.now() if isinstance(ref, PathRef) else ref
-    return isinstance(cell, Cell) and (cell.parent_cell is None or cell.path.startswith("/system/"))
+    if not isinstance(cell, Cell):
+        return False
+    return cell.parent_cell is None or cell.path.startswith("/system/")

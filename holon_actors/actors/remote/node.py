@@ -8,239 +8,40 @@ sent over it.
 from __future__ import annotations
 
 import asyncio
-import logging
 import math
-from collections.abc import Callable
-from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
-from holon_transports import Channel, Receiver, Transport, TransportError
+from holon_transports import Channel, TransportError
 from holon_transports.transport import WatchedChannel
 
 from holon_actors.actors.errors import NodeUnreachable
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.events import LinkBusy, LinkDown, LinkResponsive, LinkUp
 from holon_actors.actors.kernel.reasons import NODE_LOST, UNREACHABLE
-from holon_actors.actors.kernel.ref import ActorRef, DeadRef
+from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.remote import endpoints
 from holon_actors.actors.remote.address_checks import AddressChecks
+from holon_actors.actors.remote.address_resolver import AddressResolver
 from holon_actors.actors.remote.conversation import Conversation
 from holon_actors.actors.remote.endpoint_probes import EndpointProbes
 from holon_actors.actors.remote.inbound import Inbound
 from holon_actors.actors.remote.large_messages import MESSAGE_LIMITS
 from holon_actors.actors.remote.link import Link, LinkTable
-from holon_actors.actors.remote.local import own_ref
+from holon_actors.actors.remote.link_log import LinkLog
+from holon_actors.actors.remote.node_transports import Transports
 from holon_actors.actors.remote.packet_receiver import PacketReceiver
 from holon_actors.actors.remote.packets import CAPABILITIES, Greeting
 from holon_actors.actors.remote.peer import Peer
-from holon_actors.actors.remote.remote_ref import RemoteRef
 from holon_actors.actors.remote.session import Phase, Session
 from holon_actors.actors.remote.settings import LinkSettings
 
 if TYPE_CHECKING:
-    from holon_actors.actors.kernel.inspection.log import KernelLog
     from holon_actors.actors.system import ActorSystem
 
 
-# The number of nodes whose lost links are remembered as reported.
-_DOWN_MAX = 4_096
-_LONG_S = 60.0
-
-
+# How many endpoints are remembered as having been busy for too long.
 _OVERDUE_MAX = 4_096
-
-_logger = logging.getLogger("holon_actors.remote")
-
-
-# Log records about the links of a node.
-#
-# Programs get the same facts as events or errors. The log is for people, and its rate is limited by
-# the kernel's log.
-
-
-@dataclass(slots=True, eq=False, repr=False)
-class LinkLog:
-    """The link log of one node."""
-
-    _system: str
-    _kernel: KernelLog
-    _down: dict[str, None] = field(default_factory=dict)  # nodes whose links were reported as lost
-    lost: int = 0  # links that were reported as lost
-
-    def up(self, up: LinkUp) -> None:
-        """Note that a link is up."""
-        self._down.pop(up.node, None)
-
-    def down(self, down: LinkDown) -> bool:
-        """Log that a link is lost, or could not be opened. Returns False if the node was already
-        reported as down: repeated attempts to reach it are not logged.
-        """
-        if down.node in self._down:
-            return False
-        if len(self._down) >= _DOWN_MAX:
-            del self._down[next(iter(self._down))]
-        self._down[down.node] = None
-        self.lost += 1
-        level = logging.INFO if down.reason == "shutdown" else logging.WARNING
-        text = "%s: the link with %s is down: %s%s"
-        self._tell(level, "lost links", text, self._system, down.node, down.reason, _unknown(down))
-        return True
-
-    def busy(self, busy: LinkBusy, limit_s: float) -> None:
-        """Log that a node is busy."""
-        self._down.pop(busy.node, None)
-        text = (
-            "%s: %s is busy: its process runs, but it holds the GIL or blocks its event loop;"
-            " waiting for up to %g s"
-        )
-        self._tell(logging.INFO, "busy nodes", text, self._system, busy.node, limit_s)
-
-    def responsive(self, event: LinkResponsive) -> None:
-        """Log that a busy node responds again. A long wait is a warning: it has held up others."""
-        level = logging.WARNING if event.silent_s >= _LONG_S else logging.INFO
-        text = "%s: %s responds again, after it was busy for %.3g s"
-        self._tell(level, "responsive nodes", text, self._system, event.node, event.silent_s)
-
-    def broken(self, channel: str, reason: str) -> None:
-        """Log that a channel carried invalid data, or has failed."""
-        text = "%s: dropped %s: %s"
-        self._tell(logging.WARNING, "broken channels", text, self._system, channel, reason)
-
-    def unused(self, channel: str, reason: str) -> None:
-        """Log the end of a channel that no conversation uses, as after the BYE of a peer."""
-        text = "%s: released %s: %s"
-        self._tell(logging.INFO, "unused channels", text, self._system, channel, reason)
-
-    def refused(self, channel: str, reason: str) -> None:
-        """Log that a node was denied a link."""
-        self._tell(
-            logging.WARNING, "rejected links", "%s: rejected %s: %s", self._system, channel, reason
-        )
-
-    def unread(self, ref: ActorRef[Any], error: Exception) -> None:
-        """Log that a message cannot be decoded here."""
-        self._tell(
-            logging.WARNING,
-            "undecodable messages",
-            "cannot decode a message to %s: %s",
-            ref.address,
-            error,
-        )
-
-    def unsent(self, ref: ActorRef[Any], message: Any, error: Exception) -> None:
-        """Log that a message cannot be encoded."""
-        kind = type(message).__name__
-        self._tell(
-            logging.WARNING, "unsent messages", "cannot send %s to %s: %s", kind, ref.address, error
-        )
-
-    def unflushed(self, timeout_s: float) -> None:
-        """Log that messages were still unacknowledged when the shutdown timed out."""
-        text = "%s: some messages were still unacknowledged after %.3g s"
-        self._tell(logging.WARNING, "shutdowns", text, self._system, timeout_s)
-
-    def _tell(self, level: int, kind: str, text: str, *facts: Any) -> None:
-        if self._kernel._admit(kind, level):
-            _logger.log(level, text, *facts)
-
-
-def _unknown(down: LinkDown) -> str:
-    count = down.unacknowledged
-    if not count:
-        return ""
-    return f" ({count} {'message' if count == 1 else 'messages'} may not have arrived)"
-
-
-@dataclass(slots=True, eq=False, repr=False)
-class Transports:
-    """The transports of a node, by scheme. They pass received packets to `receiver`."""
-
-    _system: ActorSystem
-    _receiver: Receiver
-    _transports: dict[str, Transport] = field(default_factory=dict)
-
-    def bind(self, url: str) -> str:
-        """Listen at an endpoint. Returns the bound endpoint in the form that addresses carry.
-        Raises `TransportError`.
-        """
-        return endpoints.endpoint_text(self._run(self._transport(url).bind, url))
-
-    def dial(self, endpoint: str, peer: str) -> Channel:
-        """Return a channel to an endpoint in the form that addresses carry. `peer` is the name of
-        the system there, or "". Raises `TransportError`.
-        """
-        url = endpoints.endpoint_url(endpoint)
-        channel: Channel = self._run(self._transport(url).dial, url, peer=peer or None)
-        return channel
-
-    def close(self) -> None:
-        """Close all transports."""
-        for transport in self._transports.values():
-            transport.close()
-
-    def _transport(self, url: str) -> Transport:
-        scheme = url.partition("://")[0]
-        transport = self._transports.get(scheme)
-        if transport is None:
-            transport = self._system._platform.transport(self._system, url)
-            self._run(transport.start, self._receiver)
-            self._transports[scheme] = transport
-        return transport
-
-    def _run(self, function: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
-        # Callbacks that a transport registers with the event loop run in the context of the
-        # registration. That must be the system's context, not the context of the first sender.
-        return self._system._context.copy().run(function, *args, **kwargs)
-
-
-class AddressResolver:
-    """The address resolver of one node."""
-
-    __slots__ = ("_client", "_node", "_system", "bound")
-
-    def __init__(self, node: Node) -> None:
-        self._node = node
-        self.bound: str | None = None  # where it listens; it may advertise another endpoint
-        self._system = node.system
-        # The endpoint in the addresses of a system that does not listen. Only its peers can use it.
-        self._client = f"{endpoints.CLIENT}:{node.system.rng.getrandbits(64):016x}"
-
-    @property
-    def endpoint(self) -> str:
-        """The endpoint in the addresses of this node's actors, as other nodes see them."""
-        return self._system.endpoint or self._client
-
-    def text_of(self, ref: ActorRef[Any]) -> str:
-        """Return the address of a reference as other nodes know it."""
-        address = ref.address
-        if address.endpoint is None and ref.system is self._system:
-            address = Address(address.system, address.path, address.uid, self._client)
-        return str(address)
-
-    def resolve(self, text: str) -> ActorRef[Any]:
-        """Return the reference for an address that `text_of` has written, here or on another node.
-        Raises `InvalidAddress`.
-        """
-        return self.ref(Address.parse(text))
-
-    def ref(self, address: Address) -> ActorRef[Any]:
-        """Return the reference for an address of this node or another."""
-        if address.endpoint is None:
-            return DeadRef(self._system, address)
-        if address.endpoint not in (self._system.endpoint, self._client, self.bound):
-            return RemoteRef(self._node, address)
-        if address.system != self._system.name:
-            return DeadRef(self._system, address)
-        return self._system.ref(Address(address.system, address.path, address.uid))
-
-    def here(self, path: str) -> ActorRef[Any]:
-        """Return the reference for a local path, with or without uid, that a peer has used as a
-        target. Raises `InvalidAddress`.
-        """
-        address = Address.parse(f"holon://{self._system.name}{path}")
-        where = Address(address.system, address.path, address.uid, self._system.endpoint)
-        return own_ref(self._system, where)
 
 
 class Node:
@@ -255,18 +56,20 @@ class Node:
         self._clock = system._dispatcher.clock
         self.log = LinkLog(system.name, system._log)
         self._links = LinkTable()
+        # The conversations, and the receiving side of each, by the nonce of this end.
         self._by_nonce: dict[int, Conversation] = {}
         self._inbound: dict[int, Inbound] = {}
         self.packet_receiver = PacketReceiver(self)
         self._transports = Transports(system, self.packet_receiver)
-        self._dirty: list[Conversation] = []
+        self._dirty: list[Conversation] = []  # the conversations that have something to send
         self._flushing = False  # a flush is scheduled for the end of this turn
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = math.inf
+        # `close` waits on this future until the peers have acknowledged everything.
         self._flushed: asyncio.Future[None] | None = None
         self._sweep_at = 0.0  # when expired asks are removed next
         self._closed = False
-        # As reported; with the start of the silence.
+        # The peers that were reported as busy, each with the time at which its silence began.
         self.busy_peers: dict[Conversation, float] = {}
         # Endpoints of nodes that were busy for too long. They get no more time until they respond.
         self._overdue: dict[str, None] = {}
@@ -312,18 +115,22 @@ class Node:
         conversation = self.known(endpoint)
         if conversation is None:
             return -math.inf
-        now, session = self._clock(), conversation.session
+        now = self._clock()
+        session = conversation.session
         silent_s = session.silent_s(now) if session.phase is Phase.UP else math.inf
         return now - min(silent_s, self._quiet_s(conversation))
 
     def _quiet_s(self, conversation: Conversation) -> float:
+        """Return the seconds since the peer's connection last showed that its process runs. That is
+        infinity if the connection cannot tell, or if the peer gets no extra time for being busy.
+        """
         link = conversation.link
         channel = link.heard_by if conversation.was_up else conversation.channel
         if channel is None or not self.settings.busy_s or link.endpoint in self._overdue:
             return math.inf
-        return (
-            cast("WatchedChannel", channel).quiet_s() if hasattr(channel, "quiet_s") else math.inf
-        )
+        if not hasattr(channel, "quiet_s"):
+            return math.inf
+        return cast("WatchedChannel", channel).quiet_s()
 
     def peer_at(self, endpoint: str) -> Greeting | None:
         """Return the greeting of the node that the link to an endpoint has reached, or None."""
@@ -371,7 +178,7 @@ class Node:
         try:
             self._dial(link, address.system, address)
         except NodeUnreachable as error:
-            self._over(conversation, f"cannot be dialled: {error.reason}")
+            self._clean_up(conversation, f"cannot be dialled: {error.reason}")
             raise
         return conversation
 
@@ -379,7 +186,8 @@ class Node:
         """Create a conversation for a link. `expected` is the name that the peer must have,
         or "".
         """
-        rng, now = self.system.rng, self._clock()
+        rng = self.system.rng
+        now = self._clock()
         nonce = rng.getrandbits(64) or 1
         session = Session(nonce, self.greeting(link, expected), self.settings, rng.random, now)
         conversation = Conversation(self, link, session)
@@ -428,11 +236,12 @@ class Node:
         """Note that a session is up, and that packets of the peer arrive by `channel`."""
         link = conversation.link
         if link.candidate is conversation:
-            link.candidate, old = None, link.current
+            link.candidate = None
+            replaced = link.current
             link.current = conversation
-            if old is not None:
-                old.session.abort("its node has restarted or reconnected")
-                self.pump(old)
+            if replaced is not None:
+                replaced.session.abort("its node has restarted or reconnected")
+                self.pump(replaced)
                 link.current = conversation
         peer = conversation.session.peer
         assert peer is not None
@@ -445,7 +254,7 @@ class Node:
         self.system.events.publish(up)
         conversation.session_up(channel, now)
 
-    def _over(self, conversation: Conversation, reason: str) -> None:
+    def _clean_up(self, conversation: Conversation, reason: str) -> None:
         """Clean up after the end of a session: notify everything that depends on the session, and
         remove the conversation from the tables.
         """
@@ -464,21 +273,22 @@ class Node:
             link.candidate = None
         if link.current is conversation:
             link.current = None
-        letters = NODE_LOST if was_up else UNREACHABLE
-        unknown = conversation.end(reason, letters)
+        dead_letter_reason = NODE_LOST if was_up else UNREACHABLE
+        unacknowledged = conversation.end(reason, dead_letter_reason)
         if was_up or conversation.dialling:
-            self._report_down(conversation, reason, unknown)
+            self._report_down(conversation, reason, unacknowledged)
         if link.empty:
             self._forget(link)
 
-    def _report_down(self, conversation: Conversation, reason: str, unknown: int) -> None:
-        down = LinkDown(*_peer_of(conversation), reason, unknown)
+    def _report_down(self, conversation: Conversation, reason: str, unacknowledged: int) -> None:
+        down = LinkDown(*_peer_of(conversation), reason, unacknowledged)
         if self.log.down(down):
             self.system.events.publish(down)
 
     def report_busy(self, conversation: Conversation) -> None:
         """Report that a peer has become busy or responsive, if it has."""
-        session, now = conversation.session, self._clock()
+        session = conversation.session
+        now = self._clock()
         if session.busy == (conversation in self.busy_peers):
             return
         if not session.busy:
@@ -508,9 +318,10 @@ class Node:
         self._dirty.append(conversation)
 
     def hurry(self) -> None:
-        """Flush at once the conversations that have a single message and no packet in flight, as
-        where each message follows on the arrival of the last one. Other messages wait for the end
-        of the turn and share a packet (Nagle's algorithm).
+        """Flush at once each conversation that sends single messages and has no packet in flight.
+
+        In such a conversation each message follows the reply to the last, so waiting gains nothing.
+        Other messages wait for the end of the turn and share a packet (Nagle's algorithm).
         """
         dirty, self._dirty = self._dirty, []
         for conversation in dirty:
@@ -536,7 +347,7 @@ class Node:
         conversation.pump(self._clock())
         if session.phase is Phase.OVER:
             if not conversation.over:
-                self._over(conversation, session.reason)
+                self._clean_up(conversation, session.reason)
         else:
             conversation.outbound.refresh_capacity()
             if conversation.steps:
@@ -547,17 +358,18 @@ class Node:
         if self._flushed is not None and not self._flushed.done() and self._idle:
             self._flushed.set_result(None)
 
-    def wake_by(self, at: float) -> None:
-        """Have the timer expire at `at` or earlier."""
-        if at >= self._timer_at or self._closed:
+    def wake_by(self, deadline: float) -> None:
+        """Have the timer expire at `deadline` or earlier."""
+        if deadline >= self._timer_at or self._closed:
             return
         if self._timer is not None:
             self._timer.cancel()
-        self._timer_at = at
-        self._timer = self.system.loop.call_at(at, self._tick, context=self.system._context)
+        self._timer_at = deadline
+        self._timer = self.system.loop.call_at(deadline, self._tick, context=self.system._context)
 
     def _tick(self) -> None:
-        self._timer, self._timer_at = None, math.inf
+        self._timer = None
+        self._timer_at = math.inf
         now = self._clock()
         for conversation in self.conversations():
             session = conversation.session
@@ -569,13 +381,14 @@ class Node:
             for conversation in self._by_nonce.values():
                 conversation.sweep()
             self.address_checks.tick(now)
-        self.wake_by(min((c.session.wake_at for c in self._by_nonce.values()), default=math.inf))
+        wake_times = (conversation.session.wake_at for conversation in self._by_nonce.values())
+        self.wake_by(min(wake_times, default=math.inf))
 
     # --- the end ---
 
     @property
     def _idle(self) -> bool:
-        return all(c.idle for c in self._by_nonce.values())
+        return all(conversation.idle for conversation in self._by_nonce.values())
 
     async def close(self, timeout_s: float) -> None:
         """Send all pending messages and wait up to `timeout_s` seconds for their acknowledgement.
@@ -611,7 +424,9 @@ class Node:
 
 def _peer_of(conversation: Conversation) -> tuple[str, int]:
     """Return `name@endpoint` and the incarnation of the peer, as far as they are known."""
-    link, peer = conversation.link, conversation.session.peer
+    link = conversation.link
+    peer = conversation.session.peer
     name = peer.name if peer is not None else link.expected
     node = f"{name}@{link.endpoint}" if name else link.endpoint
-    return node, 0 if peer is None else peer.incarnation
+    incarnation = 0 if peer is None else peer.incarnation
+    return node, incarnation

@@ -1,9 +1,9 @@
-"""The outgoing messages of one session: encodes messages, fills packets, and tracks the capacity
-left.
+"""Encodes the outgoing messages of one session, fills packets, and tracks the capacity left.
 
-`tell` copies a message: its fields are added to an open run, which later messages of the same class
-join, or the message is encoded at once. All messages of a turn of the event loop share a packet, in
-order, unless the packet grows too large.
+All messages of one turn of the event loop share a packet, in order, unless the packet grows too
+large. Consecutive messages of one class, sender and recipient form a *run*: their fields are
+collected in one list and encoded together, which is much cheaper. Either way, `tell` has copied
+the message when it returns.
 
 `free_slots` and `overfull` concern users' messages. Holon's own are counted apart: see
 `flow_control`.
@@ -26,8 +26,8 @@ from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.remote import envelopes, large_messages
 from holon_actors.actors.remote._windows import PendingPacket
 from holon_actors.actors.remote.address_compression import CompressionTable
-from holon_actors.actors.remote.proxies import WaitingSenders
 from holon_actors.actors.remote.traced_messages import outside_traces
+from holon_actors.actors.remote.waiting_senders import WaitingSenders
 
 if TYPE_CHECKING:
     from holon_actors.actors.remote.node import Node
@@ -35,15 +35,16 @@ if TYPE_CHECKING:
     from holon_actors.actors.remote.session import Session
 
 
-_TELL, _RUN = envelopes.TELL, envelopes.RUN
+_TELL = envelopes.TELL
+_RUN = envelopes.RUN
 # Messages, their sender, and their recipient.
 SentMessages: TypeAlias = tuple[list[Any], ActorRef[Any] | None, "RemoteRef"]
 # Replies and orders are never rejected for lack of capacity. These limits, as multiples of the
 # buffer, apply to them: from the first on, replies are replaced by errors; at the second, the
 # session ends. An honest peer acknowledges what it receives, and stays far below. The second limit
 # leaves out the largest packet, as a single message may exceed it.
-_REPLIES = 4
-_MOST = 8
+_OVERFULL_FACTOR = 4
+_ABORT_FACTOR = 8
 
 
 class TellRun(MessageRun):
@@ -148,10 +149,11 @@ class Outbound:
         self._parts: list[bytes] = []
         self._sent_messages: list[SentMessages] = []
         self._bytes = 0
-        self._count = 0  # envelopes of users
-        self._own_count = 0
-        self._own_bytes = 0  # among `_bytes`
-        self._largest = 0  # users' bytes in one packet, since the buffer was last below its limit
+        self._count = 0  # the number of users' envelopes
+        self._own_count = 0  # the number of envelopes of Holon's own protocols
+        self._own_bytes = 0  # their share of `_bytes`
+        # The most bytes of users in one packet, since the buffer was last below its limit.
+        self._largest = 0
         self._splits = False  # the peer is known to take large packets in parts
         # The open run, or CLOSED. It comes next in the packet, and nothing may overtake it.
         self._run = CLOSED
@@ -160,11 +162,13 @@ class Outbound:
         self._last_cls: type | None = None
         self._last_sender: ActorRef[Any] | None = None
         self._counted = 0  # number of buffers whose bytes are in `_bytes`
-        self.overfull = False  # replies, which are never rejected, take too much as well
+        # So much is unacknowledged that even replies are replaced by errors.
+        self.overfull = False
         # How many more messages may be sent before any is acknowledged.
         self.free_slots = node.settings.buffer_messages
+        # Users' senders wait for capacity in `_waiters`, and Holon's own senders in `turns`.
         self._waiters: deque[asyncio.Future[None]] = deque()
-        self.turns = WaitingSenders(lambda: self.has_capacity)  # of Holon's own senders
+        self.turns = WaitingSenders(lambda: self.has_capacity)
 
     # --- envelopes ---
 
@@ -172,8 +176,7 @@ class Outbound:
         """Send a message, as `ActorRef.tell`. `RemoteRef.tell` has already handled messages that
         fit the open run.
 
-        A hot path, for single messages and those that fit no run, so the calls of `add` are
-        inlined.
+        Every single message comes this way, so the calls of `add` are inlined to save time.
         """
         if self._run is not CLOSED:
             self.close_run()
@@ -182,13 +185,13 @@ class Outbound:
             return
         cls = type(message)
         try:
-            if (
-                ref is not self._last_ref
-                or cls is not self._last_cls
-                or sender is not self._last_sender
-                or not self._begin(ref, message, sender)
-            ):
-                self._last_ref, self._last_cls, self._last_sender = ref, cls, sender
+            is_like_last = (
+                ref is self._last_ref and cls is self._last_cls and sender is self._last_sender
+            )
+            if not (is_like_last and self._try_open_run(ref, message, sender)):
+                self._last_ref = ref
+                self._last_cls = cls
+                self._last_sender = sender
                 target = self._numbers.get(ref.wire) or self._name(ref.wire, ref.wire)
                 source = 0 if sender is None else self.source(sender)
                 part = self._pack((_TELL, target, source), message)
@@ -201,11 +204,11 @@ class Outbound:
             self._unsent(ref, sender, [(message, error)])
             return
         if self._bytes >= self._packet_bytes or self._buffers:
-            self._after_large()
+            self._send_if_full()
         if not self.flush_scheduled:
             self._wake()
 
-    def _begin(self, ref: RemoteRef, message: Any, sender: ActorRef[Any] | None) -> bool:
+    def _try_open_run(self, ref: RemoteRef, message: Any, sender: ActorRef[Any] | None) -> bool:
         """Open a run if the message is like the previous message, and its class allows a run. A
         single message is not worth a run.
         """
@@ -214,7 +217,8 @@ class Outbound:
         if kind is None or fields is None:
             return False
         run = TellRun(kind, self.free_slots, type(message), ref, sender)
-        run.fields, run.messages = fields or [None], [message]
+        run.fields = fields or [None]
+        run.messages = [message]
         if self._system._tracer is not None:
             run.put = outside_traces(run.put)
         run.target = self.target(ref)
@@ -229,14 +233,14 @@ class Outbound:
         if run is CLOSED:
             return
         self._run = run.ref.run = CLOSED
-        # So that `RemoteRef.tell`, which may have found the run open, does not add to it.
+        # `RemoteRef.tell` may have found the run open already. A limit of 0 keeps it from adding.
         run.most = 0
         try:
             self._append_run(run, run.fields, run.messages)
         except CodecError:
             self._append_each(run)
         if self._bytes >= self._packet_bytes:
-            self._after_large()
+            self._send_if_full()
 
     def _append_run(self, run: TellRun, fields: list[Any], messages: list[Any]) -> None:
         assert run.cls is not None
@@ -256,10 +260,10 @@ class Outbound:
                 self._append_run(run, fields, [message])
             except CodecError as error:
                 unsent.append((message, error))
-        # Later, as a subscriber to dead letters may send messages, and those belong after the run
-        # that is being appended.
-        later = self._system.loop.call_soon
-        later(self._unsent, run.ref, run.sender, unsent, context=self._system._context)
+        # The failures are reported in the next turn. A subscriber to dead letters may send
+        # messages, and those belong after the run that is being appended.
+        system = self._system
+        system.loop.call_soon(self._unsent, run.ref, run.sender, unsent, context=system._context)
 
     def _unsent(
         self, ref: RemoteRef, sender: ActorRef[Any] | None, messages: list[tuple[Any, CodecError]]
@@ -274,7 +278,7 @@ class Outbound:
             self.close_run()
         self._append(self._pack(header, value))
         if self._bytes >= self._packet_bytes or self._buffers:
-            self._after_large()
+            self._send_if_full()
         if not self.flush_scheduled:
             self._wake()
 
@@ -282,16 +286,18 @@ class Outbound:
         self,
         header: tuple[Any, ...],
         value: Any,
-        letters: SentMessages | None = None,
+        for_dead_letters: SentMessages | None = None,
         *,
         copy: bool = False,
     ) -> int:
-        """Like `add`, for an envelope of Holon's own protocols. `letters` is for dead letters.
-        `copy` copies the buffers of arrays. Returns the envelope's size in bytes.
+        """Like `add`, for an envelope of Holon's own protocols. Returns its size in bytes.
+
+        `for_dead_letters` is published if the envelope gets lost. `copy` copies the buffers of
+        arrays, so that the caller may change them afterwards.
         """
         if self._run is not CLOSED:
             self.close_run()
-        return self._append_own(self._pack(header, value), letters, copy=copy)
+        return self._append_own(self._pack(header, value), for_dead_letters, copy=copy)
 
     def run_kind(self, cls: type) -> RunKind | None:
         """See `Encoder.run_kind`."""
@@ -302,21 +308,21 @@ class Outbound:
         self.close_run()
         self._append_own(self._encoder.pack_run(header, cls, fields), None, copy=False)
 
-    def _append_own(self, part: bytes, letters: SentMessages | None, *, copy: bool) -> int:
-        before = self._bytes
+    def _append_own(self, part: bytes, for_dead_letters: SentMessages | None, *, copy: bool) -> int:
+        bytes_before = self._bytes
         self._parts.append(part)
         self._bytes += len(part)
         if self._buffers:
             if copy:
                 self._buffers[self._counted :] = map(_copied, self._buffers[self._counted :])
             self._count_buffers()
-        size = self._bytes - before
+        size = self._bytes - bytes_before
         self._own_bytes += size
         self._own_count += 1
-        if letters is not None:
-            self._sent_messages.append(letters)
+        if for_dead_letters is not None:
+            self._sent_messages.append(for_dead_letters)
         if self._bytes >= self._packet_bytes or self._buffers:
-            self._after_large()
+            self._send_if_full()
         if not self.flush_scheduled:
             self._wake()
         return size
@@ -338,7 +344,7 @@ class Outbound:
         self._sent_messages.append(([message], sender, ref))
         self._append(part)
         if self._bytes >= self._packet_bytes or self._buffers:
-            self._after_large()
+            self._send_if_full()
         if not self.flush_scheduled:
             self._wake()
 
@@ -365,13 +371,14 @@ class Outbound:
         text_of = self._node.addresses.text_of
         key: Any
         if isinstance(sender, Cell) and sender.system is self._system:
-            # The uid, so that the table does not keep the actor alive.
+            # The key is the uid, so that the table does not keep the actor alive.
             key = sender.uid
         else:
             key = text_of(sender)
         return self._numbers.get(key) or self._name(key, text_of(sender))
 
     def _name(self, key: Any, text: str) -> int:
+        """Assign a number to an address, tell the peer, and return the number."""
         number = self._names.assign(key)
         self.add((envelopes.NAME, number, text))
         return number
@@ -383,7 +390,7 @@ class Outbound:
             self._bytes += memoryview(buffer).nbytes
         self._counted = len(self._buffers)
 
-    def _after_large(self) -> None:
+    def _send_if_full(self) -> None:
         """Count new buffers, and send the packet if it is full."""
         self._count_buffers()
         if self._bytes >= self._packet_bytes or self._counted >= self._settings.packet_buffers:
@@ -399,9 +406,11 @@ class Outbound:
         self._buffers = self._encoder.buffers
         count = self._count + self._own_count
         parcel = PendingPacket(self._parts, buffers, self._bytes, count, self._sent_messages)
-        parcel.own_messages, parcel.own_size = self._own_count, self._own_bytes
+        parcel.own_messages = self._own_count
+        parcel.own_size = self._own_bytes
         users_bytes = self._bytes - self._own_bytes
-        self._parts, self._sent_messages = [], []
+        self._parts = []
+        self._sent_messages = []
         self._bytes = self._count = self._counted = self._own_bytes = self._own_count = 0
         self._last_ref = self._last_cls = self._last_sender = None
         self.single = count == 1
@@ -410,17 +419,19 @@ class Outbound:
                 self._session.post(part)
         else:
             self._session.post(parcel)
-        window, settings = self._window, self._settings
+
+        window = self._window
+        settings = self._settings
         size = window.held_bytes - window.own_bytes
         if size >= settings.buffer_bytes:
             self.free_slots = 0  # until some bytes are acknowledged
-            self.overfull = size >= _REPLIES * settings.buffer_bytes
+            self.overfull = size >= _OVERFULL_FACTOR * settings.buffer_bytes
             self._largest = max(self._largest, users_bytes)
         else:
             self._largest = 0
         if (
-            window.held_messages - window.own_messages > _MOST * settings.buffer_messages
-            or size - self._largest > _MOST * settings.buffer_bytes
+            window.held_messages - window.own_messages > _ABORT_FACTOR * settings.buffer_messages
+            or size - self._largest > _ABORT_FACTOR * settings.buffer_bytes
         ):
             self._session.abort("the send buffer is full: the peer acknowledges too slowly")
 
@@ -455,11 +466,12 @@ class Outbound:
 
     def refresh_capacity(self) -> None:
         """Compute the capacity again after an acknowledgement, and resume waiting senders."""
-        window, settings = self._window, self._settings
+        window = self._window
+        settings = self._settings
         messages = window.held_messages - window.own_messages
         size = window.held_bytes - window.own_bytes
         full = size >= settings.buffer_bytes
-        self.overfull = size >= _REPLIES * settings.buffer_bytes
+        self.overfull = size >= _OVERFULL_FACTOR * settings.buffer_bytes
         self.free_slots = 0 if full else settings.buffer_messages - messages - self._count
         if self._waiters and self.free_slots > 0:
             self._admit(self.free_slots)
@@ -471,8 +483,11 @@ class Outbound:
         """True if all messages together are below the limits of the buffer, or the session is
         over.
         """
-        window, settings = self._window, self._settings
-        return self.closed or (
+        window = self._window
+        settings = self._settings
+        if self.closed:
+            return True
+        return (
             window.held_bytes + self._bytes < settings.buffer_bytes
             and window.held_messages + self._count + self._own_count < settings.buffer_messages
         )
@@ -486,7 +501,10 @@ class Outbound:
         """Wait until there is capacity or the session is over. Senders are served in order."""
         self.close_run()
         newcomer = True
-        while not self.closed and (self.free_slots <= 0 or (newcomer and self._waiters)):
+        while not self.closed:
+            must_queue = newcomer and self._waiters
+            if self.free_slots > 0 and not must_queue:
+                return
             turn: asyncio.Future[None] = self._system.loop.create_future()
             if newcomer:
                 self._waiters.append(turn)
@@ -499,13 +517,13 @@ class Outbound:
                 self._admit(1)  # a slot that this sender may have been granted goes to the next
                 raise
 
-    def _admit(self, most: int) -> None:
+    def _admit(self, count: int) -> None:
         waiters = self._waiters
-        while waiters and most > 0:
+        while waiters and count > 0:
             turn = waiters.popleft()
             if not turn.done():
                 turn.set_result(None)
-                most -= 1
+                count -= 1
 
     def close(self) -> list[PendingPacket]:
         """Close after the end of the session. Returns the packets that are not acknowledged."""

@@ -34,10 +34,11 @@ class Admission:
 
     def objection(self, channel: Channel, greeting: Greeting) -> str | None:
         """Return the reason to reject the node that sent `greeting`, or None."""
-        name, endpoint = self._node.system.name, self._node.addresses.endpoint
-        own = Greeting(name=name, endpoint=endpoint, incarnation=0, heartbeat_ms=0)
+        name = self._node.system.name
+        endpoint = self._node.addresses.endpoint
+        own_greeting = Greeting(name=name, endpoint=endpoint, incarnation=0, heartbeat_ms=0)
         objection = (
-            greeting.objection(own)
+            greeting.objection(own_greeting)
             or _contradiction(greeting, channel.user)
             or self._conflict(greeting, channel.user)
         )
@@ -46,19 +47,20 @@ class Admission:
         settings = self._node.settings
         if len(self._links) >= settings.links_max:
             return "too many links (links_max)"
-        conversations = self._node.conversations()
-        opening = sum(c.session.phase is Phase.OPENING and not c.dialling for c in conversations)
-        return (
-            "too many handshakes in progress (openings_max)"
-            if opening >= settings.openings_max
-            else None
+        handshakes = sum(
+            conversation.session.phase is Phase.OPENING and not conversation.dialling
+            for conversation in self._node.conversations()
         )
+        if handshakes >= settings.openings_max:
+            return "too many handshakes in progress (openings_max)"
+        return None
 
     def _conflict(self, greeting: Greeting, user: str | None) -> str | None:
         """Return the reason why the greeting contradicts the state of this node and its links, or
         None.
         """
-        addresses, endpoint = self._node.addresses, greeting.endpoint
+        addresses = self._node.addresses
+        endpoint = greeting.endpoint
         is_ours = endpoint in (addresses.endpoint, addresses.bound)
         if is_ours and greeting.incarnation != self._node.incarnation:
             return f"{endpoint} is the endpoint of this node, not of the caller"
@@ -81,8 +83,9 @@ def _contradiction(greeting: Greeting, user: str | None) -> str | None:
         address = Address.parse(f"holon://{greeting.name}@{greeting.endpoint}/user")
     except InvalidAddress as error:
         return str(error)
-    same = address.endpoint == greeting.endpoint
-    return None if same else f"{greeting.endpoint!r} is not a valid endpoint"
+    if address.endpoint != greeting.endpoint:
+        return f"{greeting.endpoint!r} is not a valid endpoint"
+    return None
 
 
 class PacketReceiver:
@@ -99,7 +102,7 @@ class PacketReceiver:
         self._inbound = node._inbound
 
     def received(self, channel: Channel, frames: list[Buffer]) -> None:
-        """See `Receiver`."""
+        """Process a packet that has arrived by `channel`."""
         if self._node._closed:
             return
         try:
@@ -108,7 +111,7 @@ class PacketReceiver:
                 self._hello(channel, packet)
                 return
         except PacketError as error:
-            self._bad(channel, str(error))
+            self._drop_invalid(channel, str(error))
             return
         conversation = self._by_nonce.get(packet.to)
         if conversation is None:
@@ -121,36 +124,37 @@ class PacketReceiver:
         if packet.kind == packets.DATAGRAM:
             self._datagrams(conversation, packet)
         else:
-            self._take(conversation, channel, packet)
+            self._process(conversation, channel, packet)
 
     def drained(self, channel: Channel) -> None:
-        """See `Receiver`."""
-        for conversation in self._of(channel):
+        """Continue to send, as a full channel has capacity again."""
+        for conversation in self._conversations_on(channel):
             conversation.blocked = False
             self._node.pump(conversation)
 
     def broken(self, channel: Channel, reason: str) -> None:
-        """See `Receiver`."""
-        if self._of(channel):
+        """End the sessions that use a channel which has failed."""
+        if self._conversations_on(channel):
             self._abort(channel, reason)
         else:
             self._node.log.unused(channel.name, reason)
 
-    def _bad(self, channel: Channel, reason: str) -> None:
+    def _drop_invalid(self, channel: Channel, reason: str) -> None:
         if not self._links.is_dialled(channel):
             channel.close()
         self._abort(channel, reason)
 
     def _abort(self, channel: Channel, reason: str) -> None:
         log = self._node.log
-        lost = log.lost
-        for conversation in self._of(channel):
+        lost_before = log.lost
+        for conversation in self._conversations_on(channel):
             conversation.session.abort(reason)
             self._node.pump(conversation)
-        if log.lost == lost:  # else the record about the lost link gives the reason
+        # If a link was logged as lost just now, that record has given the reason already.
+        if log.lost == lost_before:
             log.broken(channel.name, reason)
 
-    def _of(self, channel: Channel) -> list[Conversation]:
+    def _conversations_on(self, channel: Channel) -> list[Conversation]:
         return [
             conversation
             for conversation in self._by_nonce.values()
@@ -177,8 +181,8 @@ class PacketReceiver:
             conversation.channel = channel
         now = self._clock()
         conversation.session.hello_received(packet.source, greeting, now)
-        # By the channel of the HELLO, which is known to work: dialling from here may not reach the
-        # peer.
+        # The reply takes the channel of the HELLO, which is known to work. Dialling from here may
+        # not reach the peer.
         for reply in conversation.session.control(now):
             channel.send((reply,))
         node.wake_by(conversation.session.wake_at)
@@ -196,9 +200,11 @@ class PacketReceiver:
             session.abort(f"protocol violation: {error}")
             self._node.pump(conversation)
 
-    def _take(self, conversation: Conversation, channel: Channel, packet: Packet) -> None:
-        session, now = conversation.session, self._clock()
-        before = session.phase
+    def _process(self, conversation: Conversation, channel: Channel, packet: Packet) -> None:
+        """Pass a packet to its session, process the envelopes that are due, and send replies."""
+        session = conversation.session
+        now = self._clock()
+        phase_before = session.phase
         outbound = conversation.outbound
         inbound = self._inbound.get(session.own_nonce)
         outbound.flush_scheduled = True  # replies are sent below, together
@@ -210,7 +216,7 @@ class PacketReceiver:
                     conversation.channel_received_at = now
                 else:
                     conversation.consider_channel(channel, now)
-                if before is not Phase.UP:
+                if phase_before is not Phase.UP:
                     self._node.session_up(conversation, channel, now)
                 if self._node.busy_peers:
                     self._node.report_busy(conversation)
@@ -222,7 +228,7 @@ class PacketReceiver:
             session.abort(f"protocol violation: {error}")
         finally:
             if inbound is not None and inbound.replies:
-                # Before sending, so that messages of the resumed tasks are sent along.
+                # The askers resume before the flush, so that their next messages go with it.
                 replies, inbound.replies = inbound.replies, []
                 deliver(replies, self._node.system._dispatcher.askers)
             outbound.flush_scheduled = False

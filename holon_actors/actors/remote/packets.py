@@ -3,7 +3,8 @@
 A packet is one message of the transport: a head, and for DATA the buffers that are sent beside it.
 The head starts with the same fields in all versions of the protocol, so that nodes of different
 versions can report the difference: the three bytes `HLN`, one byte for the kind, the nonce of the
-receiver's session, and the nonce of the sender's. Pure: bytes in, values out.
+receiver's session, and the nonce of the sender's. A *nonce* is the random number that each end of a
+session draws, to tell that session's packets from those of earlier ones.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ PARTS: Final = "parts"  # PART, and the larger limits of `large_messages`
 INVITES: Final = "invites"  # the membership message `Invite`
 GROUPS: Final = "groups"  # the messages of `cluster/group_table`, version 1
 PLACEMENT: Final = "placement-1"  # PLACED
-# Of this release.
+# The capabilities that this release has.
 CAPABILITIES: Final = (SEND_AHEAD, TRACES, BAGGAGE, PARTS, INVITES, GROUPS, PLACEMENT)
 
 # Kinds of packets. Packets of a session carry both nonces; a HELLO cannot know the receiver's yet.
@@ -68,23 +69,21 @@ class Greeting:
     capabilities: tuple[str, ...] = field(default=())
     protocol: int = PROTOCOL
 
-    def objection(self, own: Greeting) -> str | None:
-        """Return the reason to reject a connection between the nodes of this greeting and of `own`,
-        or None.
-        """
+    def objection(self, other: Greeting) -> str | None:
+        """Return the reason why the senders of two greetings must not connect, or None."""
         if self.protocol != PROTOCOL:
             return f"protocol version {self.protocol} on one side, {PROTOCOL} on the other"
-        if self.expected not in ("", own.name):
-            return f"{own.endpoint} is the system {own.name}, not {self.expected}"
-        if own.expected not in ("", self.name):
-            return f"{self.endpoint} is the system {self.name}, not {own.expected}"
+        if self.expected not in ("", other.name):
+            return f"{other.endpoint} is the system {other.name}, not {self.expected}"
+        if other.expected not in ("", self.name):
+            return f"{self.endpoint} is the system {self.name}, not {other.expected}"
         return None
 
     def pack(self) -> bytes:
         """Return the greeting as bytes."""
         heartbeat_ms = min(self.heartbeat_ms, 0xFFFFFFFF)
-        more = ",".join(self.capabilities)
-        texts = (self.name, self.endpoint, self.expected, self.dialled_endpoint, more)
+        capabilities = ",".join(self.capabilities)
+        texts = (self.name, self.endpoint, self.expected, self.dialled_endpoint, capabilities)
         fixed = _GREETING.pack(self.protocol, self.incarnation, heartbeat_ms)
         return fixed + b"".join(_pack_text(text) for text in texts)
 

@@ -6,8 +6,6 @@ The proxies have only those methods that the kernel calls.
 
 from __future__ import annotations
 
-import asyncio
-from collections import deque
 from collections.abc import Callable
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any
@@ -46,14 +44,15 @@ class AskerProxy:
         if self._done or self._conversation.over:
             return True
         deadline = self._deadline
-        late = deadline is not None and self._conversation.clock() > deadline
-        if late:
+        is_late = deadline is not None and self._conversation.clock() > deadline
+        if is_late:
             self._finish()
-        return late
+        return is_late
 
     def set_result(self, value: Any) -> None:
         conversation = self._conversation
-        if self._callbacks is None:  # `_finish`, inlined, as most replies end here
+        # Most asks have no callbacks, so `_finish` is inlined for them.
+        if self._callbacks is None:
             self._done = True
             conversation.askers.pop(self.ask, None)
         else:
@@ -103,24 +102,22 @@ class WatcherProxy(Watcher):
 
     def cancel(self) -> None:
         """Stop watching."""
-        self.target._remove_watcher(self)  # type: ignore[arg-type]  # see the module
-
-
-# Recognizes the asks of Holon's own protocols, and lets their senders take turns on a full link.
-#
-# See `flow_control` for the rules.
+        self.target._remove_watcher(self)  # type: ignore[arg-type]
 
 
 def _is_own(cls: type) -> bool:
     return (wire_name(cls) or "").startswith(_PROTOCOLS)
 
 
-# Returns whether a class is a message of one of Holon's protocols.
+# Returns whether a class is a message of one of Holon's protocols, for which `flow_control` has
+# rules of its own.
 is_own: Callable[[type], bool] = lru_cache(maxsize=1024)(_is_own)
 
 
 def mark_undelivered(error: CodecError) -> None:
-    """Note in the error of an ask that it is about the message. The mark is sent with it."""
+    """Mark an error as being about the message of an ask, not its reply. The mark is an attribute,
+    so it is sent to the asker with the error.
+    """
     vars(error)["undelivered"] = True
 
 
@@ -137,48 +134,3 @@ class OwnAskerProxy(AskerProxy):
     def set_result(self, value: Any) -> None:
         self._finish()
         self._conversation.reply_always(self.ask, value)
-
-
-class WaitingSenders:
-    """Senders that wait until `may_send` is true. They resume one at a time and in order, as each
-    may fill the link again.
-    """
-
-    __slots__ = ("_may_send", "_resuming", "waiting")
-
-    def __init__(self, may_send: Callable[[], bool]) -> None:
-        self._may_send = may_send
-        self._resuming = False  # the first sender was woken, and has not sent yet
-        self.waiting: deque[asyncio.Future[None]] = deque()
-
-    async def wait(self) -> None:
-        """Return when earlier senders have had their turn, and `may_send` is true."""
-        if not (self.waiting or self._resuming) and self._may_send():
-            return
-        loop = asyncio.get_running_loop()
-        join = self.waiting.append
-        while True:
-            turn: asyncio.Future[None] = loop.create_future()
-            join(turn)
-            try:
-                await turn
-            finally:
-                if turn.done() and not turn.cancelled():
-                    loop.call_soon(self._next)
-                elif turn in self.waiting:
-                    self.waiting.remove(turn)
-            if self._may_send():
-                return
-            join = self.waiting.appendleft
-
-    def _next(self) -> None:
-        self._resuming = False
-        self.resume()
-
-    def resume(self) -> None:
-        """Wake the first sender, if it may send."""
-        while self.waiting and not self._resuming and self._may_send():
-            turn = self.waiting.popleft()
-            if not turn.done():
-                turn.set_result(None)
-                self._resuming = True

@@ -1,4 +1,8 @@
-"""References to actors of other nodes."""
+"""References to actors of other nodes.
+
+A `RemoteRef` has the methods of any `ActorRef`, and passes each call to the conversation with the
+actor's node. It opens the link when it is first used, and again after the link was lost.
+"""
 
 from __future__ import annotations
 
@@ -56,7 +60,9 @@ class RemoteRef(ActorRef[Any]):
         self._thread = node.system._dispatcher._thread
         self.run = CLOSED  # the open run that messages to this actor may join, or CLOSED
         self._ended = False
-        self._ends = 0  # notifications of an end; an older reply is no proof of a new actor
+        # Counts the notifications that the actor has ended. A reply shows that a new actor has the
+        # path only if the count has not changed since the ask was sent.
+        self._ends = 0
         # Path and uid, by which the actor's own node knows it.
         self.wire = address.path if address.uid is None else f"{address.path}#{address.uid}"
 
@@ -80,6 +86,7 @@ class RemoteRef(ActorRef[Any]):
         return conversation
 
     def tell(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
+        # The fast path: the message joins the open batch of messages like it.
         run = self.run
         if (
             type(message) is run.cls
@@ -107,24 +114,23 @@ class RemoteRef(ActorRef[Any]):
         system = self.system
         loop = system._loop
         if asyncio.get_running_loop() is not loop:
-            return await self._across(self.ask, message, timeout, sender=sender)
+            return await self._await_on_system_loop(self.ask, message, timeout, sender=sender)
         conversation = self._reach()
         reply: asyncio.Future[Any] = ReplyFuture(loop=loop)
         limit = system.ask_timeout if timeout is None else timeout
-        endless = limit == math.inf
         # An ask without time left is sent all the same, as to a local actor.
-        left = None if endless else max(0.0, limit)
-        number = conversation.ask(self, message, sender, reply, left)
-        return await self._answered(conversation, number, reply, limit, message)
+        seconds_left = None if limit == math.inf else max(0.0, limit)
+        number = conversation.ask(self, message, sender, reply, seconds_left)
+        return await self._await_reply(conversation, number, reply, limit, message)
 
     async def ask_system(self, order: list[Any], limit_s: float) -> Any:
-        """Ask the system at this endpoint to spawn an actor. Otherwise as `ask`."""
+        """Ask the system at this endpoint to spawn an actor. Raises what `ask` raises."""
         conversation = self._reach()
         reply: asyncio.Future[Any] = asyncio.Future(loop=self.system.loop)
         number = conversation.spawn(self, order, reply)
-        return await self._answered(conversation, number, reply, limit_s, order)
+        return await self._await_reply(conversation, number, reply, limit_s, order)
 
-    async def _answered(
+    async def _await_reply(
         self,
         conversation: Conversation,
         number: int,
@@ -132,17 +138,19 @@ class RemoteRef(ActorRef[Any]):
         limit_s: float,
         message: Any,
     ) -> Any:
+        """Wait for the reply to an ask, for at most `limit_s`."""
+        # A bucket times out all asks with about the same deadline by one timer.
         bucket = None if limit_s == math.inf else self.system._asks.bucket(limit_s)
         if bucket is not None:
             bucket.add(answer, self, message)
-        ends = self._ends
+        ends_before = self._ends
         try:
             reply = await answer
         finally:
             conversation.asks.pop(number, None)
             if bucket is not None:
                 bucket.discard(answer)
-        if self._ended and ends == self._ends:
+        if self._ended and ends_before == self._ends:
             self._forget_end()
         return reply
 
@@ -160,9 +168,10 @@ class RemoteRef(ActorRef[Any]):
         """Send a message after waiting for the acceptance of earlier ones, or for its own."""
         loop = self.system.loop
         if asyncio.get_running_loop() is not loop:
-            await self._across(self.send, message, sender)
+            await self._await_on_system_loop(self.send, message, sender)
             return
-        pipeline, task = self._pipeline, asyncio.current_task()
+        pipeline = self._pipeline
+        task = asyncio.current_task()
         row = pipeline.row(task)
         if pipeline.unconfirmed:
             pipeline.accepted(task, row, await self._confirm(pipeline))
@@ -179,12 +188,12 @@ class RemoteRef(ActorRef[Any]):
             pipeline = self._pipeline = SendPipeline(conversation, conversation.new_number())
         reply: asyncio.Future[Any] = ReplyFuture(loop=loop)
         number = conversation.send(self, message, sender, reply)
-        ends = self._ends
+        ends_before = self._ends
         try:
             free_slots = await reply
         finally:
             conversation.asks.pop(number, None)
-        if self._ended and ends == self._ends:
+        if self._ended and ends_before == self._ends:
             self._forget_end()
         pipeline.accepted(task, row + 1, free_slots)
         loop.call_soon(pipeline.turn_over)
@@ -195,13 +204,14 @@ class RemoteRef(ActorRef[Any]):
         if asyncio.get_running_loop() is self.system.loop:
             await self._confirm(self._pipeline)
         else:
-            await self._across(self.flush)
+            await self._await_on_system_loop(self.flush)
 
     async def _confirm(self, pipeline: SendPipeline) -> Any:
-        """Wait until all that was sent ahead is accepted, and return the new capacity. Raises once
-        what `send` raises, if a message was not accepted.
+        """Wait until all that was sent ahead is accepted, and return the new capacity. If a message
+        was not accepted, this raises its error, and later calls do not.
         """
-        conversation, ahead = pipeline.conversation, pipeline.ahead
+        conversation = pipeline.conversation
+        ahead = pipeline.ahead
         number = 0
         try:
             if conversation.over:
@@ -219,12 +229,14 @@ class RemoteRef(ActorRef[Any]):
         pipeline.confirm(ahead)
         return free_slots
 
-    async def _across(self, verb: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
+    async def _await_on_system_loop(
+        self, method: Callable[..., Any], *args: Any, **kwargs: Any
+    ) -> Any:
         """Await a method on the system's event loop, for a caller on another."""
         release_loop()
         if self.system.loop.is_closed():
             raise NodeUnreachable(self._address, "the local system has been shut down")
-        crossing = asyncio.run_coroutine_threadsafe(verb(*args, **kwargs), self.system.loop)
+        crossing = asyncio.run_coroutine_threadsafe(method(*args, **kwargs), self.system.loop)
         return await asyncio.wrap_future(crossing)
 
     def stop(self, *, drain: bool = False) -> None:
@@ -237,7 +249,7 @@ class RemoteRef(ActorRef[Any]):
         try:
             self._reach().order(kind, self, drain or None)
         except NodeUnreachable:
-            return  # as with a local actor that has ended: only watchers are notified
+            return  # Stopping a local actor that has ended is no error either.
 
     @property
     def is_alive(self) -> bool:
@@ -249,11 +261,12 @@ class RemoteRef(ActorRef[Any]):
         self._ends += 1
 
     def _forget_end(self) -> None:
+        """Count the actor as alive again, if another actor may have taken its path."""
         if self._address.uid is None:
             self._ended = False
 
     def _add_watcher(self, watcher: Cell) -> None:
-        self._forget_end()  # the watch reports it again if the path is still free
+        self._forget_end()  # If the path is still free, the watch reports the end again.
         watcher.note_watch(self)
         try:
             self._reach().watches.add(self, watcher)
@@ -262,7 +275,9 @@ class RemoteRef(ActorRef[Any]):
 
     def _remove_watcher(self, watcher: Cell) -> None:
         watcher.forget_watch(self)
-        conversation = self._link()  # another reference with this address may have added it
+        # Another reference with this address may have added the watch, so the node is asked for
+        # the conversation.
+        conversation = self._link()
         if conversation is not None:
             conversation.watches.remove(self, watcher)
 

@@ -12,7 +12,7 @@ capacity.
   acceptance.
 - Capacity that is not used in the same turn expires, as other senders may have taken it.
 
-Pure. Senders are opaque objects, compared by identity.
+Senders are opaque objects, compared by identity.
 """
 
 from __future__ import annotations
@@ -70,9 +70,10 @@ class SendPipeline:
         """
         self.sender = sender
         self._row = row
-        self.free_slots = (
-            min(free_slots, AHEAD_MAX) if type(free_slots) is int and row >= _WAITING else 0
-        )
+        if type(free_slots) is int and row >= _WAITING:
+            self.free_slots = min(free_slots, AHEAD_MAX)
+        else:
+            self.free_slots = 0
 
     def turn_over(self) -> None:
         """End the row, as the event loop has turned."""
@@ -90,4 +91,7 @@ def slots_to_grant(capacity: int | None, depth: int) -> int:
 
     Half of a bounded mailbox stays free for other senders, and for a `tell` behind the last `send`.
     """
-    return AHEAD_MAX if capacity is None else min(AHEAD_MAX, max(0, capacity - depth) // 2)
+    if capacity is None:
+        return AHEAD_MAX
+    free_slots = max(0, capacity - depth)
+    return min(AHEAD_MAX, free_slots // 2)

@@ -18,8 +18,8 @@ Rules:
   The same holds for a peer that does not complete the handshake.
 - OVER is final. A new session has new nonces, and its packets are numbered from 1.
 
-Pure: packets and times are arguments, and the caller fetches the packets to send. Random numbers
-come from the `chance` argument.
+A session does no I/O: packets and times are arguments, and the caller fetches the packets to send.
+Random numbers come from the `chance` argument.
 """
 
 from __future__ import annotations
@@ -52,8 +52,8 @@ _HELLO_GROWTH = 1.6
 _PINGS_PER_BEAT = 4
 # The shortest heartbeat that a peer may ask for, in seconds.
 _BEAT_MIN_S = 0.02
-# The number of HELLOs whose senders are remembered: delayed ones of old sessions, and the one that
-# counts.
+# How many HELLOs an opening session remembers. Only one is from the live peer. The others may be
+# delayed HELLOs of old sessions.
 _HELLOS_MAX = 8
 # If a tick is late by more than this part of a heartbeat, this process itself was suspended, and
 # packets of the peer may be unread.
@@ -165,7 +165,9 @@ class Session:
 
     def hello_received(self, source: int, peer: Greeting, now: float) -> None:
         """Reply to a HELLO with a WELCOME. The HELLO may be an old one that was delayed."""
-        if self.phase is Phase.OVER or (self.phase is Phase.UP and source != self.peer_nonce):
+        if self.phase is Phase.OVER:
+            return
+        if self.phase is Phase.UP and source != self.peer_nonce:
             return
         if self.phase is Phase.OPENING:
             self._hellos[source] = peer
@@ -181,13 +183,14 @@ class Session:
         Raises `RemoteProtocolError` if the packet breaks the rules of the protocol.
         """
         kind = packet.kind
+        # Nearly all packets are DATA of a session that is up, so that case comes first.
         if kind == packets.DATA and packet.source == self.peer_nonce and self.phase is Phase.UP:
             if packet.to != self.own_nonce:
                 return []
             self._received_at = now
             if self.busy:
                 self._become_responsive(now)
-            return self._data(packet, now)
+            return self._process_data(packet, now)
         if self.phase is Phase.OVER or packet.to != self.own_nonce:
             return []
         if kind == packets.REFUSE:
@@ -208,19 +211,20 @@ class Session:
         if kind == packets.GONE:
             self._end(packet.text or "the peer no longer has a session with this node")
             return []
-        return self._carried(packet, now)
+        return self._process(packet, now)
 
     def _become_responsive(self, now: float) -> None:
         self.busy = False
         window = self.send_window
         if window.due is not None:  # the peer is only now reading what was sent
             window.due = max(window.due, now + self._ping_s)
-        self.wake_at = min(self.wake_at, now)  # for a ping
+        self.wake_at = min(self.wake_at, now)  # The next ping is due at once.
 
     def _accept(self, packet: Packet, now: float) -> bool:
         """Return whether a packet that carries this end's nonce brings the session up."""
         if packet.kind == packets.GONE:
-            self._hellos.pop(packet.source, None)  # an old HELLO, or the peer has ended its attempt
+            # The HELLO was an old one, or the peer has ended its attempt.
+            self._hellos.pop(packet.source, None)
             return False
         if packet.kind == packets.WELCOME:
             peer: Greeting | None = Greeting.parse(packet.body)
@@ -237,7 +241,7 @@ class Session:
             return False
         self._become_up(now)
         if packet.kind == packets.WELCOME:
-            self._ack(now)  # brings the session up at the peer as well
+            self._send_ack(now)  # This acknowledgement brings the session up at the peer as well.
         return True
 
     def _become_up(self, now: float) -> None:
@@ -252,27 +256,29 @@ class Session:
         self._ping_s = beat_s / _PINGS_PER_BEAT
         self.wake_at = min(self.wake_at, now + self._ping_s)
 
-    def _carried(self, packet: Packet, now: float) -> list[Packet]:
+    def _process(self, packet: Packet, now: float) -> list[Packet]:
+        """Process a DATA, ACK or WELCOME packet of this session."""
         self._received_at = now
         if self.busy:
             self._become_responsive(now)
         if packet.kind == packets.DATA:
-            return self._data(packet, now)
+            return self._process_data(packet, now)
         send_window = self.send_window
         if packet.ack > send_window.next_number:
-            raise _impossible(packet)
+            raise _unsent_packet_error(packet)
         if packet.kind == packets.WELCOME:
             # The WELCOMEs of both ends have crossed, or the peer does not know yet that the session
             # is up.
-            self._ack(now)
+            self._send_ack(now)
         else:
             send_window.acknowledged(packet.ack, packet.sack, now)
         return []
 
-    def _data(self, packet: Packet, now: float) -> list[Packet]:
-        send_window, receive_window = self.send_window, self._receive_window
+    def _process_data(self, packet: Packet, now: float) -> list[Packet]:
+        send_window = self.send_window
+        receive_window = self._receive_window
         if packet.ack > send_window.next_number:
-            raise _impossible(packet)
+            raise _unsent_packet_error(packet)
         if send_window.in_flight:
             send_window.acknowledged(packet.ack, packet.sack, now)
         ready = receive_window.take(packet, now)
@@ -289,7 +295,7 @@ class Session:
         """
         due = self._receive_window.due
         if due is not None and due <= now and self.phase is Phase.UP:
-            self._ack(now)
+            self._send_ack(now)
         if not self._control:
             return []
         control, self._control = self._control, []
@@ -300,7 +306,8 @@ class Session:
         transport, and then calls `sent`.
         """
         send_window = self.send_window
-        if not (send_window.waiting or send_window.to_resend) or self.phase is not Phase.UP:
+        has_unsent = send_window.waiting or send_window.to_resend
+        if not has_unsent or self.phase is not Phase.UP:
             return None
         return send_window.next()
 
@@ -309,7 +316,8 @@ class Session:
         if parcel.frames is None:
             receive_window = self._receive_window
             number = parcel.number or self.send_window.number(parcel)
-            ack, sack = receive_window.expected, receive_window.sack if receive_window.early else 0
+            ack = receive_window.expected
+            sack = receive_window.sack if receive_window.early else 0
             head = packets.head(packets.DATA, self.peer_nonce, self.own_nonce, number, ack, sack)
             parcel.frames = [b"".join((head, *parcel.parts)), *parcel.buffers]
             parcel.parts = ()
@@ -328,28 +336,32 @@ class Session:
     # --- time ---
 
     def tick(self, now: float, quiet_s: Callable[[], float] = _no_connection) -> None:
-        """Do what is due at `now`, and set `wake_at` again. `quiet_s` is that of the channel that
-        carried the peer's last packet, and is called only if the peer is silent.
+        """Do what is due at `now`, and set `wake_at` again.
+
+        `quiet_s` returns the seconds since the peer's connection last showed that its process runs.
+        It is called only if the peer is silent.
         """
         if self.phase is Phase.OVER:
             self.wake_at = math.inf
             return
-        late = now - self.wake_at > _LATE_PART * self._settings.heartbeat_s
+        is_late = now - self.wake_at > _LATE_PART * self._settings.heartbeat_s
         if self.phase is Phase.OPENING:
-            self._tick_opening(now, late, quiet_s)
+            self._tick_opening(now, is_late, quiet_s)
         else:
-            self._tick_up(now, late, quiet_s)
+            self._tick_up(now, is_late, quiet_s)
         self.wake_at = self._next_wake(now)
 
-    def _tick_opening(self, now: float, late: bool, quiet_s: Callable[[], float]) -> None:
+    def _tick_opening(self, now: float, is_late: bool, quiet_s: Callable[[], float]) -> None:
         opening_s = self._settings.opening_s
-        if late:  # packets that the peer sent meanwhile are about to be read
+        if is_late:  # packets that the peer sent meanwhile are about to be read
             grace_s = _GRACE_PART * self._settings.heartbeat_s
             self._opened_at = max(self._opened_at, now + grace_s - opening_s)
         dialling = self._hello_at < math.inf
         if now >= self._opened_at + opening_s:
             reason = "no response" if dialling else "the handshake was not completed"
-            self._on_silence(now, quiet_s() if dialling or self._hellos else math.inf, reason)
+            has_connection = dialling or self._hellos
+            connection_quiet_s = quiet_s() if has_connection else math.inf
+            self._on_silence(now, connection_quiet_s, reason)
         if self.phase is Phase.OVER or now < self._hello_at:
             return
         if not self.busy:
@@ -358,41 +370,44 @@ class Session:
             self._send_hello(now)
             self._sent_at = now
 
-    def _tick_up(self, now: float, late: bool, quiet_s: Callable[[], float]) -> None:
-        if late:
-            kept_s = min(self._settings.heartbeat_s, self._settings.alive_s)
-            self._received_at = max(self._received_at, now - kept_s)
+    def _tick_up(self, now: float, is_late: bool, quiet_s: Callable[[], float]) -> None:
+        if is_late:
+            # This process was suspended, so most of the silence is not the fault of the peer.
+            counted_silence_s = min(self._settings.heartbeat_s, self._settings.alive_s)
+            self._received_at = max(self._received_at, now - counted_silence_s)
         if now >= self._received_at + self._silence_s:
             self._on_silence(now, quiet_s(), f"silent for {self.silent_s(now):.3g} s")
         if self.phase is Phase.OVER:
             return
         if self.busy:
             if self._is_rare_ping_due(now):
-                self._ack(now)
+                self._send_ack(now)
             return
         self.send_window.tick(now)
         if now >= self._sent_at + self._ping_s:
-            self._ack(now)
+            self._send_ack(now)
 
     def _on_silence(self, now: float, quiet_s: float, reason: str) -> None:
         """Decide whether a silent peer is busy or lost."""
         settings = self._settings
-        if quiet_s >= (self._silence_s if self.busy else settings.alive_s):
+        quiet_limit_s = self._silence_s if self.busy else settings.alive_s
+        if quiet_s >= quiet_limit_s:
             self._end(reason)
         elif self.silent_s(now) >= settings.busy_s:
             self.overdue = True
-            self._end(
-                f"{reason}: busy for longer than LinkSettings.busy_s" if self.busy else reason
-            )
+            if self.busy:
+                reason = f"{reason}: busy for longer than LinkSettings.busy_s"
+            self._end(reason)
         else:
             if not self.busy:
-                self.busy, self._silent_since = True, self._received_at
+                self.busy = True
+                self._silent_since = self._received_at
             left_s = max(self._silence_s - quiet_s, _CHECK_MIN_S)
             self._check_at = now + min(self._ping_s, left_s)
 
     def _is_rare_ping_due(self, now: float) -> bool:
-        """The intervals double. Without any ping, two nodes that take each other for busy would
-        both wait.
+        """Return whether to ping a busy peer. The intervals double. Without any ping, two nodes
+        that take each other for busy would both wait.
         """
         return now - self._sent_at >= max(self._sent_at - self._silent_since, self._silence_s)
 
@@ -404,7 +419,8 @@ class Session:
         if self.phase is Phase.OPENING:
             return min(self._opened_at + self._settings.opening_s, self._hello_at)
         times = [self._received_at + self._silence_s, self._sent_at + self._ping_s]
-        times.extend(t for t in (self.send_window.due, self._receive_window.due) if t is not None)
+        window_times = (self.send_window.due, self._receive_window.due)
+        times.extend(due for due in window_times if due is not None)
         return min(times)
 
     # --- inspection ---
@@ -431,7 +447,8 @@ class Session:
 
     def silent_s(self, now: float) -> float:
         """Return the seconds since the last packet of the peer."""
-        return now - (self._silent_since if self.busy else self._received_at)
+        last_packet_at = self._silent_since if self.busy else self._received_at
+        return now - last_packet_at
 
     def unacknowledged(self) -> list[PendingPacket]:
         """Return the packets that are not known to have arrived, oldest first."""
@@ -447,8 +464,9 @@ class Session:
         self._hello_s = min(self._hello_s * _HELLO_GROWTH, self._settings.heartbeat_s / 2)
         self.wake_at = min(self.wake_at, self._hello_at)
 
-    def _ack(self, now: float) -> None:
-        ack, sack = self._receive_window.expected, self._receive_window.sack
+    def _send_ack(self, now: float) -> None:
+        ack = self._receive_window.expected
+        sack = self._receive_window.sack
         head = packets.head(packets.ACK, self.peer_nonce, self.own_nonce, 0, ack, sack)
         self._control.append(head)
         self._receive_window.ack_sent()
@@ -459,8 +477,8 @@ class Session:
         self.busy = False
         self.reason = reason
         self.orderly = orderly
-        self.wake_at = -math.inf  # so that the node processes the end at once
+        self.wake_at = -math.inf  # The node is to process the end at once.
 
 
-def _impossible(packet: Packet) -> RemoteProtocolError:
+def _unsent_packet_error(packet: Packet) -> RemoteProtocolError:
     return RemoteProtocolError(f"acknowledged packet {packet.ack}, which was never sent")

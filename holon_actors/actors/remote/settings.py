@@ -89,11 +89,14 @@ class LinkSettings:
         return max(1.0, 2 * self.heartbeat_s) if self.connect_s is None else self.connect_s
 
 
-def checked_labels(argument: str, given: object) -> frozenset[str]:
+def checked_labels(argument: str, value: object) -> frozenset[str]:
     """Return one label or several as a set. `argument` starts the text of the `ConfigError`."""
-    labels = list(given) if isinstance(given, Iterable) and not isinstance(given, str) else [given]
-    if isinstance(given, dict) or not all(isinstance(label, str) and label for label in labels):
-        raise ConfigError(f"{argument}={given!r}): must be a non-empty string, or several")
+    labels = [value]
+    if isinstance(value, Iterable) and not isinstance(value, str):
+        labels = list(value)
+    are_valid = all(isinstance(label, str) and label for label in labels)
+    if isinstance(value, dict) or not are_valid:
+        raise ConfigError(f"{argument}={value!r}): must be a non-empty string, or several")
     return frozenset(map(str, labels))
 
 

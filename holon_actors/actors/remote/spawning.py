@@ -1,4 +1,8 @@
-"""Spawning on other nodes. Only classes that are marked `@remotable` can be spawned."""
+"""Spawns actors on other nodes, and on this node for others.
+
+Only the name of the class is sent, never its code. The receiving node looks the name up among its
+loaded classes that are marked `@remotable`, so a peer can start nothing else.
+"""
 
 from __future__ import annotations
 
@@ -60,11 +64,11 @@ async def spawn_on(node: Node, url: str, order: SpawnOrder, limit_s: float) -> A
     """See `ActorSystem.spawn_remote`."""
     spawning.check_class(order.cls)
     peer = RemoteRef(node, Address(named_peer(url), "/user", None, endpoint_text(url)))
-    wanted = _remote_name(order.cls)
-    written = [wanted, list(order.args), order.kwargs, order.name]
-    spawned = await peer.ask_system(written, limit_s)
+    class_name = _remote_name(order.cls)
+    request = [class_name, list(order.args), order.kwargs, order.name]
+    spawned = await peer.ask_system(request, limit_s)
     if not isinstance(spawned, ActorRef):
-        raise SpawnRefused(wanted, "the reply was not an actor reference")
+        raise SpawnRefused(class_name, "the reply was not an actor reference")
     return spawned
 
 
@@ -75,32 +79,35 @@ def _remote_name(cls: type[Actor]) -> str:
 def spawn_for_peer(system: ActorSystem, order: Any, asker: AskerProxy) -> None:
     """Spawn the actor that a peer has asked for, and reply with its reference or the error."""
     try:
-        asker.set_result(_ordered(system, order))
-    except Exception as error:  # noqa: BLE001  # sent to the asker
+        asker.set_result(_spawn_as_ordered(system, order))
+    except Exception as error:  # noqa: BLE001  # Any error is sent to the asker.
         asker.set_exception(error)
 
 
-def _ordered(system: ActorSystem, order: Any) -> Any:
+def _spawn_as_ordered(system: ActorSystem, order: Any) -> Any:
     match order:
-        case [str(wanted), list(args), dict(kwargs), None | str() as name]:
-            cls = _find(wanted)
+        case [str(class_name), list(args), dict(kwargs), None | str() as name]:
+            cls = _find(class_name)
         case _:
             raise SpawnRefused("?", "an invalid spawn request")
     if cls is None:
-        raise SpawnRefused(wanted, "no class of this name is marked @remotable on that node")
+        raise SpawnRefused(class_name, "no class of this name is marked @remotable on that node")
     options = spawning.options(name, None, "loop", None)
     return spawning.spawn(system._user, cls, tuple(args), kwargs or None, options)
 
 
 def _find(name: str) -> type[Actor] | None:
-    # The latest class of each name, if a module was loaded twice.
+    # If a module was loaded twice, the later class of each name replaces the earlier one.
     classes = {_remote_name(cls): cls for cls in remotable_classes()}
-    return next(filter(None, map(classes.get, (name, *other_spellings(name)))), None)
+    for spelling in (name, *other_spellings(name)):
+        if spelling in classes:
+            return classes[spelling]
+    return None
 
 
 def remotable_classes() -> Iterator[type[Actor]]:
     """Yield the classes of this process that are marked `@remotable`."""
-    # Only classes that exist already: a peer must not cause an import.
+    # Only classes that exist already are searched, as a peer must not cause an import.
     pending: list[type[Actor]] = [Actor]
     while pending:
         cls = pending.pop()
@@ -120,7 +127,8 @@ def find_hosted(name: str) -> type[Actor] | None:
     """
     cls = _find(name) or in_same_file(name, remotable_classes())
     if cls is not None:
-        module = name.removesuffix(f".{cls.__qualname__}").partition("(")[0]
+        # The name of a script's module has the file in parentheses, which is left out here.
+        module, _, _ = name.removesuffix(f".{cls.__qualname__}").partition("(")
         note_same_module(module, cls)
     return cls
 

@@ -26,18 +26,20 @@ _trace_here = current_trace.get
 
 
 def tell_of(conversation: Conversation) -> Callable[..., None]:
-    """Return what `conversation.tell` has to be now."""
+    """Return the function for `conversation.tell`, which depends on whether tracing is on."""
     tell = conversation.outbound.tell
     return tell if conversation.system._tracer is None else partial(_tell, conversation)
 
 
 def outside_traces(put: Callable[[Any, Any], bool]) -> Callable[[Any, Any], bool]:
-    """Return a `put` for a run of messages that takes none which belongs to a trace."""
+    """Wrap the `put` of a batch so that it refuses a message that belongs to a trace. A batch has
+    one header, so it cannot carry the trace of each message.
+    """
     return lambda run, message: _trace_here() is None and put(run, message)
 
 
 def with_trace(conversation: Conversation, header: tuple[Any, ...]) -> tuple[Any, ...]:
-    """Return the header of an envelope, within one that has the trace if there is any."""
+    """Return the header of an envelope, wrapped in a TRACED header if there is a current trace."""
     return in_trace(conversation, header, _trace_here())
 
 

@@ -16,8 +16,9 @@ _FRAME_S = 30.0
 def zmq_settings(links: LinkSettings) -> ZmqSettings:
     """Return the transport's settings for a node with these link settings."""
     defaults = ZmqSettings()
-    # What a peer sends before it notices that this node is busy: a window of packets, the
-    # acknowledgements of one, and datagrams. libzmq may use only half of a queue.
+    # Before a peer notices that this node is busy, it may send a window of packets, the
+    # acknowledgements for another window, and datagrams. The receive queue must hold them all, and
+    # is twice that size because libzmq may use only half of a queue.
     unread = 2 * links.window_packets + UNREAD_MAX + defaults.sends_queued_max
     return replace(
         defaults,

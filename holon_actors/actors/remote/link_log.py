@@ -1,0 +1,128 @@
+"""Writes the log records about the links of a node.
+
+Programs get the same facts as events or errors. The log is for people, so the kernel's log limits
+how many records of each kind are written.
+"""
+
+from __future__ import annotations
+
+import logging
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any
+
+from holon_actors.actors.kernel.events import LinkBusy, LinkDown, LinkResponsive, LinkUp
+from holon_actors.actors.kernel.ref import ActorRef
+
+if TYPE_CHECKING:
+    from holon_actors.actors.kernel.inspection.log import KernelLog
+
+# How many nodes are remembered as having been reported down.
+_DOWN_MAX = 4_096
+# A peer that was busy for at least this long gets a warning when it responds again.
+_LONG_S = 60.0
+
+_logger = logging.getLogger("holon_actors.remote")
+
+
+@dataclass(slots=True, eq=False, repr=False)
+class LinkLog:
+    """The link log of one node."""
+
+    _system: str
+    _kernel: KernelLog
+    # The nodes whose links were reported as lost, oldest first.
+    _down: dict[str, None] = field(default_factory=dict)
+    lost: int = 0  # how many links were reported as lost
+
+    def up(self, up: LinkUp) -> None:
+        """Note that a link is up."""
+        self._down.pop(up.node, None)
+
+    def down(self, down: LinkDown) -> bool:
+        """Log that a link is lost, or could not be opened. Returns False if the node was already
+        reported as down: repeated attempts to reach it are not logged.
+        """
+        if down.node in self._down:
+            return False
+        if len(self._down) >= _DOWN_MAX:
+            del self._down[next(iter(self._down))]
+        self._down[down.node] = None
+        self.lost += 1
+        level = logging.INFO if down.reason == "shutdown" else logging.WARNING
+        text = "%s: the link with %s is down: %s%s"
+        self._log(
+            level,
+            "lost links",
+            text,
+            self._system,
+            down.node,
+            down.reason,
+            _unacknowledged_remark(down),
+        )
+        return True
+
+    def busy(self, busy: LinkBusy, limit_s: float) -> None:
+        """Log that a node is busy."""
+        self._down.pop(busy.node, None)
+        text = (
+            "%s: %s is busy: its process runs, but it holds the GIL or blocks its event loop;"
+            " waiting for up to %g s"
+        )
+        self._log(logging.INFO, "busy nodes", text, self._system, busy.node, limit_s)
+
+    def responsive(self, event: LinkResponsive) -> None:
+        """Log that a busy node responds again. A long wait is a warning: it has held up others."""
+        level = logging.WARNING if event.silent_s >= _LONG_S else logging.INFO
+        text = "%s: %s responds again, after it was busy for %.3g s"
+        self._log(level, "responsive nodes", text, self._system, event.node, event.silent_s)
+
+    def broken(self, channel: str, reason: str) -> None:
+        """Log that a channel carried invalid data, or has failed."""
+        text = "%s: dropped %s: %s"
+        self._log(logging.WARNING, "broken channels", text, self._system, channel, reason)
+
+    def unused(self, channel: str, reason: str) -> None:
+        """Log the end of a channel that no conversation uses, as after the BYE of a peer."""
+        text = "%s: released %s: %s"
+        self._log(logging.INFO, "unused channels", text, self._system, channel, reason)
+
+    def refused(self, channel: str, reason: str) -> None:
+        """Log that a node was denied a link."""
+        self._log(
+            logging.WARNING, "rejected links", "%s: rejected %s: %s", self._system, channel, reason
+        )
+
+    def unread(self, ref: ActorRef[Any], error: Exception) -> None:
+        """Log that a message cannot be decoded here."""
+        self._log(
+            logging.WARNING,
+            "undecodable messages",
+            "cannot decode a message to %s: %s",
+            ref.address,
+            error,
+        )
+
+    def unsent(self, ref: ActorRef[Any], message: Any, error: Exception) -> None:
+        """Log that a message cannot be encoded."""
+        kind = type(message).__name__
+        self._log(
+            logging.WARNING, "unsent messages", "cannot send %s to %s: %s", kind, ref.address, error
+        )
+
+    def unflushed(self, timeout_s: float) -> None:
+        """Log that messages were still unacknowledged when the shutdown timed out."""
+        text = "%s: some messages were still unacknowledged after %.3g s"
+        self._log(logging.WARNING, "shutdowns", text, self._system, timeout_s)
+
+    def _log(self, level: int, kind: str, text: str, *facts: Any) -> None:
+        if self._kernel._admit(kind, level):
+            _logger.log(level, text, *facts)
+
+
+def _unacknowledged_remark(down: LinkDown) -> str:
+    """Return the remark on messages that may not have arrived, or "" if there are none."""
+    count = down.unacknowledged
+    if not count:
+        return ""
+    noun = "message" if count == 1 else "messages"
+    return f" ({count} {noun} may not have arrived)"
