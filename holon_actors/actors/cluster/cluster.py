@@ -14,29 +14,29 @@ import asyncio
 import contextlib
 import logging
 import math
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Coroutine, Sequence
+from dataclasses import field
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import holon_actors
 from holon_actors.actors.cluster.effects import MembershipEffects, Split, SplitReason
-from holon_actors.actors.cluster.errors import ClusterUnreachable, InvalidGossip, UnknownMember
+from holon_actors.actors.cluster.errors import InvalidGossip, UnknownMember
 from holon_actors.actors.cluster.events import Member, event_of, member_of
 from holon_actors.actors.cluster.group_table import GroupMessage
 from holon_actors.actors.cluster.groups import ClusterGroups
+from holon_actors.actors.cluster.join_attempt import JoinAttempt
 from holon_actors.actors.cluster.messages import Invite, Join, Message
 from holon_actors.actors.cluster.seeds import SeedIdentity
 from holon_actors.actors.cluster.settings import SwimSettings
 from holon_actors.actors.cluster.swim import Swim
 from holon_actors.actors.cluster.wire import pack, pack_versions, unpack
-from holon_actors.actors.errors import NodeUnreachable
 from holon_actors.actors.kernel.actor import Actor
 from holon_actors.actors.kernel.address import Address
 from holon_actors.actors.kernel.groups import Groups
 from holon_actors.actors.kernel.message import DeadLetterSuppression, message
 from holon_actors.actors.kernel.ref import ActorRef
-from holon_actors.actors.remote.endpoints import endpoint_text, endpoint_url, named_peer
+from holon_actors.actors.remote.endpoints import endpoint_url
 from holon_actors.actors.remote.packets import INVITES, Greeting
 from holon_actors.errors import ConfigError
 from holon_actors.util.loops.asyncio_private import quiet_shield
@@ -61,86 +61,6 @@ _SPLIT_REASONS: dict[SplitReason, str] = {
 _logger = logging.getLogger("holon_actors.remote")
 
 
-@dataclass(slots=True)
-class _Seed:
-    url: str
-    endpoint: str
-    key_name: str  # the `peer` option of the URL, or ""
-    address: str  # the advertised endpoint, once the seed has responded
-    failure: str | None = None  # why the last connection has failed
-
-
-class JoinAttempt:
-    """The state of one join. Raises `InvalidAddress` if one of the `urls` is not an endpoint.
-
-    `connect` takes an endpoint and a key name, and returns the advertised endpoint or raises
-    `NodeUnreachable`. `ask_to_join` returns when the node at that endpoint has accepted this one.
-    """
-
-    def __init__(
-        self,
-        urls: list[str],
-        own_address: str,
-        connect: Callable[[str, str], Awaitable[str]],
-        ask_to_join: Callable[[str], Awaitable[None]],
-    ) -> None:
-        self.seeds = [
-            _Seed(url, endpoint_text(url), named_peer(url), address=endpoint_text(url))
-            for url in dict.fromkeys(urls)
-        ]
-        self._own_address = own_address
-        self._connect = connect
-        self._ask_to_join = ask_to_join
-        self._is_welcomed = False
-        self._finished = asyncio.Event()
-
-    async def run(self, timeout_s: float, backoff_s: float) -> bool:
-        """Return True once a seed has accepted this node, or False if this node is a seed itself
-        and no other one responds. Raises `ClusterUnreachable`.
-        """
-        if not self._others():
-            return False
-        try:
-            async with asyncio.timeout(timeout_s), asyncio.TaskGroup() as group:
-                tasks = [group.create_task(self._try(seed, backoff_s)) for seed in self._others()]
-                await self._finished.wait()
-                for task in tasks:
-                    task.cancel()
-        except TimeoutError:
-            if not self._is_welcomed and not self._is_own_seed():
-                urls = ", ".join(seed.url for seed in self.seeds)
-                reasons = dict.fromkeys(seed.failure or "no response" for seed in self.seeds)
-                raise ClusterUnreachable(urls, timeout_s, "; ".join(reasons)) from None
-        return self._is_welcomed
-
-    async def _try(self, seed: _Seed, backoff_s: float) -> None:
-        while True:
-            try:
-                seed.address = await self._connect(seed.endpoint, seed.key_name)
-                break
-            except NodeUnreachable as error:
-                seed.failure = error.reason
-            self._finish_if_alone()
-            await asyncio.sleep(backoff_s)
-        seed.failure = None
-        if seed.address == self._own_address:
-            self._finish_if_alone()
-            return
-        await self._ask_to_join(seed.address)
-        self._is_welcomed = True
-        self._finished.set()
-
-    def _finish_if_alone(self) -> None:
-        if self._is_own_seed() and all(seed.failure is not None for seed in self._others()):
-            self._finished.set()
-
-    def _is_own_seed(self) -> bool:
-        return any(seed.address == self._own_address for seed in self.seeds)
-
-    def _others(self) -> list[_Seed]:
-        return [seed for seed in self.seeds if seed.address != self._own_address]
-
-
 class Cluster:
     """The cluster membership of one system.
 
@@ -155,10 +75,12 @@ class Cluster:
         self._settings = SwimSettings.of(system.heartbeat)
         self._core: Swim | None = None
         self._agent: ActorRef[Any]
+        # References to the agents of other nodes, by address and system name.
         self._refs: dict[tuple[str, str], ActorRef[Any]] = {}
         self._names: dict[str, str] = {}  # system names by seed address
         self._key_names: dict[str, str] = {}  # the `peer` option by seed endpoint
-        self._leaves = 0  # calls of `leave`
+        self._leaves = 0  # how often `leave` was called
+        # The joins in progress, by number. A future is resolved when its seed has replied.
         self._joins: dict[int, asyncio.Future[None]] = {}
         self._vote_given: asyncio.Future[None] | None = None
         self._leave_noticed: asyncio.Future[None] | None = None
@@ -166,7 +88,8 @@ class Cluster:
         self._timer_at = math.inf
         self._closed = False
         self._groups = ClusterGroups(system)
-        self._was = (0, False)  # the incarnation of this node, and whether it was a member
+        # The incarnation of this node and whether it was a member, as last told to the groups.
+        self._last_reported = (0, False)
 
     def _start(self) -> None:
         """Start membership. Called once the system listens."""
@@ -270,20 +193,25 @@ class Cluster:
 
     def _find(self, member: Member | str) -> str:
         """Return the address under which the core knows a member."""
-        wanted = member.address or member.name if isinstance(member, Member) else member
-        found = [
+        name = member
+        if isinstance(name, Member):
+            name = name.address or name.name
+        matches = [
             record
             for record in self._listening("down").members
-            if wanted in (record.name, record.address, member_of(record).address)
+            if name in (record.name, record.address, member_of(record).address)
         ]
-        present = [record for record in found if record.present] or found
-        if len(present) != 1:
-            raise UnknownMember(wanted, tuple(str(member_of(r).address) for r in present))
-        return present[0].address
+        # A member that is gone counts only if no present member has that name.
+        candidates = [record for record in matches if record.present] or matches
+        if len(candidates) != 1:
+            addresses = tuple(str(member_of(record).address) for record in candidates)
+            raise UnknownMember(name, addresses)
+        return candidates[0].address
 
     # --- joining and leaving ---
 
     def _listening(self, verb: str) -> Swim:
+        """Return the core, or raise `ConfigError` for the method `verb` if there is none."""
         if self._core is None:
             raise ConfigError(
                 f"cluster.{verb}: {self._system.name} does not listen, so other nodes cannot "
@@ -296,10 +224,11 @@ class Cluster:
         if not urls:
             raise ConfigError("cluster.join: the list of seeds is empty")
         attempt = JoinAttempt(urls, core.me.address, self._connect, self._ask_to_join)
-        leaves = self._leaves
+        leaves_before = self._leaves
         is_welcomed = await attempt.run(timeout, self._settings.gossip_interval_s)
-        if self._closed or (self._leaves != leaves and not core.me.present):
-            return  # `leave` was called meanwhile
+        has_left_meanwhile = self._leaves != leaves_before and not core.me.present
+        if self._closed or has_left_meanwhile:
+            return
         for seed in attempt.seeds:
             self._remember(self._key_names, seed.endpoint, seed.key_name)
         addresses = {seed.endpoint: seed.address for seed in attempt.seeds}
@@ -337,9 +266,11 @@ class Cluster:
             del names[next(iter(names))]
 
     async def _ask_to_join(self, address: str) -> None:
-        core, clock = self._listening("join"), self._system.clock
+        core = self._listening("join")
+        clock = self._system.clock
         number, effects = core.join(address, clock())
-        welcome = self._joins[number] = self._system.loop.create_future()
+        welcome = self._system.loop.create_future()
+        self._joins[number] = welcome
         self._apply(effects)
         try:
             await welcome
@@ -359,7 +290,7 @@ class Cluster:
             async with asyncio.timeout(timeout):
                 await quiet_shield(self._leave_noticed)
         except TimeoutError:
-            return  # the failure detectors of the members will notice
+            return  # The failure detectors of the members will notice that the node is gone.
 
     async def _depart(self, timeout: float) -> None:
         """Leave the cluster and stop, as the system shuts down."""
@@ -395,7 +326,8 @@ class Cluster:
         self._apply(self._core.receive(source, message, self._system.clock()))
 
     def _tick(self) -> None:
-        self._timer, self._timer_at = None, math.inf
+        self._timer = None
+        self._timer_at = math.inf
         if self._core is not None and not self._closed:
             self._apply(self._core.tick(self._system.clock()))
 
@@ -413,15 +345,16 @@ class Cluster:
                 welcome.set_result(None)
         for split in effects.splits:
             self._log_split(split)
-        self._after()
+        self._resume_waiters()
+        self._set_timer()
         for endpoint in effects.contact:
             self._contact(endpoint)
 
     def _update_groups(self, effects: MembershipEffects) -> None:
         assert self._core is not None
         me = self._core.me
-        if effects.changes or self._was != (me.incarnation, me.present):
-            self._was = (me.incarnation, me.present)
+        if effects.changes or self._last_reported != (me.incarnation, me.present):
+            self._last_reported = (me.incarnation, me.present)
             self._groups._members_changed()
 
     def _contact(self, endpoint: str) -> None:
@@ -433,13 +366,13 @@ class Cluster:
         if self._core is None or self._closed:
             return
         self._remember(self._names, greeting.endpoint, greeting.name)
-        found = SeedIdentity(
+        responder = SeedIdentity(
             address=greeting.endpoint,
             name=greeting.name,
             incarnation=greeting.incarnation,
             supports_invites=INVITES in greeting.capabilities,
         )
-        self._apply(self._core.seed_responded(endpoint, found, self._system.clock()))
+        self._apply(self._core.seed_responded(endpoint, responder, self._system.clock()))
 
     def _log_split(self, split: Split) -> None:
         _logger.warning(
@@ -451,28 +384,35 @@ class Cluster:
             _SPLIT_REASONS[split.reason],
         )
 
-    def _after(self) -> None:
+    def _resume_waiters(self) -> None:
+        """Resume the calls of `leave` and `join` that have got what they wait for."""
         core = self._core
         assert core is not None
+        # A leave also stops waiting if the node has joined again meanwhile.
         if self._leave_noticed is not None and (core.leave_acknowledged or core.me.present):
             self._leave_noticed.set_result(None)
             self._leave_noticed = None
         if self._vote_given is not None and core.me.voter:
             self._vote_given.set_result(None)
             self._vote_given = None
-        wake = core.next_wake
+
+    def _set_timer(self) -> None:
+        assert self._core is not None
+        wake = self._core.next_wake
         if wake == self._timer_at or self._closed:
             return
         if self._timer is not None:
             self._timer.cancel()
-        self._timer, self._timer_at = None, wake
+        self._timer = None
+        self._timer_at = wake
         if wake < math.inf:
             self._timer = self._system.loop.call_at(wake, self._tick, context=self._system._context)
 
     def _send(self, address: str, message: Message) -> None:
         assert self._core is not None
         if self._system._remote.is_busy(address):
-            return  # it would be out of date when read, and the protocol repeats what is lost
+            # The message would be out of date when read, and the protocol repeats what is lost.
+            return
         name = self._core.name_of(address) or self._names.get(address, "")
         if isinstance(message, Join | Invite):
             # The member table may still have the name of an earlier system at this address.
@@ -481,14 +421,15 @@ class Cluster:
         if ref is None:
             if len(self._refs) > 2 * self._settings.members_max:
                 self._refs.clear()
-            where = Address(name, PATH, None, address)
-            ref = self._refs[address, name] = self._system._remote.ref(where)
-        packed = ClusterMessage(pack(message), pack_versions(message), [*(message.to or ())])
+            ref = self._system._remote.ref(Address(name, PATH, None, address))
+            self._refs[address, name] = ref
+        addressee = list(message.to or ())
+        packed = ClusterMessage(pack(message), pack_versions(message), addressee)
         ref.tell(packed, self._agent)
 
     def _heard_at(self, address: str) -> float:
         """Return when the member at `address`, which has not replied to a probe, last showed that
-        it runs. Its link may have reached another node.
+        it runs. The link is checked as well, as it may have reached another node.
         """
         self._system._remote.address_checks.doubt(address)
         return self._system._remote.heard_at(address)

@@ -16,14 +16,13 @@ from holon_actors.actors.cluster.settings import SwimSettings
 from holon_actors.actors.cluster.view import View
 from holon_actors.util.random_source import RandomSource
 
-# The order of probes and the probes in progress, as in SWIM (Das, Gupta, Motivala 2002).
-#
-# Members are probed in a random order, which is shuffled again only after a full round (section
-# 4.3). Among n members, each is therefore probed at least once in 2n intervals.
-
 
 class RoundRobin:
-    """Returns members in rounds, each round in a new random order."""
+    """Returns members in rounds, each round in a new random order.
+
+    Among n members, each is therefore probed at least once in 2n intervals. See SWIM (Das, Gupta,
+    Motivala 2002), section 4.3.
+    """
 
     def __init__(self) -> None:
         self._round: list[str] = []
@@ -45,13 +44,14 @@ class PendingProbe:
     """A ping without a reply yet, sent directly at first and then also through helpers."""
 
     target: str
+    # The target's numbers when the probe began. A failure counts only if they have not changed.
     incarnation: int
     refutation: int
     since: float
-    direct_until: float
-    until: float
-    helpers: tuple[str, ...] | None = None
-    nacks: int = 0
+    direct_until: float  # when helpers are asked
+    until: float  # when the probe has failed
+    helpers: tuple[str, ...] | None = None  # None until they are asked
+    nacks: int = 0  # how many helpers have replied that they got no reply either
 
     @property
     def due(self) -> float:
@@ -124,7 +124,7 @@ class Detector:
         self._order = RoundRobin()
         self._pending = Probes()
         self.health = LocalHealth(settings.health_max)
-        # A random start, so that nodes that start together do not probe in step.
+        # The first probe has a random time, so that nodes started together do not probe in step.
         self._probe_at = now + rng.random() * settings.probe_interval_s
 
     @property
@@ -152,12 +152,12 @@ class Detector:
     def _probe_next(self, now: float) -> None:
         view = self._view
         # Members that this node accuses already are tried by `Swim._try_lost`.
-        others = [
+        candidates = [
             address
             for address, record in view.table.present().items()
             if address != view.address and view.vote_against(record) is None
         ]
-        target = self._order.next(others, self._rng)
+        target = self._order.next(candidates, self._rng)
         if target is not None and target not in self._pending.targets():
             self._probe(target, now)
 
@@ -168,24 +168,28 @@ class Detector:
             if len(self._pending.probes) >= self._settings.checks_max:
                 return
             record = entry.record
-            life = (record.incarnation, record.refutation)
-            if record.state != "suspect" or entry.checked == life or record.address in probed:
+            accused_numbers = (record.incarnation, record.refutation)
+            if (
+                record.state != "suspect"
+                or entry.checked == accused_numbers
+                or record.address in probed
+            ):
                 continue
-            entry.checked = life
+            entry.checked = accused_numbers
             if self._view.vote_against(record) is None:
                 self._probe(record.address, now)
 
     def _probe(self, target: str, now: float) -> None:
         record = self._view.table[target].record
-        stretch = self.health.multiplier
+        slowdown = self.health.multiplier
         number = self._pending.next_number()
         self._pending.probes[number] = PendingProbe(
             target,
             record.incarnation,
             record.refutation,
             now,
-            now + self._settings.ping_timeout_s * stretch,
-            now + self._settings.probe_interval_s * stretch,
+            now + self._settings.ping_timeout_s * slowdown,
+            now + self._settings.probe_interval_s * slowdown,
         )
         self._send(target, Ping(number, self._view.news(target)))
 
@@ -201,24 +205,27 @@ class Detector:
 
     def _ask_for_help(self, number: int, probe: PendingProbe) -> None:
         view = self._view
-        able = [
+        candidates = [
             record.address
             for record in view.table.present().values()
             if record.state == "alive"
             and record.address not in (view.address, probe.target)
             and not self._is_busy(record.address)
         ]
-        chosen = self._rng.sample(able, min(self._settings.helpers, len(able)))
-        probe.helpers = tuple(chosen)
-        for helper in chosen:
+        helpers = self._rng.sample(candidates, min(self._settings.helpers, len(candidates)))
+        probe.helpers = tuple(helpers)
+        for helper in helpers:
             self._send(helper, PingRequest(number, probe.target, view.news(probe.target)))
 
     def _failed(self, probe: PendingProbe, now: float) -> None:
         if self._heard_at(probe.target) >= probe.since:
-            return  # the member lives: it is busy, or the pings are stuck behind other messages
-        # Helpers that sent no nack either suggest that this node receives nothing.
-        helpers = probe.helpers or ()
-        self.health.blame(len(helpers) - probe.nacks if helpers else 1)
+            return  # The member lives. It is busy, or the pings are stuck behind other messages.
+        if probe.helpers:
+            # A helper that did not even send a nack suggests that this node receives nothing.
+            silent_helpers = len(probe.helpers) - probe.nacks
+            self.health.blame(silent_helpers)
+        else:
+            self.health.blame()
         self._view.accuse(probe.target, probe.incarnation, probe.refutation, now)
 
     def _check_relays(self, now: float) -> None:
@@ -235,11 +242,13 @@ class Detector:
 
     def on_request(self, source: str, request: PingRequest, now: float) -> None:
         """Ping a member on behalf of `source`, unless too many such pings are in progress."""
-        known = request.target in self._view.table and request.target != self._view.address
-        if not known or len(self._pending.relays) >= self._settings.relays_max:
+        is_other_member = (
+            request.target in self._view.table and request.target != self._view.address
+        )
+        if not is_other_member or len(self._pending.relays) >= self._settings.relays_max:
             return
         number = self._pending.next_number()
-        # Early enough for the nack to reach the asker before the probe fails there.
+        # The relay ends early enough for its nack to reach the asker before the probe fails there.
         until = now + self._settings.ping_timeout_s * 0.8
         self._pending.relays[number] = Relay(source, request.number, request.target, until)
         self._send(request.target, Ping(number, self._view.news(request.target)))
@@ -252,15 +261,18 @@ class Detector:
             self._send(relay.asker, Ack(relay.number, self._view.news(source)))
             return
         probe = self._pending.probes.get(ack.number)
-        if probe is not None and source in (probe.target, *(probe.helpers or ())):
+        if probe is None:
+            return
+        helpers = probe.helpers or ()
+        if source == probe.target or source in helpers:
             del self._pending.probes[ack.number]
             self.health.praise()
 
     def on_nack(self, source: str, nack: Nack) -> None:
         """Count a helper that replies although its own ping of the target got no reply."""
         probe = self._pending.probes.get(nack.number)
-        if probe is not None and source in (probe.helpers or ()):
-            probe.nacks = min(probe.nacks + 1, len(probe.helpers or ()))
+        if probe is not None and probe.helpers and source in probe.helpers:
+            probe.nacks = min(probe.nacks + 1, len(probe.helpers))
 
 
 class LocalHealth:

@@ -1,4 +1,4 @@
-"""The errors of cluster membership, named for the caller's next step."""
+"""The errors of cluster membership."""
 
 from __future__ import annotations
 
@@ -34,11 +34,11 @@ class UnknownMember(ClusterError, LookupError):
     """
 
     def __init__(self, name: str, candidates: tuple[str, ...]) -> None:
-        super().__init__(
-            f"{name!r} matches several members; use one of {', '.join(candidates)}"
-            if candidates
-            else f"no member of this cluster matches {name!r}"
-        )
+        if candidates:
+            text = f"{name!r} matches several members; use one of {', '.join(candidates)}"
+        else:
+            text = f"no member of this cluster matches {name!r}"
+        super().__init__(text)
         self.name = name
         self.candidates = candidates
 

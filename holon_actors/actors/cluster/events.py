@@ -10,8 +10,6 @@ from holon_actors.actors.kernel.events import ActorEvent
 from holon_actors.actors.remote.endpoints import endpoint_url
 from holon_actors.util.wire_names import wire_named
 
-# The public view of a member of the cluster.
-
 
 @wire_named("holon_actors.actors.cluster.member.Member")
 @dataclass(frozen=True, slots=True, order=True)

@@ -39,10 +39,11 @@ class GroupStreams:
         on_open: Callable[[str], None],
     ) -> None:
         self.table = group_table.GroupTable()
-        self.members: dict[str, MemberRecord] = {}  # the others, by address
+        self.members: dict[str, MemberRecord] = {}  # the other members, by address
         self._system = system
         self._on_change = on_change
         self._on_open = on_open
+        # The agents that get a stream from this node, and those that send a stream here.
         self._receivers = _Agents(self._receiver_lost)
         self._senders = _Agents(lambda address: self._apply(self.table.lose(address)))
         self._unsent: deque[tuple[str, group_table.GroupMessage]] = deque()
@@ -56,15 +57,22 @@ class GroupStreams:
             self._connect()
 
     def set_members(self, me: MemberRecord, records: Sequence[MemberRecord]) -> None:
-        """Take the member table."""
-        others = (each for each in records if each.present and each.address != me.address)
-        self.members = {each.address: each for each in others} if me.present else {}
-        incarnations = {address: each.incarnation for address, each in self.members.items()}
-        self._apply(self.table.set_members(me.incarnation if me.present else None, incarnations))
+        """Follow a change of the member table, and open the streams to new members."""
+        self.members = {}
+        own_incarnation = None
+        if me.present:
+            own_incarnation = me.incarnation
+            self.members = {
+                record.address: record
+                for record in records
+                if record.present and record.address != me.address
+            }
+        incarnations = {address: record.incarnation for address, record in self.members.items()}
+        self._apply(self.table.set_members(own_incarnation, incarnations))
         self._connect()
 
     def receive(self, received: group_table.GroupMessage, sender: ActorRef[Any]) -> None:
-        """Take a message of the agent of another node."""
+        """Process a message of the agent of another node."""
         address = sender.address.endpoint
         if address is None or type(sender) is not RemoteRef:
             return
@@ -72,7 +80,7 @@ class GroupStreams:
             self._system._remote.log.refused(address, "an invalid message about groups")
             return
         if self._senders.refs.get(address, sender) != sender:
-            self._senders.end(address)  # the node has restarted
+            self._senders.end(address)  # The node has another agent now, so it has restarted.
         self._apply(self.table.receive(address, received))
         if isinstance(received, group_table.GroupSnapshot):
             self._senders.watch(address, sender)
@@ -100,10 +108,11 @@ class GroupStreams:
             self._retry_later()
 
     def _dial(self, member: MemberRecord) -> None:
-        where = Address(member.name, self._system.cluster._agent.path, None, member.address)
-        agent = RemoteRef(self._system._remote, where)
+        agent_address = Address(member.name, self._system.cluster._agent.path, None, member.address)
+        agent = RemoteRef(self._system._remote, agent_address)
         self._receivers.watch(member.address, agent)
-        if (conversation := agent._link()) is not None:
+        conversation = agent._link()
+        if conversation is not None:
             conversation.when_arrived(partial(self._open, member.address))
 
     def _open(self, address: str) -> None:
@@ -144,19 +153,22 @@ class GroupStreams:
             self._retry_later()
 
     def _send(self, address: str, outgoing: group_table.GroupMessage) -> None:
-        own = self._system.cluster._agent
+        own_agent = self._system.cluster._agent
         if isinstance(outgoing, group_table.GroupResend):
             peer = self._system._remote.peer_at(address)
             if peer is not None:
-                asked = RemoteRef(self._system._remote, Address(peer.name, own.path, None, address))
-                if _takes_groups(asked):
-                    asked.tell(outgoing, own)
+                peer_agent = RemoteRef(
+                    self._system._remote, Address(peer.name, own_agent.path, None, address)
+                )
+                if _takes_groups(peer_agent):
+                    peer_agent.tell(outgoing, own_agent)
             return
         agent = self._receivers.refs.get(address)
         if agent is not None and has_capacity(agent):
-            tell_always(agent, outgoing, own)
+            tell_always(agent, outgoing, own_agent)
         else:
-            self._receiver_lost(address)  # one snapshot replaces the changes that would pile up
+            # The stream is closed, and one later snapshot replaces the changes that would pile up.
+            self._receiver_lost(address)
 
 
 class _Agents(Watcher):
@@ -171,7 +183,8 @@ class _Agents(Watcher):
     def watch(self, address: str, agent: RemoteRef) -> None:
         if address not in self.refs:
             self.refs[address] = agent
-            agent._add_watcher(self)  # type: ignore[arg-type]  # has the methods of a watcher
+            # This object has the methods that the kernel calls on a watching actor.
+            agent._add_watcher(self)  # type: ignore[arg-type]
 
     def end(self, address: str) -> None:
         self.refs.pop(address)._remove_watcher(self)  # type: ignore[arg-type]

@@ -76,14 +76,18 @@ class GroupTable:
 
     def __init__(self) -> None:
         self._incarnation: int | None = None  # None while this node is no member
-        self._members: dict[str, int] = {}  # the incarnations of the others
-        self._own: dict[Entry, None] = {}
+        self._members: dict[str, int] = {}  # the incarnations of the other members
+        self._own: dict[Entry, None] = {}  # the memberships that this node has made
         self._last_stream = 0
-        self._has_joined = False
-        self._streams: dict[str, int] = {}  # invariant: only to members
+        self._has_joined = False  # this node has made a membership at some time
+        # The number of the open stream to each member. Only members have one.
+        self._streams: dict[str, int] = {}
+        # The streams that other nodes have opened to this one.
         self._received: dict[str, _Received] = {}
-        self._lost: dict[str, _Received] = {}  # without their entries
-        self._counts: dict[Entry, int] = {}  # invariant: the number of listed nodes that have it
+        # The streams to this node that were lost, without their entries.
+        self._lost: dict[str, _Received] = {}
+        # For each listed entry, the number of nodes that have made it.
+        self._counts: dict[Entry, int] = {}
 
     def is_listed(self, entry: Entry) -> bool:
         """Return whether this node or another member has made a membership."""
@@ -102,11 +106,15 @@ class GroupTable:
 
     def set_members(self, incarnation: int | None, members: Mapping[str, int]) -> GroupEffects:
         """Take the incarnations of this node, or None if it has left, and of the other members."""
-        before, self._members = self._members, {} if incarnation is None else dict(members)
+        members_before = self._members
+        self._members = {} if incarnation is None else dict(members)
+        # A stream ends when either of its nodes has a new incarnation, or is no member any more.
+        if incarnation != self._incarnation:
+            self._streams = {}
         self._streams = {
             address: stream
             for address, stream in self._streams.items()
-            if incarnation == self._incarnation and self._members.get(address) == before[address]
+            if self._members.get(address) == members_before[address]
         }
         self._incarnation = incarnation
         changed: list[Entry] = []
@@ -128,13 +136,15 @@ class GroupTable:
             (address, GroupChange(stream, entry, is_member))
             for address, stream in self._streams.items()
         )
-        return GroupEffects(send, self._count((entry,), 1 if is_member else -1))
+        step = 1 if is_member else -1
+        return GroupEffects(send, changed=self._count((entry,), step))
 
     def open(self, address: str) -> GroupEffects:
         """Open the stream to a member, if it needs one."""
         if self._incarnation is None or address in self._streams or address not in self._members:
             return GroupEffects()
-        self._streams[address] = self._last_stream = self._last_stream + 1
+        self._last_stream += 1
+        self._streams[address] = self._last_stream
         snapshot = GroupSnapshot(self._last_stream, self._incarnation, tuple(self._own))
         return GroupEffects(send=((address, snapshot),))
 
@@ -167,18 +177,24 @@ class GroupTable:
     def ask_for_lost(self) -> GroupEffects:
         """Ask for the lost streams. A node that is no member is asked only once."""
         lost = self._lost.items()
-        self._lost = {address: each for address, each in lost if self._is_of_member(address, each)}
-        return GroupEffects(send=tuple((to, GroupResend(each.stream)) for to, each in lost))
+        send = tuple((address, GroupResend(received.stream)) for address, received in lost)
+        self._lost = {
+            address: received for address, received in lost if self._is_of_member(address, received)
+        }
+        return GroupEffects(send=send)
 
     def _on_snapshot(self, address: str, snapshot: GroupSnapshot) -> tuple[Entry, ...]:
         earlier = self._received.get(address)
-        if self._incarnation is None or (earlier is not None and earlier.stream > snapshot.stream):
+        is_outdated = earlier is not None and earlier.stream > snapshot.stream
+        if self._incarnation is None or is_outdated:
             return ()
         removed = () if earlier is None else self._remove(address)
         self._lost.pop(address, None)
         received = _Received(snapshot.stream, snapshot.incarnation, dict.fromkeys(snapshot.entries))
         self._received[address] = received
-        return removed + (self._list(received) if self._is_of_member(address, received) else ())
+        if self._is_of_member(address, received):
+            return removed + self._list(received)
+        return removed
 
     def _on_change(self, address: str, change: GroupChange) -> tuple[Entry, ...]:
         received = self._received.get(address)
@@ -186,7 +202,8 @@ class GroupTable:
             return ()
         if not _set(received.entries, change.entry, change.is_member) or not received.is_listed:
             return ()
-        return self._count((change.entry,), 1 if change.is_member else -1)
+        step = 1 if change.is_member else -1
+        return self._count((change.entry,), step)
 
     def _is_of_member(self, address: str, received: _Received) -> bool:
         return self._members.get(address) == received.incarnation
@@ -202,6 +219,7 @@ class GroupTable:
         return self._count(received.entries, -1) if received.is_listed else ()
 
     def _count(self, entries: Iterable[Entry], step: int) -> tuple[Entry, ...]:
+        """Add `step` to the count of each entry, and return the entries."""
         counted = tuple(entries)
         for entry in counted:
             self._counts[entry] = self._counts.get(entry, 0) + step

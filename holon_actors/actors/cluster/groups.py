@@ -41,7 +41,8 @@ class ClusterGroups(Groups):
 
     def __init__(self, system: ActorSystem) -> None:
         super().__init__(system)
-        self._started: GroupStreams | None = None  # made at the first use, here or by a member
+        # The streams are created when this node or another member first uses the groups.
+        self._started: GroupStreams | None = None
         self._added = GroupWatcher(self._actor_ended)
         self._listed: dict[Entry, ActorRef[Any]] = {}
         # Memberships that this node has made for actors of members to which it has lost the link.
@@ -51,7 +52,8 @@ class ClusterGroups(Groups):
         """Make `ref` a member. Raises `ConfigError` if `name` or `ref` cannot be sent."""
         if not (_is_ordinary(ref) and is_entry((name, str(ref.address)))):
             raise _bad_call("join", name, ref)
-        super().join(str.__str__(name), ref)  # without its class, if it is of an enum
+        # `str.__str__` turns a member of a string enum into its plain text.
+        super().join(str.__str__(name), ref)
 
     def subscribe(self, name: str, ref: ActorRef[Any]) -> None:
         """See `Groups.subscribe`. Raises `ConfigError` if `ref` is not an ordinary reference."""
@@ -74,7 +76,11 @@ class ClusterGroups(Groups):
             return
         self._started.set_members(core.me, core.members)
         members = self._started.members
-        self._unreachable = {at: each for at, each in self._unreachable.items() if at in members}
+        self._unreachable = {
+            address: memberships
+            for address, memberships in self._unreachable.items()
+            if address in members
+        }
 
     def _receive(self, received: GroupMessage, sender: ActorRef[Any]) -> None:
         self._streams.receive(received, sender)
@@ -90,7 +96,8 @@ class ClusterGroups(Groups):
             entry = (name, str(ref.address))
             self._show(entry, ref)
             self._streams.set_own(entry, is_member=True)
-            self._added.remember(name, ref)  # last, as it may find that the actor has terminated
+            # The watch starts last, as it ends the membership at once if the actor has terminated.
+            self._added.remember(name, ref)
 
     def _leave(self, name: str, ref: ActorRef[Any]) -> None:
         self._unreachable.get(ref.address.endpoint or "", {}).pop((name, ref), None)
@@ -105,7 +112,7 @@ class ClusterGroups(Groups):
             self._unreachable.setdefault(address, {})[name, ref] = None
 
     def _restore(self, address: str) -> None:
-        """Add the actors of a member again that can be reached again."""
+        """Restore the memberships of a member's actors, as the link to that member is up again."""
         for name, ref in self._unreachable.pop(address, ()):
             self._join(name, ref)
 
@@ -115,7 +122,8 @@ class ClusterGroups(Groups):
         if not self._streams.table.is_listed(entry):
             self._hide(entry)
         elif entry not in self._listed:
-            self._show(entry, self._resolve(Address.parse(entry[1])))
+            _, address = entry
+            self._show(entry, self._resolve(Address.parse(address)))
 
     def _resolve(self, address: Address) -> ActorRef[Any]:
         """Return a reference with this very address: one without a uid stays without."""
@@ -127,19 +135,22 @@ class ClusterGroups(Groups):
     def _show(self, entry: Entry, ref: ActorRef[Any]) -> None:
         if entry not in self._listed:
             self._listed[entry] = ref
-            group = self._groups.setdefault(entry[0], Group())
+            name, _ = entry
+            group = self._groups.setdefault(name, Group())
             group.members[ref] = None
-            self._announce(group, GroupJoined(entry[0], ref))
+            self._announce(group, GroupJoined(name, ref))
 
     def _hide(self, entry: Entry) -> None:
-        name, ref = entry[0], self._listed.pop(entry, None)
+        name, _ = entry
+        ref = self._listed.pop(entry, None)
         group = self._groups.get(name)
         if ref is not None and group is not None:
             group.members.pop(ref, None)
             self._announce(group, GroupLeft(name, ref))
             self._tidy(name, group, ref)
 
-    # --- subscribers; a cell's own list of groups is that of `system.groups` ---
+    # --- subscribers ---
+    # A cell lists only its groups in `system.groups`, so subscribers are watched here instead.
 
     def _remember(self, name: str, ref: ActorRef[Any]) -> None:
         self._watcher.remember(name, ref)

@@ -31,7 +31,7 @@ class MemberTable:
         self._members_max = members_max
         self._entries: dict[str, MemberEntry] = {}
         self._digest: int | None = None
-        self.version = 0
+        self.version = 0  # grows with every change
 
     def __len__(self) -> int:
         return len(self._entries)
@@ -55,7 +55,8 @@ class MemberTable:
 
     def present(self) -> dict[str, MemberRecord]:
         """Return the records of members that have neither left nor are down, by address."""
-        return {a: e.record for a, e in self._entries.items() if e.record.present}
+        entries = self._entries.items()
+        return {address: entry.record for address, entry in entries if entry.record.present}
 
     def learn(self, record: MemberRecord, now: float) -> MemberRecord | None:
         """Merge a record. Returns None if the table did not change.
@@ -79,10 +80,13 @@ class MemberTable:
         return before
 
     def _free_slot(self, record: MemberRecord) -> bool:
-        gone = [(e.since, a) for a, e in self._entries.items() if not e.record.present]
+        """Make room for a new member by dropping the one that is gone for longest, if any is."""
+        entries = self._entries.items()
+        gone = [(entry.since, address) for address, entry in entries if not entry.record.present]
         if not gone or not record.present:
             return False
-        del self._entries[min(gone)[1]]
+        _, longest_gone = min(gone)
+        del self._entries[longest_gone]
         return True
 
     def replace(self, record: MemberRecord, now: float) -> None:
@@ -136,13 +140,14 @@ class MemberTable:
 
 
 def _phase(record: MemberRecord) -> tuple[int, int, int]:
+    """Return a value that changes whenever the time in a member's state is to start anew."""
     # A member that refuted a suspicion and is suspected again gets the full time again.
     suspected = record.refutation if record.state == "suspect" else 0
     return record.incarnation, RANKS[record.state], suspected
 
 
 def _line(record: MemberRecord) -> str:
-    votes = ",".join(f"{v.accuser}:{v.stamp}:{v.members}" for v in record.votes)
+    votes = ",".join(f"{vote.accuser}:{vote.stamp}:{vote.members}" for vote in record.votes)
     return (
         f"{record.address} {record.incarnation} {record.refutation} {record.state} "
         f"{record.voter:d} {','.join(record.witnesses)} {votes}"

@@ -17,7 +17,7 @@ class Addressee(NamedTuple):
     """The member for which a message is meant. Another process may have got its address."""
 
     incarnation: int
-    is_seed: bool = False  # of the sender
+    is_seed: bool = False  # The sender has this member among its seeds.
 
 
 @dataclass(frozen=True, slots=True)

@@ -46,9 +46,12 @@ class MemberRecord:
     refutation: int = 0
     state: State = "alive"
     voter: bool = False
-    witnesses: tuple[str, ...] = ()  # sorted; invariant: empty for a voter
-    votes: tuple[Vote, ...] = ()  # sorted; invariant: empty unless suspect
-    version: str | None = None  # of Holon; not in the digest, which 0.1.0 must compute alike
+    # The voters that have seen this member, sorted. It is empty once the member is a voter itself.
+    witnesses: tuple[str, ...] = ()
+    # The accusations against this member, sorted. It is empty unless the member is suspect.
+    votes: tuple[Vote, ...] = ()
+    # The member's version of Holon. It is not in the digest, which 0.1.0 must compute alike.
+    version: str | None = None
 
     @property
     def present(self) -> bool:
@@ -85,17 +88,19 @@ def merge(one: MemberRecord, other: MemberRecord) -> MemberRecord:
     if one.incarnation != other.incarnation:
         return max(one, other, key=lambda record: record.incarnation)
     version = max(one.version, other.version, key=lambda text: text or "")
-    high = max(one, other, key=lambda record: RANKS[record.state])
-    if not high.present:
-        return replace(high.ended(high.state), version=version)
-    base = max(one, other, key=lambda record: record.refutation)
-    state, votes = base.state, base.votes
+    higher_ranked = max(one, other, key=lambda record: RANKS[record.state])
+    if not higher_ranked.present:
+        return replace(higher_ranked.ended(higher_ranked.state), version=version)
+    more_refuted = max(one, other, key=lambda record: record.refutation)
+    state = more_refuted.state
+    votes = more_refuted.votes
     if one.refutation == other.refutation:
-        state, votes = high.state, _union(one.votes, other.votes)
+        state = higher_ranked.state
+        votes = _union(one.votes, other.votes)
     voter = one.voter or other.voter
     witnesses = () if voter else tuple(sorted({*one.witnesses, *other.witnesses}))
     return replace(
-        base, state=state, votes=votes, voter=voter, witnesses=witnesses, version=version
+        more_refuted, state=state, votes=votes, voter=voter, witnesses=witnesses, version=version
     )
 
 

@@ -33,9 +33,9 @@ class SeedIdentity:
 class _Seed:
     address: str  # the advertised endpoint, once it is known
     contact_at: float  # NEVER while the seed is a member
-    name: str | None = None  # when it was last a member
+    name: str | None = None  # the name that it had when it was last a member
     left_incarnation: int = -1  # the last incarnation that is known to have left
-    responses: int = 0  # since it was last a member
+    responses: int = 0  # how often it has responded since it was last a member
     is_reported: bool = False
 
 
@@ -61,7 +61,8 @@ class Seeds:
             self._is_own_seed = True
             return
         self._seeds.pop(endpoint, None)
-        seed = self._seeds[endpoint] = _Seed(address, now + self._settings.seed_interval_s)
+        seed = _Seed(address, contact_at=now + self._settings.seed_interval_s)
+        self._seeds[endpoint] = seed
         self._refresh(seed, now)
         if len(self._seeds) > self._settings.seeds_max:
             del self._seeds[next(iter(self._seeds))]
@@ -79,7 +80,8 @@ class Seeds:
     def names(self) -> tuple[str, ...]:
         """Return the endpoints and the advertised endpoints of all seeds."""
         names = {*self._seeds, *(seed.address for seed in self._seeds.values())}
-        if self._is_own_seed or (self._was_joined and not self._seeds):
+        is_only_a_seed = self._was_joined and not self._seeds
+        if self._is_own_seed or is_only_a_seed:
             names.add(self._view.address)
         return tuple(sorted(names))
 
@@ -101,30 +103,31 @@ class Seeds:
                 due.append(endpoint)
         return due
 
-    def should_invite(self, endpoint: str, found: SeedIdentity, now: float) -> bool:
+    def should_invite(self, endpoint: str, responder: SeedIdentity, now: float) -> bool:
         """Note which node has responded at an endpoint, and return whether to invite it."""
         seed = self._seeds.get(endpoint)
         if seed is None:
             return False
-        if found.address == self._view.address:
+        if responder.address == self._view.address:
             self._is_own_seed = True
             del self._seeds[endpoint]
             return False
-        entry = self._view.table.get(found.address)
-        if entry is not None and entry.record.present and entry.record.name == found.name:
-            seed.address = found.address
+        entry = self._view.table.get(responder.address)
+        if entry is not None and entry.record.present and entry.record.name == responder.name:
+            seed.address = responder.address
             self._refresh(seed, now)
             return False
         seed.responses += 1
-        if seed.name not in (None, found.name):
-            self._report(endpoint, seed, found, "other-name")
+        if seed.name not in (None, responder.name):
+            self._report(endpoint, seed, responder, "other-name")
             return False
-        seed.address = found.address
-        reason: SplitReason = "not-accepted" if found.supports_invites else "old-release"
-        self._report(endpoint, seed, found, reason)
-        return found.supports_invites
+        seed.address = responder.address
+        reason: SplitReason = "not-accepted" if responder.supports_invites else "old-release"
+        self._report(endpoint, seed, responder, reason)
+        return responder.supports_invites
 
     def _refresh(self, seed: _Seed, now: float) -> None:
+        """Update a seed from the member table. It is contacted only while it is no member."""
         entry = self._view.table.get(seed.address)
         if entry is not None and entry.record.present:
             seed.name = entry.record.name
@@ -139,12 +142,14 @@ class Seeds:
         if seed.contact_at == NEVER:
             seed.contact_at = now + self._settings.seed_interval_s
 
-    def _report(self, endpoint: str, seed: _Seed, found: SeedIdentity, reason: SplitReason) -> None:
+    def _report(
+        self, endpoint: str, seed: _Seed, responder: SeedIdentity, reason: SplitReason
+    ) -> None:
         """Report a seed once, after it has had time to call `join`."""
         if seed.is_reported or seed.responses <= self._settings.seed_tries:
             return
         # A node that has left and still runs accepts no joins, so it starts no second cluster.
-        has_left = found.name == seed.name and found.incarnation <= seed.left_incarnation
+        has_left = responder.name == seed.name and responder.incarnation <= seed.left_incarnation
         if not has_left:
             seed.is_reported = True
-            self.splits.append(Split(endpoint, found.name, reason))
+            self.splits.append(Split(endpoint, responder.name, reason))

@@ -14,31 +14,57 @@ from holon_actors.errors import ConfigError
 class SwimSettings:
     """Times are in seconds. Raises `ConfigError` for a value that is not above 0."""
 
-    probe_interval_s: float = 1.0  # one member is probed per interval; longer: later detection
-    ping_timeout_s: float = 0.4  # more than a round trip, less than the interval
-    gossip_interval_s: float = 0.2  # while records change; shorter: faster, more messages
-    sync_interval_s: float = 2.0  # tables are compared; shorter: lost gossip is repaired sooner
-    lost_interval_s: float = 1.0  # a lost member is contacted; bounds healing of partitions
-    seed_interval_s: float = 3.0  # a seed that is no member is contacted; bounds a split
-    suspicion_min_s: float = 4.0  # a suspect's time to refute when all voters accuse it
-    suspicion_max_factor: float = 2.0  # the same time for a bare majority, as a multiple
-    quorum_grace_s: float = 1.5  # from the deciding vote to the poll; over two gossip intervals
-    poll_retry_s: float = 2.0  # before a poll that found no majority is repeated
-    poll_stagger_s: float = 0.15  # between polls of different nodes; longer: fewer, and later
-    pledge_s: float = 10.0  # a confirmation binds for so long; longer: safer, slower after crashes
-    quiet_s: float = 1.0  # after a pause of its own, a node accuses no member for so long
-    forget_after_s: float = 3600.0  # members gone for so long are dropped from the table
-    down_tries: int = 5  # of so many attempts to reach lost members, one includes down members
-    seed_tries: int = 3  # responses of a seed that stays no member, before a warning
-    seeds_max: int = 64  # seeds beyond this number replace the oldest ones
-    helpers: int = 3  # members that also ping a silent member; more: fewer false accusations
-    fanout: int = 3  # members that get changed records per gossip interval
-    checks_max: int = 8  # suspects probed at the same time; more: quicker quorums, bursts
-    spread: int = 6  # transmissions of a changed record, times log10 of the members
-    broadcasts_max: int = 24  # changed records per message
-    members_max: int = 1_000  # records beyond this number are rejected
-    relays_max: int = 64  # pings on behalf of other members at the same time; more are rejected
-    health_max: int = 8  # limit of the local health score: the slowdown is at most this plus 1
+    # One member is probed in each interval. A longer interval detects a failure later.
+    probe_interval_s: float = 1.0
+    # The wait for a direct reply. It must exceed a round trip, and be less than the interval.
+    ping_timeout_s: float = 0.4
+    # The interval of gossip while records change. A shorter one is faster, with more messages.
+    gossip_interval_s: float = 0.2
+    # The interval at which member tables are compared, which repairs lost gossip.
+    sync_interval_s: float = 2.0
+    # The interval at which a lost member is contacted. It bounds how late a partition heals.
+    lost_interval_s: float = 1.0
+    # The interval at which a seed that is no member is contacted. It bounds how long a split lasts.
+    seed_interval_s: float = 3.0
+    # The time that a suspect has to refute, when all voters accuse it.
+    suspicion_min_s: float = 4.0
+    # That time is multiplied by this factor when only a bare majority accuses the suspect.
+    suspicion_max_factor: float = 2.0
+    # The wait from the deciding vote to the poll. It must exceed two gossip intervals.
+    quorum_grace_s: float = 1.5
+    # The wait before a poll that found no majority is repeated.
+    poll_retry_s: float = 2.0
+    # The delay between the polls of different nodes. A longer one gives fewer, but later, polls.
+    poll_stagger_s: float = 0.15
+    # How long the promise in a confirmation binds. Longer is safer, but slower after crashes.
+    pledge_s: float = 10.0
+    # After a pause of its own, a node accuses no member for this long.
+    quiet_s: float = 1.0
+    # Members that are gone for this long are dropped from the table.
+    forget_after_s: float = 3600.0
+
+    # One in this many attempts to reach lost members includes the members that are down.
+    down_tries: int = 5
+    # A seed that stays no member causes a warning after this many responses.
+    seed_tries: int = 3
+    # Seeds beyond this number replace the oldest ones.
+    seeds_max: int = 64
+    # How many other members also ping a silent member. More give fewer false accusations.
+    helpers: int = 3
+    # How many members get the changed records in each gossip interval.
+    fanout: int = 3
+    # How many suspects are probed at one time. More reach a majority sooner, but send bursts.
+    checks_max: int = 8
+    # A changed record is sent this many times, multiplied by log10 of the number of members.
+    spread: int = 6
+    # The most changed records in one message.
+    broadcasts_max: int = 24
+    # Records beyond this number are rejected.
+    members_max: int = 1_000
+    # The most pings on behalf of other members at one time. Further requests are ignored.
+    relays_max: int = 64
+    # The limit of the local health score. Probing slows down by at most this factor plus 1.
+    health_max: int = 8
 
     def __post_init__(self) -> None:
         for name, value in vars(self).items():

@@ -20,7 +20,7 @@ Phillips, Currey 2018). In the papers a single node can declare a member down. H
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 
 from holon_actors.actors.cluster import messages
 from holon_actors.actors.cluster.detector import Detector
@@ -28,115 +28,9 @@ from holon_actors.actors.cluster.effects import MembershipEffects
 from holon_actors.actors.cluster.record import MemberRecord
 from holon_actors.actors.cluster.seeds import SeedIdentity, Seeds
 from holon_actors.actors.cluster.settings import SwimSettings
-from holon_actors.actors.cluster.view import NEVER, View, tally, voters
+from holon_actors.actors.cluster.suspicion_poll import SuspicionPoll
+from holon_actors.actors.cluster.view import NEVER, View
 from holon_actors.util.random_source import RandomSource
-
-# Confirms that a majority still suspects a member before the member is declared down.
-#
-# Votes spread by gossip can be out of date. A voter may have been isolated when it voted, and may
-# by now be on the suspect's side of a partition, where its vote helps to declare the accusers down.
-# A node that counts a majority of votes therefore polls the voters.
-#
-# A voter that confirms also promises not to confirm, for `pledge_s` seconds, any suspicion against
-# the polling node or the other accusers, so that two sides of a partition cannot declare each other
-# down. When the promise ends, gossip has spread the result of the poll.
-
-
-@dataclass(slots=True)
-class _OpenPoll:
-    target: str
-    incarnation: int
-    refutation: int
-    until: float
-    confirmed: dict[str, None] = field(default_factory=dict)
-
-
-@dataclass(eq=False, repr=False)
-class SuspicionPoll:
-    """Polls the accusers of suspects, and replies to the polls of other nodes."""
-
-    _view: View
-    _settings: SwimSettings
-    _send: Callable[[str, messages.Message], None]
-    _is_busy: Callable[[str], bool]
-    _polls: dict[int, _OpenPoll] = field(default_factory=dict)
-    _number: int = 0
-    # Until when this node may not accuse a member.
-    _pledges: dict[str, float] = field(default_factory=dict)
-
-    def start_polls(self, now: float) -> None:
-        """Start a poll for each suspect that is due for one."""
-        to_poll, self._view.to_poll = self._view.to_poll, []
-        for address in to_poll:
-            self._open(address, now)
-
-    def _open(self, address: str, now: float) -> None:
-        entry = self._view.table[address]
-        entry.poll_at = now + self._settings.poll_retry_s
-        self._view.deadline = min(self._view.deadline, entry.poll_at)
-        record = entry.record
-        self._number += 1
-        until = now + self._settings.poll_retry_s
-        open_poll = _OpenPoll(address, record.incarnation, record.refutation, until)
-        self._polls = {n: c for n, c in self._polls.items() if now < c.until}
-        self._polls[self._number] = open_poll
-        for accuser in self._accusers(address)[0]:
-            if accuser != self._view.address:
-                poll = messages.Poll(
-                    self._number,
-                    address,
-                    record.incarnation,
-                    record.refutation,
-                    self._view.news(address),
-                )
-                self._send(accuser, poll)
-        if self._may_confirm(address, now):
-            self._confirmed(open_poll, self._view.address, now)
-
-    def on_poll(self, source: str, poll: messages.Poll, now: float) -> None:
-        """Confirm if this node still accuses the target, and no earlier promise forbids it."""
-        entry = self._view.table.get(poll.target)
-        if entry is None or entry.record.state != "suspect":
-            return
-        life = (entry.record.incarnation, entry.record.refutation)
-        if life == (poll.incarnation, poll.refutation) and self._may_confirm(poll.target, now):
-            self._pledge(source, poll.target, now)
-            self._send(source, messages.Confirm(poll.number, self._view.news(poll.target)))
-
-    def on_confirm(self, source: str, confirm: messages.Confirm, now: float) -> None:
-        """Count a confirmation, and declare the suspect down once a majority has confirmed."""
-        open_poll = self._polls.get(confirm.number)
-        if open_poll is not None and now < open_poll.until:
-            self._confirmed(open_poll, source, now)
-
-    def _confirmed(self, open_poll: _OpenPoll, accuser: str, now: float) -> None:
-        open_poll.confirmed[accuser] = None
-        record = self._view.table[open_poll.target].record
-        if record.state != "suspect":
-            return
-        if (record.incarnation, record.refutation) != (open_poll.incarnation, open_poll.refutation):
-            return
-        accusers, needed = self._accusers(open_poll.target)
-        if sum(a in open_poll.confirmed for a in accusers) >= needed:
-            self._view.end(open_poll.target, "down", now)
-            for other in open_poll.confirmed:
-                self._send(other, messages.Gossip(self._view.news(open_poll.target)))
-
-    def _accusers(self, address: str) -> tuple[list[str], int]:
-        present = self._view.table.present()
-        return tally(present[address], present, voters(present.values()))
-
-    def _may_confirm(self, target: str, now: float) -> bool:
-        record = self._view.table[target].record
-        accuses = self._view.vote_against(record) is not None and not self._is_busy(target)
-        return accuses and now >= self._pledges.get(target, 0.0)
-
-    def _pledge(self, asker: str, target: str, now: float) -> None:
-        until = now + self._settings.pledge_s
-        self._pledges = {a: t for a, t in self._pledges.items() if now < t}
-        votes = self._view.table[target].record.votes
-        for address in (asker, *(vote.accuser for vote in votes)):
-            self._pledges[address] = until
 
 
 class Swim:
@@ -162,6 +56,7 @@ class Swim:
         self._settings = settings
         self._rng = rng
         self._first_incarnation = incarnation
+        # The messages and the numbers of welcomed joins that the next `MembershipEffects` has.
         self._send: list[tuple[str, messages.Message]] = []
         self._welcomed: list[int] = []
         self._view = View(MemberRecord(address, name, incarnation, version=version), settings, now)
@@ -176,8 +71,9 @@ class Swim:
         self._gossip_at = now
         self._sync_at = now + rng.random() * settings.sync_interval_s
         self._lost_at = now
-        self._attempts = 0  # to reach members that are suspect or down
+        self._attempts = 0  # how often a member that is suspect or down was contacted
         self._view.settle(now)
+        # When the next tick is expected. A tick that comes much later shows a pause of this node.
         self._due = self.next_wake
 
     # --- state ---
@@ -210,21 +106,21 @@ class Swim:
     @property
     def leave_acknowledged(self) -> bool:
         """True once enough members have acknowledged that this node has left."""
-        others = [a for a in self._view.table.present() if a != self.me.address]
-        return len(self._leave_acks) >= min(self._settings.fanout, len(others))
+        return len(self._leave_acks) >= min(self._settings.fanout, len(self._other_members()))
 
     @property
     def next_wake(self) -> float:
         """The time of the next work for `tick`, or infinity."""
         if not self.me.present:
             return self._gossip_at if not self.leave_acknowledged else NEVER
-        attempts = [at for _, at in self._joins.values()]
+        attempts = [attempt_at for _, attempt_at in self._joins.values()]
         attempts.append(self._seeds.next_due)
         if len(self._view.table) == 1:
             return min(attempts)
+        gossip_at = self._gossip_at if len(self._view.broadcasts) else NEVER
         return min(
             self._detector.next_due,
-            self._gossip_at if len(self._view.broadcasts) else NEVER,
+            gossip_at,
             self._sync_at,
             self._lost_at,
             self._view.deadline,
@@ -264,11 +160,13 @@ class Swim:
             self._seeds.add(endpoint, address, now)
         return self._effects(now)
 
-    def seed_responded(self, endpoint: str, found: SeedIdentity, now: float) -> MembershipEffects:
+    def seed_responded(
+        self, endpoint: str, responder: SeedIdentity, now: float
+    ) -> MembershipEffects:
         """Handle the response from an endpoint that was in `MembershipEffects.contact`."""
         self._detect_pause(now)
-        if self._seeds.should_invite(endpoint, found, now):
-            self._post(found.address, messages.Invite(self._seeds.names(), (self.me,)))
+        if self._seeds.should_invite(endpoint, responder, now):
+            self._post(responder.address, messages.Invite(self._seeds.names(), (self.me,)))
         return self._effects(now)
 
     def _return_after_leaving(self, now: float) -> None:
@@ -338,21 +236,28 @@ class Swim:
         if self._first_incarnation <= to.incarnation <= self.me.incarnation:
             return False
         sender = message.records[0]
-        known = self._view.table.get(sender.address)
-        if known is not None and known.record.incarnation == sender.incarnation:
-            return False  # this node has joined the same cluster
-        return not to.is_seed or self._join_number > 0  # a seed need not call `join`
+        entry = self._view.table.get(sender.address)
+        if entry is not None and entry.record.incarnation == sender.incarnation:
+            return False  # This node has joined the sender's cluster.
+        # A seed need not call `join`. So a message to a seed is accepted, unless this node has
+        # joined a cluster by itself.
+        return not to.is_seed or self._join_number > 0
 
     def _report_predecessor(
         self, source: str, message: messages.Message, to: messages.Addressee
     ) -> None:
-        """Its members cannot find out by themselves, as the link to its address is up."""
-        if self._view.joining:  # perhaps that cluster, which then learns of the new incarnation
+        """Tell the sender that the earlier process at this address is down. Its cluster cannot find
+        that out by itself, as the link to the address is up.
+        """
+        # This node may be joining that very cluster, which then learns of the new incarnation.
+        if self._view.joining:
             return
-        if not message.records[0].present:  # a report itself: two successors would never stop
+        # The message is such a report itself. Two new processes would reply to each other for ever.
+        sender = message.records[0]
+        if not sender.present:
             return
         gone = MemberRecord(self.me.address, self.me.name, to.incarnation).ended("down")
-        reply = messages.Gossip((gone,), to=messages.Addressee(message.records[0].incarnation))
+        reply = messages.Gossip((gone,), to=messages.Addressee(sender.incarnation))
         self._send.append((source, reply))
 
     def _react(self, source: str, message: messages.Message, now: float) -> None:
@@ -386,47 +291,48 @@ class Swim:
 
     def _detect_pause(self, now: float) -> None:
         """Detect a pause of this node, and do not count the silence against other members."""
-        late = now - self._due
-        if late > self._settings.probe_interval_s:
-            quiet = self._settings.quiet_s
-            self._detector.reset(now + quiet)
-            self._view.table.shift(late + quiet)
+        late_s = now - self._due
+        if late_s > self._settings.probe_interval_s:
+            quiet_s = self._settings.quiet_s
+            self._detector.reset(now + quiet_s)
+            self._view.table.shift(late_s + quiet_s)
             self._view.reconsider()
             self._detector.health.blame(2)
-            for address in self._some(self._settings.fanout):
+            for address in self._random_members(self._settings.fanout):
                 self._post(address, self._digest_only())
-        elif late > self._settings.ping_timeout_s / 2:
+        elif late_s > self._settings.ping_timeout_s / 2:
             self._detector.health.blame()
 
     def _try_joins(self, now: float) -> None:
-        for number, (seed, at) in self._joins.items():
-            if now >= at:
-                again = now + self._settings.probe_interval_s / 2
-                self._joins[number] = (seed, again)
+        for number, (seed, attempt_at) in self._joins.items():
+            if now >= attempt_at:
+                retry_at = now + self._settings.probe_interval_s / 2
+                self._joins[number] = (seed, retry_at)
                 self._post(seed, messages.Join(number, self._view.whole()))
 
     def _gossip(self, now: float) -> None:
         if now < self._gossip_at or not len(self._view.broadcasts):
             return
         self._gossip_at = now + self._settings.gossip_interval_s
-        for address in self._some(self._settings.fanout):
+        for address in self._random_members(self._settings.fanout):
             self._post(address, messages.Gossip(self._view.news(address)))
 
     def _sync(self, now: float) -> None:
         if now >= self._sync_at:
             self._sync_at = now + self._settings.sync_interval_s * (0.5 + self._rng.random())
             self._forget(now)
-            for address in self._some(1):
+            for address in self._random_members(1):
                 self._post(address, self._digest_only())
 
     def _try_lost(self, now: float) -> None:
+        """Contact one member that is suspect or down, so that a partition can heal."""
         if now < self._lost_at:
             return
         self._lost_at = now + self._settings.lost_interval_s
         self._attempts += 1
         down_too = self._attempts % self._settings.down_tries == 0
-        wanted = {"suspect", "down"} if down_too else {"suspect"}
-        lost = [e.record.address for e in self._view.table if e.record.state in wanted]
+        states = {"suspect", "down"} if down_too else {"suspect"}
+        lost = [entry.record.address for entry in self._view.table if entry.record.state in states]
         if lost:
             self._post(self._rng.choice(lost), self._digest_only())
 
@@ -438,12 +344,12 @@ class Swim:
         if self.leave_acknowledged or now < self._gossip_at:
             return
         self._gossip_at = now + self._settings.gossip_interval_s
-        others = [
+        uninformed = [
             record.address
             for record in self._view.table.present().values()
             if record.address not in self._leave_acks
         ]
-        for address in self._rng.sample(others, min(self._settings.fanout, len(others))):
+        for address in self._rng.sample(uninformed, min(self._settings.fanout, len(uninformed))):
             self._post(address, messages.Ping(0, (self.me,)))
 
     # --- messages ---
@@ -476,10 +382,13 @@ class Swim:
     def _digest_only(self) -> messages.Sync:
         return messages.Sync(self._view.table.digest(), (self.me,))
 
-    def _some(self, count: int) -> list[str]:
+    def _random_members(self, count: int) -> list[str]:
         """Return up to `count` random members other than this node."""
-        others = [a for a in self._view.table.present() if a != self.me.address]
-        return self._rng.sample(others, min(count, len(others)))
+        addresses = self._other_members()
+        return self._rng.sample(addresses, min(count, len(addresses)))
+
+    def _other_members(self) -> list[str]:
+        return [address for address in self._view.table.present() if address != self.me.address]
 
     def _post(self, address: str, message: messages.Message) -> None:
         if address == self.me.address:
@@ -492,11 +401,13 @@ class Swim:
         self._send.append((address, message))
 
     def _effects(self, now: float) -> MembershipEffects:
+        """Draw the conclusions from a step, and return all effects that it has collected."""
         self._view.settle(now)
         while self._view.to_poll:
             self._suspicion_poll.start_polls(now)
             self._view.settle(now)
         if self._view.refutations != self._refutations:
+            # Having been suspected suggests that this node is the slow one.
             self._refutations = self._view.refutations
             self._detector.health.blame()
         effects = MembershipEffects(

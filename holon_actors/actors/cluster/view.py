@@ -7,17 +7,20 @@ and announcements in `changes`.
 
 from __future__ import annotations
 
-import math
-from collections.abc import Collection, Mapping
 from dataclasses import replace
 from typing import Literal
 
+from holon_actors.actors.cluster.broadcasts import BroadcastQueue
 from holon_actors.actors.cluster.effects import Announcement, ChangeKind
 from holon_actors.actors.cluster.member_table import MemberEntry, MemberTable
+from holon_actors.actors.cluster.quorum import admitted, suspicion_time, tally, voters
 from holon_actors.actors.cluster.record import NUMBER_MAX, MemberRecord, State, Vote, merge
 from holon_actors.actors.cluster.settings import SwimSettings
 
 NEVER = float("inf")
+
+# Accusers take turns to poll. In a large cluster the later ones share this last turn.
+_TURNS_MAX = 12
 
 _BECAME: dict[State, ChangeKind] = {
     "alive": "recovered",
@@ -25,69 +28,6 @@ _BECAME: dict[State, ChangeKind] = {
     "down": "down",
     "left": "left",
 }
-
-
-# The rules for votes: which members have one, and how many votes declare a member down.
-#
-# A gossip protocol has no consensus on membership. Two sides of a partition cannot declare each
-# other down because a minority cannot turn itself into a majority:
-#
-# - The majority is counted over all members that are not known to be gone, voters or not. News of a
-#   member can only raise the majority.
-# - A new member gets a vote when a majority of the voters has seen it. New members on the smaller
-#   side of a partition therefore do not help the minority.
-# - A restarted node counts as new, because it may have forgotten a confirmation that it gave.
-# - If no member has a vote, as in a new cluster, all members have one.
-
-
-def majority(members: int) -> int:
-    """Return the smallest number that is more than half of `members`."""
-    return members // 2 + 1
-
-
-def voters(present: Collection[MemberRecord]) -> set[str]:
-    """Return the addresses of the members that have a vote."""
-    voting = {record.address for record in present if record.voter}
-    return voting or {record.address for record in present}
-
-
-def admitted(record: MemberRecord, voting: set[str]) -> bool:
-    """Return True if enough voters have seen a new member."""
-    seen = sum(witness in voting for witness in record.witnesses)
-    return seen >= majority(len(voting))
-
-
-def tally(
-    record: MemberRecord, present: Mapping[str, MemberRecord], voting: set[str]
-) -> tuple[list[str], int]:
-    """Return the accusers whose votes against a suspect are valid, and the number of votes needed.
-
-    A vote is valid if the accuser is a voter, is not the suspect, and voted in its present
-    incarnation. Stamps start at the incarnation, so an older vote has a lower stamp.
-    """
-    valid = [
-        vote
-        for vote in record.votes
-        if vote.accuser in voting
-        and vote.accuser != record.address
-        and vote.stamp >= present[vote.accuser].incarnation
-    ]
-    members = max([len(present), *(vote.members for vote in valid)])
-    return [vote.accuser for vote in valid], majority(members)
-
-
-def suspicion_time(accusers: int, needed: int, able: int, settings: SwimSettings) -> float:
-    """Return the seconds that a suspect has to refute, once a majority accuses it.
-
-    The time is longest at a bare majority, and shortest when all `able` voters accuse the suspect.
-    It shrinks logarithmically between the two, as in Lifeguard (Dadgar, Phillips, Currey 2018,
-    section IV-B). It grows with the size of the cluster, as gossip takes longer to spread.
-    """
-    least = settings.suspicion_min_s * max(1.0, math.log10(max(1, able)))
-    most = least * settings.suspicion_max_factor
-    spare, extra = able - needed, accusers - needed
-    agreement = 1.0 if spare <= 0 else min(1.0, math.log(extra + 1) / math.log(spare + 1))
-    return most - (most - least) * agreement
 
 
 class View:
@@ -103,8 +43,8 @@ class View:
         self.to_poll: list[str] = []  # suspects that are due for a poll
         self.joining = False
         self._settings = settings
-        self._stamp = me.incarnation
-        self._settled = -1
+        self._stamp = me.incarnation  # the stamp of this node's latest vote
+        self._settled = -1  # the version of the table that `settle` has last seen
         self.table.learn(me, now)
 
     @property
@@ -119,12 +59,14 @@ class View:
         if record.address == self.address:
             self._learn_about_self(record, now)
             return
-        stranger = record.address not in self.table
+        is_new = record.address not in self.table
         before = self.table.learn(record, now)
-        if before is not None:
-            after = self.table[record.address].record
-            self.broadcasts.add(record.address)
-            self._announce(None if stranger else before, after)
+        if before is None:
+            return
+        after = self.table[record.address].record
+        self.broadcasts.add(record.address)
+        previous = None if is_new else before
+        self._announce(previous, after)
 
     def _learn_about_self(self, record: MemberRecord, now: float) -> None:
         me = self.me
@@ -132,7 +74,7 @@ class View:
             return
         if record.incarnation > me.incarnation:
             if record.incarnation >= NUMBER_MAX:
-                return  # not an incarnation of this node, and no higher number is accepted
+                return  # This node never had that number, and peers accept no higher one.
             # At an earlier start of this node the clock was ahead: use a higher incarnation.
             self._put(replace(me, incarnation=record.incarnation).again(), now)
         elif not record.present:
@@ -188,8 +130,9 @@ class View:
 
     def _vote(self, entry: MemberEntry, now: float) -> None:
         before = entry.record
-        old = self.vote_against(before)
-        self._stamp = max(self._stamp, self.me.incarnation, old.stamp if old else 0) + 1
+        earlier_vote = self.vote_against(before)
+        earlier_stamp = earlier_vote.stamp if earlier_vote else 0
+        self._stamp = max(self._stamp, self.me.incarnation, earlier_stamp) + 1
         vote = Vote(self.address, self._stamp, len(self.table.present()))
         self._put(before.accused(vote), now)
         self._announce(before, entry.record)
@@ -237,6 +180,7 @@ class View:
             self._check_suspects(present, voting, now)
 
     def _admit(self, present: dict[str, MemberRecord], voting: set[str], now: float) -> None:
+        """Witness each new member, and make it a voter once a majority of the voters has."""
         for record in present.values():
             if record.voter:
                 continue
@@ -253,7 +197,7 @@ class View:
     ) -> None:
         self.deadline = NEVER
         self.to_poll.clear()
-        able = [a for a in present if a in voting and present[a].state == "alive"]
+        able = [address for address in voting if present[address].state == "alive"]
         for record in present.values():
             if record.state != "suspect":
                 continue
@@ -272,6 +216,7 @@ class View:
     def _poll_due(
         self, entry: MemberEntry, accusers: int, needed: int, able: int, now: float
     ) -> float:
+        """Return when this node is to poll the accusers of a suspect that a majority accuses."""
         if entry.quorum_since is None:
             entry.quorum_since = now
         timeout = suspicion_time(accusers, needed, able, self._settings)
@@ -279,7 +224,7 @@ class View:
         # All accusers get here at about the same time. They take turns, so that mostly only the
         # first has to poll.
         turn = sum(vote.accuser < self.address for vote in entry.record.votes)
-        return max(due + min(turn, 12) * self._settings.poll_stagger_s, entry.poll_at)
+        return max(due + min(turn, _TURNS_MAX) * self._settings.poll_stagger_s, entry.poll_at)
 
     # --- records to send ---
 
@@ -295,43 +240,4 @@ class View:
     def whole(self) -> tuple[MemberRecord, ...]:
         """Return all records, the record of this node first."""
         records = self.table.records()
-        return (self.me, *(r for r in records if r.address != self.address))
-
-
-class BroadcastQueue:
-    """Addresses by number of transmissions, fewest first.
-
-    A change is sent `spread` * log10 of the number of members times. Only addresses are queued: a
-    message carries the record as it is when the message is sent, so no change is out of date, and
-    the queue is never longer than the member table.
-    """
-
-    def __init__(self, spread: int) -> None:
-        self._spread = spread
-        self._sent: dict[str, int] = {}
-
-    def __len__(self) -> int:
-        return len(self._sent)
-
-    def add(self, address: str) -> None:
-        """Queue a change of a member. It replaces an earlier change of the same member."""
-        self._sent.pop(address, None)
-        self._sent[address] = 0
-
-    def drop(self, address: str) -> None:
-        """Remove a member that was dropped from the table."""
-        self._sent.pop(address, None)
-
-    def take(self, count: int, members: int) -> list[str]:
-        """Return up to `count` addresses for one message.
-
-        Drops a change that was sent often enough for a cluster of `members` members: O(log n)
-        transmissions reach all members with high probability (SWIM, section 4.1).
-        """
-        taken = sorted(self._sent, key=self._sent.__getitem__)[:count]
-        limit = self._spread * math.ceil(math.log10(members + 1))
-        for address in taken:
-            self._sent[address] += 1
-            if self._sent[address] >= limit:
-                del self._sent[address]
-        return taken
+        return (self.me, *(record for record in records if record.address != self.address))

@@ -1,10 +1,11 @@
 """Converts membership messages to plain lists, numbers and text, and back.
 
 Data from a peer is checked for types, ranges, sizes and normal form before any part is used, and
-the core relies on these checks. `unpack` makes an equal message from `pack` and `pack_versions`.
+the core relies on these checks. `unpack` is the reverse of `pack` and `pack_versions`.
 
 The members' versions are sent beside the body, not in its records: 0.1.0 rejects a record with a
-ninth item, but ignores a message field that has a default. So is the addressee, `Message.to`.
+ninth item, but ignores a message field that has a default. The addressee, `Message.to`, is sent
+beside the body for the same reason.
 """
 
 from __future__ import annotations
@@ -97,17 +98,19 @@ class _Unfit(Exception):
 
 
 def _unpack(
-    source: str, plain: object, most: int, versions: Sequence[object], to: Sequence[object]
+    source: str, plain: object, members_max: int, versions: Sequence[object], to: Sequence[object]
 ) -> messages.Message:
     code, records, *rest = _list(plain, 2, 8)
     kind = _KINDS[_number(code, len(_KINDS) - 1)]
-    member_records = tuple(_unpack_record(item, most) for item in _list(records, 1, most))
+    member_records = tuple(
+        _unpack_record(item, members_max) for item in _list(records, 1, members_max)
+    )
     _check(member_records[0].address == source, "the first record is not the sender's")
-    checks = [_FIELDS[field.name] for field in fields(kind) if field.name in _FIELDS]
-    _check(len(rest) == len(checks), f"{kind.__name__} must have {len(checks)} fields")
-    names = (field.name for field in fields(kind) if field.name in _FIELDS)
-    given = {name: check(value) for name, check, value in zip(names, checks, rest, strict=True)}
-    return kind(**given, records=_with_versions(member_records, versions), to=_addressee(to))
+
+    names = [field.name for field in fields(kind) if field.name in _FIELDS]
+    _check(len(rest) == len(names), f"{kind.__name__} must have {len(names)} fields")
+    values = {name: _FIELDS[name](value) for name, value in zip(names, rest, strict=True)}
+    return kind(**values, records=_with_versions(member_records, versions), to=_addressee(to))
 
 
 def _addressee(plain: Sequence[object]) -> messages.Addressee | None:
@@ -129,7 +132,7 @@ def _with_versions(
     )
 
 
-def _unpack_record(plain: object, most: int) -> MemberRecord:
+def _unpack_record(plain: object, members_max: int) -> MemberRecord:
     address, name, incarnation, refutation, state, voter, witnesses, votes = _list(plain, 8, 8)
     record = MemberRecord(
         _text(address),
@@ -138,8 +141,8 @@ def _unpack_record(plain: object, most: int) -> MemberRecord:
         _number(refutation),
         _STATES[_number(state, len(_STATES) - 1)],
         _flag(voter),
-        tuple(_text(item) for item in _list(witnesses, 0, most)),
-        tuple(_unpack_vote(item) for item in _list(votes, 0, most)),
+        tuple(_text(item) for item in _list(witnesses, 0, members_max)),
+        tuple(_unpack_vote(item) for item in _list(votes, 0, members_max)),
     )
     _check_form(record)
     return record
@@ -200,7 +203,9 @@ def _name(value: object) -> str:
 
 
 def _version(value: object) -> str | None:
-    if value is None or (isinstance(value, str) and _VERSION.fullmatch(value)):
+    if value is None:
+        return None
+    if isinstance(value, str) and _VERSION.fullmatch(value):
         return value
     raise _Unfit("expected a version of up to 64 visible ASCII characters")
 
@@ -215,6 +220,7 @@ def _flag(value: object) -> bool:
     return value
 
 
+# For each field that a message may have beside its records: the function that checks its value.
 _FIELDS: dict[str, Callable[[object], Any]] = {
     "number": _number,
     "target": _text,

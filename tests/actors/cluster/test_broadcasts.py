@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from holon_actors.actors.cluster.view import BroadcastQueue
+from holon_actors.actors.cluster.broadcasts import BroadcastQueue
 
 
 def test_news_is_dropped_after_enough_tellings() -> None:

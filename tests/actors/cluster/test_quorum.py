@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from holon_actors.actors.cluster.quorum import admitted, majority, suspicion_time, tally, voters
 from holon_actors.actors.cluster.record import MemberRecord, Vote
 from holon_actors.actors.cluster.settings import SwimSettings
-from holon_actors.actors.cluster.view import admitted, majority, suspicion_time, tally, voters
 
 SETTINGS = SwimSettings()
 

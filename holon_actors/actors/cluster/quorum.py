@@ -1,0 +1,75 @@
+"""The rules for votes: which members have one, and how many votes declare a member down.
+
+A gossip protocol has no consensus on membership. Two sides of a partition cannot declare each
+other down because a minority cannot turn itself into a majority:
+
+- The majority is counted over all members that are not known to be gone, voters or not. News of a
+  member can only raise the majority.
+- A new member gets a vote when a majority of the voters has seen it. New members on the smaller
+  side of a partition therefore do not help the minority.
+- A restarted node counts as new, because it may have forgotten a confirmation that it gave.
+- If no member has a vote, as in a new cluster, all members have one.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Collection, Mapping
+
+from holon_actors.actors.cluster.record import MemberRecord
+from holon_actors.actors.cluster.settings import SwimSettings
+
+
+def majority(members: int) -> int:
+    """Return the smallest number that is more than half of `members`."""
+    return members // 2 + 1
+
+
+def voters(present: Collection[MemberRecord]) -> set[str]:
+    """Return the addresses of the members that have a vote."""
+    voting = {record.address for record in present if record.voter}
+    return voting or {record.address for record in present}
+
+
+def admitted(record: MemberRecord, voting: set[str]) -> bool:
+    """Return True if enough voters have seen a new member."""
+    witnesses = sum(witness in voting for witness in record.witnesses)
+    return witnesses >= majority(len(voting))
+
+
+def tally(
+    record: MemberRecord, present: Mapping[str, MemberRecord], voting: set[str]
+) -> tuple[list[str], int]:
+    """Return the accusers whose votes against a suspect are valid, and the number of votes needed.
+
+    A vote is valid if the accuser is a voter, is not the suspect, and voted in its present
+    incarnation. Stamps start at the incarnation, so an older vote has a lower stamp.
+    """
+    valid = [
+        vote
+        for vote in record.votes
+        if vote.accuser in voting
+        and vote.accuser != record.address
+        and vote.stamp >= present[vote.accuser].incarnation
+    ]
+    members = max([len(present), *(vote.members for vote in valid)])
+    return [vote.accuser for vote in valid], majority(members)
+
+
+def suspicion_time(accusers: int, needed: int, able: int, settings: SwimSettings) -> float:
+    """Return the seconds that a suspect has to refute, once a majority accuses it.
+
+    The time is longest at a bare majority, and shortest when all `able` voters accuse the suspect.
+    It shrinks logarithmically between the two, as in Lifeguard (Dadgar, Phillips, Currey 2018,
+    section IV-B). It grows with the size of the cluster, as gossip takes longer to spread.
+    """
+    shortest_s = settings.suspicion_min_s * max(1.0, math.log10(max(1, able)))
+    longest_s = shortest_s * settings.suspicion_max_factor
+
+    # The agreement goes from 0 at a bare majority to 1 when all voters accuse.
+    extra_votes = accusers - needed
+    possible_extra_votes = able - needed
+    agreement = 1.0
+    if possible_extra_votes > 0:
+        agreement = min(1.0, math.log(extra_votes + 1) / math.log(possible_extra_votes + 1))
+    return longest_s - (longest_s - shortest_s) * agreement
