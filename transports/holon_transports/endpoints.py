@@ -1,4 +1,4 @@
-"""Endpoints, the addresses at which nodes listen. Pure: nothing is resolved or opened here.
+"""Endpoints, the addresses at which nodes listen. Nothing is resolved or opened here.
 
     tcp://HOST:PORT      HOST is a name, an IPv4 address, or an IPv6 address in brackets; `*`
                          listens on all interfaces, and PORT 0 lets the system choose a port
@@ -120,15 +120,15 @@ def parse_endpoint(text: str) -> Endpoint:
     if any(char.isspace() or not char.isprintable() for char in text):
         raise InvalidEndpoint(text, "it contains spaces or unprintable characters")
 
-    place, _, query = rest.partition("?")
+    location, _, query = rest.partition("?")
     peer = _peer(text, query)
     match scheme:
         case "tcp":
-            return _tcp(text, place, peer)
+            return _tcp(text, location, peer)
         case "ipc":
-            return _ipc(text, place, peer)
-        case "inproc" if place:
-            return InprocEndpoint(place, peer)
+            return _ipc(text, location, peer)
+        case "inproc" if location:
+            return InprocEndpoint(location, peer)
         case "inproc":
             raise InvalidEndpoint(text, "a name is missing after inproc://")
     raise InvalidEndpoint(text, f"unknown scheme {scheme!r}: use tcp, ipc or inproc")
@@ -146,8 +146,8 @@ def _peer(text: str, query: str) -> str | None:
     return name
 
 
-def _tcp(text: str, place: str, peer: str | None) -> TcpEndpoint:
-    host, separator, port = place.rpartition(":")
+def _tcp(text: str, location: str, peer: str | None) -> TcpEndpoint:
+    host, separator, port = location.rpartition(":")
     if not separator:
         raise InvalidEndpoint(text, "a port is missing: tcp://HOST:PORT")
     if not (port.isascii() and port.isdigit() and int(port) <= _PORT_MAX):

@@ -1,4 +1,4 @@
-"""Errors of the communication between nodes, named for what the caller does next."""
+"""The errors of the communication between nodes."""
 
 from __future__ import annotations
 
@@ -34,8 +34,9 @@ class CodecError(HolonError, ValueError):
     def __init__(
         self, reason: str, *, message: str | None = None, field: str | None = None
     ) -> None:
-        where = ".".join(part for part in (message, field) if part)
-        super().__init__(f"{where}: {reason}" if where else reason)
+        location = ".".join(part for part in (message, field) if part)
+        text = f"{location}: {reason}" if location else reason
+        super().__init__(text)
         self.reason = reason
         self.message = message
         self.field = field
@@ -79,7 +80,8 @@ class EndpointRefused(TransportError, PermissionError):
     "forbidden", as for a port that needs a privilege.
     """
 
-    kind = "forbidden"  # also for an error from a release without `kind`
+    # An error that an older release has sent has no `kind` of its own, and gets this one.
+    kind = "forbidden"
 
     def __init__(self, endpoint: str, reason: str, *, kind: str = "forbidden") -> None:
         super().__init__(f"endpoint {endpoint!r}: {reason}")

@@ -33,7 +33,8 @@ class InprocHub:
     def __init__(self, *, room: int = 1024) -> None:
         self.room = room
         self._listeners: dict[str, InprocTransport] = {}
-        self._waiting: dict[str, dict[InprocChannel, None]] = {}  # dialled names without a listener
+        # The channels that have dialled a name at which no transport listens yet, by that name.
+        self._waiting: dict[str, dict[InprocChannel, None]] = {}
 
     def transport(self) -> InprocTransport:
         """Return a transport for a node that communicates with the other nodes of this hub."""
@@ -47,7 +48,8 @@ class InprocHub:
             channel._connect(transport)
 
     def _leave(self, transport: InprocTransport) -> None:
-        for name in [n for n, other in self._listeners.items() if other is transport]:
+        names = [name for name, listener in self._listeners.items() if listener is transport]
+        for name in names:
             del self._listeners[name]
 
     def _find(self, name: str, channel: InprocChannel) -> None:
@@ -126,14 +128,15 @@ class InprocChannel:
     ) -> None:
         self.name = name
         self._transport = transport
-        self._dialled = dialled
+        self._dialled = dialled  # the name that was dialled, or None for an accepted channel
         self._closed = False
         self._peer_end: InprocChannel | None = None
         self._out = _Pump(self)
 
     def send(self, frames: Frames) -> bool:
-        if self._closed or (self._peer_end is None and self._dialled is None):
-            return True  # lost, as on a broken connection
+        caller_is_gone = self._peer_end is None and self._dialled is None
+        if self._closed or caller_is_gone:
+            return True  # The frames are lost, as on a broken connection.
         return self._out.put(frames)
 
     def quiet_s(self) -> float:
@@ -171,7 +174,7 @@ class _Pump:
         self._queue: deque[list[Buffer]] = deque()
         self._capacity = sender._transport._hub.room
         self._scheduled = False
-        self._refused = False
+        self._refused = False  # A send was refused, so the sender waits to hear of capacity.
 
     def put(self, frames: Frames) -> bool:
         if len(self._queue) >= self._capacity:

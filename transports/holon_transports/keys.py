@@ -11,7 +11,6 @@ import os
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from functools import reduce
 from pathlib import Path
 
 from holon_transports.endpoints import SYSTEM_NAME
@@ -55,7 +54,8 @@ def write_key_pair(folder: str | os.PathLike[str], name: str) -> KeyPairFiles:
     The directory is created if it does not exist, with access for its owner only. Existing files
     are never replaced. Raises `KeyFileError`.
     """
-    public_path, secret_path = Path(folder, f"{name}.key"), Path(folder, f"{name}.key_secret")
+    public_path = Path(folder, f"{name}.key")
+    secret_path = Path(folder, f"{name}.key_secret")
     if not SYSTEM_NAME.fullmatch(name):
         raise KeyFileError(str(public_path), f"{name!r} cannot be the name of a system")
     for path in (public_path, secret_path):
@@ -78,11 +78,12 @@ def read_key_pair(path: str | os.PathLike[str]) -> KeyPair:
     with mode 0440 may its group do so.
     """
     keys, mode = _read(Path(path))
-    if "secret" not in keys:  # checked before the mode: others may read a public key
+    # This is checked before the mode, which would be the wrong complaint about a public key file.
+    if "secret" not in keys:
         raise KeyFileError(str(path), "has no secret key: pass the .key_secret file")
     if mode != _MOUNTED_FOR_GROUP:
         _reject_access(path, mode, forbidden=_ANY_ACCESS_BY_OTHERS, remedy="chmod 600")
-    import zmq  # noqa: PLC0415 - as above
+    import zmq  # noqa: PLC0415 - only needed with keys
 
     if zmq.curve_public(keys["secret"]) != keys["public"]:
         raise KeyFileError(str(path), "its public key does not match its secret key")
@@ -95,7 +96,7 @@ class KeyFolder:
     def __init__(self, path: str | os.PathLike[str]) -> None:
         self.path = Path(path)
         self.problems: tuple[KeyFileError, ...] = ()
-        self._seen: dict[str, tuple[int, int, int]] = {}
+        self._stamps: dict[str, tuple[int, int, int]] = {}
         self._by_name: dict[str, bytes] = {}
         self._by_key: dict[bytes, str] = {}
         if not self.path.is_dir():
@@ -131,13 +132,14 @@ class KeyFolder:
 
         A file that cannot be used is ignored and reported in `problems`.
         """
-        seen = self._file_stamps()
-        if seen == self._seen:
+        stamps = self._file_stamps()
+        if stamps == self._stamps:
             return False
-        self._seen = seen
+        self._stamps = stamps
         problems = []
-        self._by_name, self._by_key = {}, {}
-        for file in sorted(seen):
+        self._by_name = {}
+        self._by_key = {}
+        for file in sorted(stamps):
             try:
                 self._add_file(self.path / file)
             except KeyFileError as error:
@@ -146,16 +148,17 @@ class KeyFolder:
         return True
 
     def _file_stamps(self) -> dict[str, tuple[int, int, int]]:
-        seen = {}
+        """Return the time of change, the size and the inode of each key file, by its name."""
+        stamps = {}
         try:
             with os.scandir(self.path) as entries:
                 for entry in entries:
                     if entry.name.endswith(".key"):
-                        facts = entry.stat()
-                        seen[entry.name] = (facts.st_mtime_ns, facts.st_size, facts.st_ino)
+                        status = entry.stat()
+                        stamps[entry.name] = (status.st_mtime_ns, status.st_size, status.st_ino)
         except OSError:
             return {}  # the directory is gone, so no peer is authorised any more
-        return seen
+        return stamps
 
     def _add_file(self, path: Path) -> None:
         keys, mode = _read(path)
@@ -206,16 +209,29 @@ def _read(path: Path) -> tuple[dict[str, bytes], int]:
             lines = file.read(_FILE_BYTES_MAX).decode("utf-8", "replace").splitlines()
     except OSError as error:
         raise KeyFileError(str(path), f"cannot be read: {error.strerror}") from error
-    found = {match[1]: match[2].encode() for line in lines if (match := _LINE.fullmatch(line))}
-    if "public" not in found:
+    keys = {}
+    for line in lines:
+        match = _LINE.fullmatch(line)
+        if match:
+            kind, key = match.groups()
+            keys[kind] = key.encode()
+    if "public" not in keys:
         raise KeyFileError(str(path), "has no public key: create key files with `holon keygen`")
-    if not all(map(_is_key, found.values())):
+    if not all(map(_is_key, keys.values())):
         raise KeyFileError(str(path), "contains an invalid key")
-    return found, mode
+    return keys, mode
 
 
 def _is_key(key: bytes) -> bool:
-    if len(key) != _KEY_DIGITS or not set(key) <= _VALUES.keys():
+    """Return whether a text is valid Z85 for 32 bytes."""
+    if len(key) != _KEY_DIGITS or not set(key).issubset(_VALUES):
         return False
     groups = [key[start : start + 5] for start in range(0, _KEY_DIGITS, 5)]
-    return all(reduce(lambda n, digit: n * 85 + _VALUES[digit], g, 0) < 2**32 for g in groups)
+    return all(_value_of(group) < 2**32 for group in groups)
+
+
+def _value_of(digits: bytes) -> int:
+    value = 0
+    for digit in digits:
+        value = value * 85 + _VALUES[digit]
+    return value

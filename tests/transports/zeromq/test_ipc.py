@@ -11,7 +11,7 @@ import pytest
 from holon_transports.endpoints import IpcEndpoint
 from holon_transports.errors import EndpointInUse, InvalidEndpoint
 from holon_transports.zeromq import ZmqTransport
-from holon_transports.zeromq._listener import check_free
+from holon_transports.zeromq._socket_files import check_free
 
 from tests.transports.conformance import Node
 

@@ -7,9 +7,9 @@ import logging
 import pytest
 import zmq
 from holon_transports.zeromq import ZmqSettings
+from holon_transports.zeromq._connection_count import ConnectionCount
 from holon_transports.zeromq._context import LimitedLog
 from holon_transports.zeromq._identity import is_identity, new_identity
-from holon_transports.zeromq._listener import ConnectionCount
 from holon_transports.zeromq._monitor import SocketEvent, refusal
 from hypothesis import given
 from hypothesis import strategies as st

@@ -22,7 +22,7 @@ _ENCRYPTION_BYTES = 64
 _TTL_MAX_S = 65.0
 _MS_MAX = 2**31 - 1
 
-_PAUSE_S = 10.0
+_PAUSE_S = 10.0  # the least time between two log records of one kind
 _logger = logging.getLogger("holon_transports")
 
 
@@ -31,7 +31,7 @@ class TransportContext:
 
     def __init__(self, system_name: str, settings: ZmqSettings, receiver: Receiver) -> None:
         self.loop = asyncio.get_running_loop()
-        self.run_in = copy_context()
+        self.run_in = copy_context()  # the context variables with which callbacks run
         self.context: zmq.Context[zmq.Socket[bytes]] = zmq.Context(io_threads=1)
         self.settings = settings
         self.receiver = receiver
@@ -44,8 +44,9 @@ class TransportContext:
         return self._number
 
     def socket(self, kind: int, *, measured: bool) -> zmq.Socket[bytes]:
-        """Return a new socket with the limits that all sockets of the transport have. `measured`:
-        the kernel reports when its connections last received a byte.
+        """Return a new socket with the limits that all sockets of the transport have.
+
+        `measured` says that the kernel reports when the socket's connections last received a byte.
         """
         settings = self.settings
         patience_s = None if measured else settings.unmeasured_patience_s

@@ -25,7 +25,9 @@ from holon_transports.zeromq._identity import new_identity
 from holon_transports.zeromq._liveness import is_measured, traffic_of
 from holon_transports.zeromq._monitor import Monitor, SocketEvent, refusal
 
-_GREETING_BYTES = 64  # of ZMTP; with keys, more follows only if the peer has the expected key
+# The size of the greeting of ZMTP, ZeroMQ's wire protocol. With keys, a peer sends more than that
+# only if it has the expected key.
+_GREETING_BYTES = 64
 
 
 @dataclass(frozen=True)
@@ -57,16 +59,16 @@ class DialledChannel:
         self._forget = forget
         self._closed = False
         self._authorised = True
-        self._reported: set[str] = set()
+        self._reported: set[str] = set()  # the failures reported since the last good handshake
         self._reconnect_timer: asyncio.TimerHandle | None = None
         self._pause_s = transport_context.settings.reconnect_max_s * rng.uniform(0.5, 1.0)
         self._endpoint = endpoint
         self._measured = is_measured(endpoint)
-        self._descriptor: int | None = None  # of the present connection
-        self._ready = False  # its handshake has succeeded
+        self._descriptor: int | None = None  # the file descriptor of the present connection
+        self._ready = False  # the handshake of that connection has succeeded
         self._interrupted = False  # a connection has ended since the last frame
         self._admitting = False  # the peer has the right key, and has yet to check this node's
-        self._admitting_at = -math.inf  # when that was last seen
+        self._admitting_at = -math.inf  # when the peer was last seen in that state
         self._socket = _socket(transport_context, rng, measured=self._measured)
         if dial_keys is not None:
             self._socket.curve_publickey = dial_keys.own_keys.public
@@ -91,7 +93,7 @@ class DialledChannel:
             self._driver.wants_capacity = True
             return False
         finally:
-            self._driver.sent()  # also after a failed send
+            self._driver.sent()  # A failed send may have reset the descriptor too.
         return True
 
     def quiet_s(self) -> float:
@@ -109,7 +111,8 @@ class DialledChannel:
             and descriptor is not None
             and traffic_of(descriptor).received_bytes > _GREETING_BYTES
         ):
-            self._admitting, self._admitting_at = True, now
+            self._admitting = True
+            self._admitting_at = now
         return now - self._admitting_at
 
     def close(self) -> None:
@@ -138,7 +141,8 @@ class DialledChannel:
         if isinstance(self._endpoint, TcpEndpoint) and ":" in self._endpoint.host:
             self._socket.ipv6 = True
         self._socket.connect(self.name)
-        self._driver.sent()  # like a send, this may hide a wake-up: there is capacity now
+        # Connecting gives the socket capacity, and may reset the descriptor that would signal it.
+        self._driver.sent()
 
     def _take(self) -> int:
         try:
@@ -166,7 +170,8 @@ class DialledChannel:
 
     def _on_event(self, event: SocketEvent) -> None:
         if event.kind == zmq.EVENT_CONNECTED:
-            self._descriptor, self._admitting = event.value, False
+            self._descriptor = event.value
+            self._admitting = False
         elif event.kind == zmq.EVENT_HANDSHAKE_SUCCEEDED:
             self._ready = True
             self._reported.clear()
@@ -176,13 +181,16 @@ class DialledChannel:
             self._connection_ended()
             self._reconnect_later()
         elif event.kind == zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL and self._admitting:
-            return  # timed out; a rejected key is another event
-        elif reason := refusal(event, with_keys=self.user is not None):
-            self._report_broken(reason)
+            return  # The peer was too busy to check the key. A rejected key gives another event.
+        else:
+            reason = refusal(event, with_keys=self.user is not None)
+            if reason:
+                self._report_broken(reason)
 
     def _connection_ended(self) -> None:
         self._interrupted |= self._ready
-        self._descriptor, self._ready = None, False
+        self._descriptor = None
+        self._ready = False
 
     def _reconnect_later(self) -> None:
         """Reconnect after a pause, unless libzmq does so by itself. After a protocol error or a

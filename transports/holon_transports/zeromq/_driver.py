@@ -29,27 +29,20 @@ from holon_transports.transport import Buffer, Frames
 
 Send = Callable[..., Any]
 
-# Plain numbers: arithmetic on the enumerations takes longer than the calls on the socket.
+# These are plain numbers, as arithmetic on pyzmq's enums takes longer than the calls on the socket.
 NOW = int(zmq.NOBLOCK)
 NOW_AND_MORE = int(zmq.NOBLOCK | zmq.SNDMORE)
+_EVENTS = int(zmq.EVENTS)
+_POLLIN = int(zmq.POLLIN)
+_POLLOUT = int(zmq.POLLOUT)
 
+# Frames up to this size are copied out of libzmq's memory. Larger ones stay there.
 _COPIED_BYTES_MAX = 16 * 1024
 
 _TAKEN_PER_WAKE = 32
 # A much larger batch fills mailboxes before any actor runs: by then the data has left the
 # processor's caches, and the garbage collector traverses it again and again.
 _BYTES_PER_WAKE = 256 * 1024
-
-# Plain numbers: arithmetic on the enumerations takes longer than the calls on the socket.
-_EVENTS = int(zmq.EVENTS)
-_POLLIN = int(zmq.POLLIN)
-_POLLOUT = int(zmq.POLLOUT)
-
-
-# Reads and writes the frames of one message on a ZeroMQ socket.
-#
-# Small frames are copied out of libzmq's memory, large ones stay there. By convention of the
-# senders, the first frame of a message is a small head, and those that follow are large buffers.
 
 
 def content(frame: zmq.Frame) -> Buffer:
@@ -64,7 +57,8 @@ def receive_rest(
     size in bytes. A message of more than `frames_max` frames is dropped, with None for the frames.
     """
     first = content(frame)
-    frames, size = [first], len(first)
+    frames = [first]
+    size = len(first)
     while frame.more:
         if len(frames) >= frames_max:
             skip_rest(socket, frame)
@@ -137,9 +131,9 @@ class Driver:
         self._scheduled = False
         self._closed = False
         self._fd: int = self._events(zmq.FD)
-        # A copy, as the caller may be running in that context, which cannot be entered twice.
+        # The context is copied, as the caller may be running in it and it cannot be entered twice.
         context.copy().run(loop.add_reader, self._fd, self._wake)
-        self.wake_later()  # for messages that came before the descriptor was watched
+        self.wake_later()  # Messages may have come before the descriptor was watched.
 
     def close(self, linger_s: float) -> None:
         """Stop watching the socket and close it."""
@@ -155,7 +149,8 @@ class Driver:
         if self._busy or self._scheduled or self._closed:
             return
         events = self._events(_EVENTS)
-        if events & _POLLIN or (self.wants_capacity and events & _POLLOUT):
+        may_send_again = self.wants_capacity and events & _POLLOUT
+        if events & _POLLIN or may_send_again:
             self.wake_later()
 
     def wake_later(self) -> None:
@@ -182,17 +177,17 @@ class Driver:
 
     def _work(self) -> bool:
         """Receive and send up to the limits of one wake-up. Returns whether no work is left."""
-        budget = _BYTES_PER_WAKE
-        stuck = False
+        bytes_left = _BYTES_PER_WAKE
+        capacity_is_useless = False
         events = self._events(_EVENTS) if self.wants_capacity else _POLLIN
         for _ in range(_TAKEN_PER_WAKE):
-            if self.wants_capacity and not stuck and events & _POLLOUT:
-                stuck = not self._on_capacity()
+            if self.wants_capacity and not capacity_is_useless and events & _POLLOUT:
+                capacity_is_useless = not self._on_capacity()
             elif events & _POLLIN:
-                budget -= self._take()
+                bytes_left -= self._take()
             else:
                 return True
-            if self._closed or budget < 0:
+            if self._closed or bytes_left < 0:
                 return False
             events = self._events(_EVENTS)
         return False

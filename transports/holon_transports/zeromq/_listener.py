@@ -1,17 +1,18 @@
-"""A listening endpoint: a ROUTER socket, and the channels of the peers that connected to it."""
+"""A listening endpoint: a ROUTER socket, and the channels of the peers that connected to it.
+
+A ROUTER puts the *identity* of the peer before each message, and one channel stands for one
+identity, over all its reconnections. The connections themselves are known only by their file
+descriptors, which libzmq reports with frames and events.
+"""
 
 from __future__ import annotations
 
-import contextlib
 import errno
 import math
-import os
 import socket
-import stat
 import time
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Collection
 from dataclasses import dataclass
-from pathlib import Path
 
 import zmq
 
@@ -26,6 +27,7 @@ from holon_transports.errors import EndpointInUse, EndpointRefused, InvalidEndpo
 from holon_transports.keys import KeyPair
 from holon_transports.socket_paths import absolute_endpoint
 from holon_transports.transport import Frames
+from holon_transports.zeromq._connection_count import ConnectionCount
 from holon_transports.zeromq._context import TransportContext
 from holon_transports.zeromq._driver import (
     NOW,
@@ -46,6 +48,7 @@ from holon_transports.zeromq._liveness import (
     user_of,
 )
 from holon_transports.zeromq._monitor import Monitor, SocketEvent, refusal
+from holon_transports.zeromq._socket_files import SocketFile, check_free, private_umask
 from holon_transports.zeromq._zap import ZAP_DOMAIN
 
 _PROBE_S = 0.02
@@ -69,12 +72,14 @@ class AcceptedChannel:
     identity: bytes
     name: str
     user: str | None
-    active_at: float  # on the clock of the loop
-    active: bool = True  # since `active_at`; the listener's housekeeping updates both
-    descriptor: int = 0  # of the connection that last delivered a frame, which may have ended
-    connected: bool = True  # as far as is known
-    pending: Frames | None = None
-    refused: bool = False
+    # `active` says that a frame has come since `active_at`, a time on the clock of the loop. The
+    # listener's housekeeping updates both, which saves reading the clock for every frame.
+    active_at: float
+    active: bool = True
+    descriptor: int = 0  # the connection that last delivered a frame, which may have ended
+    connected: bool = True  # False once the end of that connection was logged
+    pending: Frames | None = None  # the send that found no capacity
+    refused: bool = False  # a later send was rejected, so the receiver waits for `drained`
 
     def send(self, frames: Frames) -> bool:
         if self._listener is None:
@@ -95,136 +100,6 @@ class AcceptedChannel:
         self.pending = None
         if listener is not None:
             listener.forget(self)
-
-
-# Counts the connections of a listener and finds those that ended without an explanation. Pure.
-#
-# libzmq accepts connections without limit, until the process has no file descriptors left for
-# anything else. And it ends a connection without giving a reason when the peer sends a frame that
-# is too large or malformed.
-
-
-class ConnectionCount:
-    """The accepted connections of one listener, by their descriptors."""
-
-    def __init__(self, most: int) -> None:
-        self._most = most
-        self._open: set[int] = set()
-        self._explained: set[int] = set()  # ended by the listener, which logged the reason
-        self._refused = 0  # failed handshakes; libzmq does not report their connections
-        self._ended: set[int] = set()
-
-    def opened(self, descriptor: int) -> bool:
-        """Add a connection. Returns False if there are too many, and it has to be ended."""
-        self._open.add(descriptor)
-        self._explained.discard(descriptor)
-        return len(self._open) <= self._most
-
-    def refused(self) -> None:
-        """Record a failed handshake. One of the connections will end because of it."""
-        self._refused += 1
-
-    def explain_end(self, descriptor: int) -> None:
-        """Record that the reason for the coming end of a connection has been logged."""
-        self._explained.add(descriptor)
-
-    def closed(self, descriptor: int) -> None:
-        """Remove a connection that has ended."""
-        self._open.discard(descriptor)
-        if descriptor in self._explained:
-            self._explained.discard(descriptor)
-        else:
-            self._ended.add(descriptor)
-
-    def has_ended(self, descriptor: int) -> bool:
-        """Return whether the next call of `ended` will count this connection."""
-        return descriptor in self._ended
-
-    def ended(self, active: Collection[int]) -> tuple[int, set[int]]:
-        """Return the connections that ended without an explanation since the last call: the number
-        of connections without any message, and the descriptors of the others. `active` has the
-        descriptors of all connections that have delivered a message.
-        """
-        ended, self._ended = self._ended, set()
-        known = ended.intersection(active)
-        never_active = len(ended) - len(known)
-        # A connection ends a moment after its handshake has failed.
-        still_to_end = min(max(0, self._refused - never_active), len(self._open))
-        unexplained, self._refused = max(0, never_active - self._refused), still_to_end
-        return unexplained, known
-
-    def recount(self, is_open: Callable[[int], bool]) -> None:
-        """If the limit is reached, remove connections whose end was not reported."""
-        if len(self._open) >= self._most:
-            self._open = {descriptor for descriptor in self._open if is_open(descriptor)}
-            self._explained &= self._open
-
-
-# Socket files: permissions, and checks of ownership.
-#
-# libzmq replaces any file at the path without a check, and does not remove its own file on close.
-# This module checks the path before binding, and removes the file afterwards.
-
-
-def check_free(endpoint: IpcEndpoint) -> None:
-    """Check that the path is free, or has a socket file at which no process listens any more.
-
-    Raises `EndpointInUse` if a process listens there, `InvalidEndpoint` if no socket file can be
-    made at the path.
-    """
-    path = Path(endpoint.path)
-    if not path.parent.is_dir():
-        raise InvalidEndpoint(str(endpoint), "its directory does not exist")
-    try:
-        mode = path.lstat().st_mode
-    except FileNotFoundError:
-        return
-    if not stat.S_ISSOCK(mode):
-        raise InvalidEndpoint(str(endpoint), "the path exists and is not a socket")
-    if _is_listening(path):
-        raise EndpointInUse(str(endpoint))
-
-
-def _is_listening(path: Path) -> bool:
-    with socket.socket(socket.AF_UNIX) as probe:
-        probe.setblocking(False)
-        try:
-            probe.connect(os.fspath(path))
-        except (ConnectionRefusedError, FileNotFoundError):
-            return False
-        except OSError:
-            return True  # its backlog is full, or access is denied: a process does listen
-    return True
-
-
-class SocketFile:
-    """A socket file that was just bound to."""
-
-    def __init__(self, path: str) -> None:
-        self._path = Path(path)
-        self._identity = self._read_identity()
-
-    def remove(self) -> None:
-        """Remove the file, unless another process has replaced it since."""
-        if self._read_identity() == self._identity:
-            self._path.unlink(missing_ok=True)
-
-    def _read_identity(self) -> tuple[int, int] | None:
-        try:
-            facts = self._path.lstat()
-        except OSError:
-            return None
-        return facts.st_dev, facts.st_ino
-
-
-@contextlib.contextmanager
-def private_umask() -> Iterator[None]:
-    """Create files with access for this user only, from the first moment on."""
-    before = os.umask(0o177)
-    try:
-        yield
-    finally:
-        os.umask(before)
 
 
 class Listener:
@@ -250,11 +125,9 @@ class Listener:
         except BaseException:
             self._socket.close(linger=0)
             raise
-        self._file = (
-            SocketFile(self.endpoint.removeprefix("ipc://"))
-            if isinstance(endpoint, IpcEndpoint)
-            else None
-        )
+        self._file: SocketFile | None = None
+        if isinstance(endpoint, IpcEndpoint):
+            self._file = SocketFile(self.endpoint.removeprefix("ipc://"))
         self._monitor = Monitor(transport_context, self._socket, self._on_event)
         self._driver = transport_context.driver(self._socket, self._take, self._on_capacity)
 
@@ -279,9 +152,9 @@ class Listener:
         except zmq.ZMQError as error:
             if error.errno != zmq.EHOSTUNREACH:
                 raise
-            return True  # lost: the connection is broken, and the peer may reconnect
+            return True  # The connection is broken and the frames are lost. The peer may reconnect.
         finally:
-            self._driver.sent()  # also after a failed send
+            self._driver.sent()  # A failed send may have reset the descriptor too.
         return True
 
     def wait_capacity(self, channel: AcceptedChannel) -> None:
@@ -313,7 +186,8 @@ class Listener:
         self._connection_count.recount(lambda descriptor: is_open(descriptor, self.endpoint))
         for channel in list(self._channels.values()):
             if channel.active:
-                channel.active, channel.active_at = False, now
+                channel.active = False
+                channel.active_at = now
             elif now - channel.active_at > self._idle_max_s(channel):
                 self._end(channel, "it has been idle for too long")
 
@@ -339,10 +213,14 @@ class Listener:
             return 0
         first = self._socket.recv(NOW, copy=False)
         channel = self._channels.get(identity) or self._accept(identity, first)
-        if channel is None or (self._with_keys and user_of(first) != channel.user):
+        if channel is None:
             return self._reject(first)
-        channel.active = channel.connected = True
-        descriptor = channel.descriptor = first.get(_SOURCE)
+        if self._with_keys and user_of(first) != channel.user:
+            return self._reject(first)
+        channel.active = True
+        channel.connected = True
+        descriptor = first.get(_SOURCE)
+        channel.descriptor = descriptor
         if self._owners.get(descriptor) is not channel:
             self._claim(descriptor, channel)
         if not first.more:
@@ -360,8 +238,10 @@ class Listener:
         return size
 
     def _claim(self, descriptor: int, channel: AcceptedChannel) -> None:
-        """Note the channel of a connection. Frames and events are queued apart: the frame may have
-        outlived its connection, and the end of the descriptor's last connection may be unread.
+        """Note which channel a connection belongs to.
+
+        Frames and events are in different queues. So the connection of this frame may have ended
+        already, and the end of an earlier connection with the same descriptor may still be unread.
         """
         self._monitor.catch_up()
         if is_open(descriptor, self.endpoint):
@@ -393,14 +273,20 @@ class Listener:
         if len(self._channels) >= self._settings.connections_max:
             channels = self._channels.values()
             longest_silent = min(
-                channels, key=lambda c: (self._is_connected(c), c.active, c.active_at)
+                channels,
+                key=lambda channel: (
+                    self._is_connected(channel),
+                    channel.active,
+                    channel.active_at,
+                ),
             )
             self._end(longest_silent, "there are too many other connections")
 
     def _on_event(self, event: SocketEvent) -> None:
         if event.kind == zmq.EVENT_ACCEPTED:
             if self._connection_count.has_ended(event.value):
-                self._log_ended()  # before the descriptor's number is counted again
+                # The descriptor is being reused, so its last connection is logged first.
+                self._log_ended()
             if not self._connection_count.opened(event.value):
                 # Unbinding is no way to reject peers: libzmq would also drop all accepted
                 # connections.
@@ -409,16 +295,21 @@ class Listener:
         elif event.kind == zmq.EVENT_DISCONNECTED:
             self._connection_count.closed(event.value)
             self._owners.pop(event.value, None)
-        elif reason := refusal(event, with_keys=self._with_keys):
+        else:
+            reason = refusal(event, with_keys=self._with_keys)
+            if not reason:
+                return
             self._connection_count.refused()
-            if event.kind != zmq.EVENT_HANDSHAKE_FAILED_AUTH:  # already logged by the `Gatekeeper`
+            # The `Gatekeeper` has logged a rejected key already.
+            if event.kind != zmq.EVENT_HANDSHAKE_FAILED_AUTH:
                 self._warn("handshake", f"rejected a caller: {reason}")
 
     def _log_ended(self) -> None:
         """Log the ended connections. libzmq gives no reason for the end of a connection after a
         successful handshake, so the log names the possible ones.
         """
-        by_descriptor = {c.descriptor: c for c in self._channels.values() if c.connected}
+        channels = self._channels.values()
+        by_descriptor = {channel.descriptor: channel for channel in channels if channel.connected}
         never_active, active = self._connection_count.ended(by_descriptor)
         rules = (
             f"sent a frame larger than {self._settings.frame_bytes_max} bytes or a malformed one"
@@ -491,9 +382,9 @@ def _wait_until_free(endpoint: TcpEndpoint) -> None:
     """Block until a port can be bound again. libzmq releases it in a thread of its own, some time
     after the socket was closed.
     """
-    ends = time.monotonic() + _RELEASE_S
+    deadline = time.monotonic() + _RELEASE_S
     family = socket.AF_INET6 if ":" in endpoint.host else socket.AF_INET
-    while time.monotonic() < ends:
+    while time.monotonic() < deadline:
         try:
             with socket.socket(family) as probe:
                 probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -524,7 +415,8 @@ def bind(socket: zmq.Socket[bytes], endpoint: Endpoint) -> str:
     if isinstance(endpoint, TcpEndpoint):
         bound = socket.last_endpoint
         assert isinstance(bound, bytes)
-        endpoint = TcpEndpoint(endpoint.host, int(bound.rstrip(b"\0").rpartition(b":")[2]))
+        _, _, port = bound.rstrip(b"\0").rpartition(b":")
+        endpoint = TcpEndpoint(endpoint.host, int(port))
     return str(endpoint)
 
 

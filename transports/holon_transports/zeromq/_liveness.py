@@ -5,6 +5,10 @@ but a timeout, which ends the connection, and only a whole frame resets that tim
 timeout would therefore break a healthy connection during a large frame. So the timeout is long, and
 the kernel is asked when the last byte arrived. Only Linux reports that, and only for TCP. Elsewhere
 the timeout is short, and an open connection is the sign of life.
+
+libzmq has no call to end a connection. But frames and events carry the file descriptor of their
+connection (`zmq.SRCFD`), and libzmq treats a connection that is shut down at the operating system
+as ended.
 """
 
 from __future__ import annotations
@@ -23,16 +27,9 @@ import zmq
 
 from holon_transports.endpoints import Endpoint, TcpEndpoint
 
-# Of `struct tcp_info`: tcpi_state, tcpi_last_data_recv (ms), and tcpi_bytes_received.
+# Three fields of `struct tcp_info`: tcpi_state, tcpi_last_data_recv (ms) and tcpi_bytes_received.
 _TCP_INFO = struct.Struct("=B51xI72xQ")
 _ESTABLISHED = 1
-
-
-# Inspects and ends single connections of a ROUTER socket.
-#
-# libzmq has no call to end a connection. But frames and events carry the file descriptor of their
-# connection (`zmq.SRCFD`), and libzmq treats a connection that is shut down at the operating system
-# as ended.
 
 
 def user_of(frame: zmq.Frame) -> str | None:
@@ -64,14 +61,17 @@ def hang_up(descriptor: int, endpoint: str) -> None:
             try:
                 connection.shutdown(socket.SHUT_RDWR)
             except OSError:
-                pass  # it has ended already
+                pass  # The connection has ended already.
 
 
 @contextmanager
 def _accepted(descriptor: int, endpoint: str) -> Iterator[socket.socket | None]:
     """Yield a connection that `endpoint` accepted, or None if `descriptor` is no such one."""
     with duplicate(descriptor) as connection:
-        yield connection if connection is not None and _is_at(connection, endpoint) else None
+        if connection is not None and _is_at(connection, endpoint):
+            yield connection
+        else:
+            yield None
 
 
 @contextmanager
@@ -103,7 +103,8 @@ def _is_at(connection: socket.socket, endpoint: str) -> bool:
     except OSError:
         return False  # not connected, or not any more
     if isinstance(name, tuple):
-        return endpoint.startswith("tcp://") and endpoint.endswith(f":{name[1]}")
+        _, port, *_ = name
+        return endpoint.startswith("tcp://") and endpoint.endswith(f":{port}")
     return endpoint == f"ipc://{name}"
 
 
@@ -148,7 +149,9 @@ def _read(connection: socket.socket) -> Traffic:
 
 @functools.cache
 def _kernel_counts_bytes() -> bool:
-    """Try it on a connection: sandboxes that emulate Linux may leave the fields at zero."""
+    """Return whether `TCP_INFO` reports received bytes. That is tried on a real connection, as
+    sandboxes that emulate Linux may leave the fields at zero.
+    """
     if sys.platform != "linux":
         return False
     try:

@@ -51,9 +51,9 @@ class Monitor:
         address = f"inproc://monitor-{transport_context.number()}"
         socket.monitor(address, _WATCHED)
         self._pair = transport_context.context.socket(zmq.PAIR)
-        # No limit on the queue. With one, libzmq's thread would wait for capacity, and `close` for
-        # that thread. Events are a few bytes each, and their number is bounded by connections that
-        # come and go.
+        # The queue has no limit. With one, libzmq's thread would wait for capacity, and `close`
+        # would wait for that thread. Events are a few bytes each, and only connections that come
+        # and go cause any.
         self._pair.rcvhwm = 0
         self._pair.connect(address)
         self._driver = transport_context.driver(self._pair, self._take)
@@ -67,7 +67,7 @@ class Monitor:
         """Call `on_event` for all events that have happened so far."""
         while self._take():
             pass
-        self._driver.sent()  # like a send, this may hide a wake-up
+        self._driver.sent()  # Receiving may have reset the descriptor, as a send does.
 
     def _take(self) -> int:
         try:
@@ -88,8 +88,9 @@ def refusal(event: SocketEvent, *, with_keys: bool) -> str | None:
     if event.kind == zmq.EVENT_HANDSHAKE_FAILED_AUTH:
         return f"the peer has not authorised this node's key (status {event.value})"
     if event.kind == zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL:
-        known = _PROTOCOL_ERRORS.get(event.value)
-        return known or f"the other side does not speak this protocol (ZMTP {event.value:#x})"
+        if event.value in _PROTOCOL_ERRORS:
+            return _PROTOCOL_ERRORS[event.value]
+        return f"the other side does not speak this protocol (ZMTP {event.value:#x})"
     if event.kind != zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL:
         return None
     if with_keys:

@@ -11,7 +11,7 @@ from holon_transports.zeromq._context import TransportContext
 ZAP_DOMAIN = b"holon"
 _ENDPOINT = "inproc://zeromq.zap.01"
 _VERSION = b"1.0"
-_QUESTION_FRAMES = 9  # two of the envelope, then version, id, domain, address, identity, ...
+_QUESTION_FRAMES = 9  # `Gatekeeper._take` names the frames of a request.
 
 
 class Gatekeeper:

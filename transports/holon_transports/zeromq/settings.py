@@ -18,8 +18,8 @@ class ZmqSettings:
     # memory for a slow peer, and its slowness is noticed later.
     sends_queued_max: int = 1_000
 
-    # The same for the receiving end alone. None: `sends_queued_max`. A connection whose queue is
-    # full reads nothing more, and so replies to no pings.
+    # The limit for the receiving end alone, or None to use `sends_queued_max`. A connection whose
+    # queue is full reads nothing more, and so replies to no pings.
     receives_queued_max: int | None = None
 
     # Bytes of one frame; must exceed the largest message or buffer. libzmq allocates the size that
@@ -37,7 +37,7 @@ class ZmqSettings:
     # layer. A higher value takes more memory for peers that come and go.
     accepted_idle_s: float = 60.0
 
-    # The same while the peer's connection is open. None: `accepted_idle_s`.
+    # Replaces `accepted_idle_s` for a peer whose connection is still open, unless it is None.
     connected_idle_s: float | None = None
 
     # Seconds that a connection and its handshake may take. Higher values keep half-open connections
@@ -57,7 +57,7 @@ class ZmqSettings:
 
     # Replaces `probe_patience_s` where the kernel does not report when the last byte arrived: for
     # ipc://, and outside of Linux. `quiet_s` notices a stopped peer there only after this
-    # time. None: `probe_patience_s`.
+    # time. With None, `probe_patience_s` applies there too.
     unmeasured_patience_s: float | None = None
 
     # Seconds that accepted frames may take to be sent after a close. A higher value makes exits
@@ -67,8 +67,8 @@ class ZmqSettings:
     # Connections that the operating system holds until they are accepted.
     backlog: int = 256
 
-    # Bytes from which on a buffer is sent without a copy, which takes a lock and work of another
-    # thread.
+    # A buffer of at least this size is sent without a copy. Smaller ones are cheaper to copy, as
+    # avoiding the copy takes a lock and work of another thread.
     zero_copy_bytes: int = 64 * 1024
 
     # Seconds between checks for idle peers and changed keys.

@@ -82,11 +82,11 @@ class ZmqTransport:
 
     def dial(self, endpoint: str, *, peer: str | None = None) -> DialledChannel:
         transport_context = self._open_context()
-        where = self._allowed(endpoint)
-        if isinstance(where, TcpEndpoint) and (where.host == EVERYWHERE or not where.port):
+        parsed = self._allowed(endpoint)
+        if _is_wildcard(parsed):
             raise InvalidEndpoint(endpoint, "cannot connect to a wildcard: give a host and a port")
-        dial_keys = self._authority.keys_for(endpoint, where, peer) if self._authority else None
-        channel = DialledChannel(transport_context, where, self._rng, self._forget, dial_keys)
+        dial_keys = self._authority.keys_for(endpoint, parsed, peer) if self._authority else None
+        channel = DialledChannel(transport_context, parsed, self._rng, self._forget, dial_keys)
         self._dialled[channel] = None
         return channel
 
@@ -155,13 +155,19 @@ class ZmqTransport:
                 channel.use_key(changes[channel.user])
 
 
+def _is_wildcard(endpoint: Endpoint) -> bool:
+    if not isinstance(endpoint, TcpEndpoint):
+        return False
+    return endpoint.host == EVERYWHERE or not endpoint.port
+
+
 class Authority:
     """The keys of a started transport. Raises `KeyFileError` if they cannot be read any more."""
 
     def __init__(self, transport_context: TransportContext, security: Curve) -> None:
         self.keys = security.key_pair()
         self._directory = security.folder()
-        self._known = dict(self._directory.names)
+        self._keys_by_name = dict(self._directory.names)
         self._transport_context = transport_context
         self._gatekeeper = Gatekeeper(transport_context, self._directory)
 
@@ -183,11 +189,12 @@ class Authority:
         None.
         """
         self._directory.refresh()
-        before, self._known = self._known, dict(self._directory.names)
+        before = self._keys_by_name
+        self._keys_by_name = dict(self._directory.names)
         for problem in self._directory.problems:
             self._transport_context.limited_log.warn("keys", str(problem))
         return {
-            name: self._known.get(name)
-            for name in sorted({*before, *self._known})
-            if before.get(name) != self._known.get(name)
+            name: self._keys_by_name.get(name)
+            for name in sorted({*before, *self._keys_by_name})
+            if before.get(name) != self._keys_by_name.get(name)
         }
