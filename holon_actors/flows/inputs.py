@@ -22,7 +22,7 @@ This module does not check types; `schema` does.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from functools import cached_property
 from inspect import Signature
@@ -194,13 +194,6 @@ class Parameters:
 
 
 AS_IT_IS = Parameters(("value",), frozenset({"value"}), frozenset({"value"}))
-
-
-def read_parameters(function: Callable[..., Any]) -> Parameters:
-    """Return the parameters of a function that is no flow."""
-    from holon_actors.flows.signatures.contract import Contract  # noqa: PLC0415
-
-    return Contract(function).parameters
 
 
 def parameters_of(seen: Signature, resources: Collection[str] = ()) -> Parameters:

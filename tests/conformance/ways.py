@@ -38,7 +38,8 @@ from holon_actors import (
 )
 from holon_actors.cli.main import cli
 from holon_actors.flows.errors import mark_in_flow
-from holon_actors.flows.inputs import NO_INPUT, bind_input, read_parameters
+from holon_actors.flows.inputs import NO_INPUT, bind_input
+from holon_actors.flows.signatures.contract import read_parameters
 from holon_actors.mesh import StaticDiscovery
 from tests.cli.conftest import runner
 from tests.conformance import catalog

@@ -8,7 +8,8 @@ from hypothesis import strategies as st
 
 from holon_actors import flows
 from holon_actors.flows import FlowInputError, flow
-from holon_actors.flows.inputs import bind_input, read_parameters
+from holon_actors.flows.inputs import bind_input
+from holon_actors.flows.signatures.contract import read_parameters
 from tests.support.soak import runs
 
 value = st.one_of(st.integers(), st.text(), st.lists(st.integers()), st.none())

@@ -178,6 +178,11 @@ class Contract:
         )
 
 
+def read_parameters(function: Callable[..., Any]) -> Parameters:
+    """Return the parameters of a plain function, one that is not a flow."""
+    return Contract(function).parameters
+
+
 def _without(seen: Signature, names: Collection[str]) -> Signature:
     if not names:
         return seen
