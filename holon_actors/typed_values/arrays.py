@@ -1,11 +1,17 @@
-"""Arrays and data frames as JSON values, and back. No module is imported that is not loaded."""
+"""Converts arrays and data frames to JSON values, and back.
+
+pydantic only checks such values with `isinstance`, so it would reject the lists that JSON has.
+`with_arrays` puts a *reader*, a function that builds the array or frame, in front of that check.
+`labelled` goes the other way. NumPy and pandas are slow to import, so they are looked up in
+`sys.modules`: a program that has not loaded them has no such values.
+"""
 
 from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Iterator
 from functools import partial
-from itertools import cycle
+from itertools import chain, cycle
 from typing import Any, get_args, get_origin
 
 from holon_actors.errors import ResultNotJson
@@ -17,14 +23,18 @@ def with_arrays(schema: Any, hint: Any) -> Any:
     rows or columns. It is `schema` itself if there is none in it.
     """
     dtypes = _dtypes_in(hint) if "numpy" in sys.modules else []
-    # The arrays are in the order of the hint. Some containers have their items more than once.
+    # The schema lists its arrays in the order of the hint, so they are paired by position. Some
+    # containers repeat the schema of their items. Then the counts differ, and no dtype is applied.
     is_matched = len(set(dtypes)) <= 1 or len(dtypes) == _count_of_arrays(schema)
-    return _with_readers(schema, cycle(dtypes if is_matched else ()))
+    if not is_matched:
+        dtypes = []
+    return _with_readers(schema, cycle(dtypes))
 
 
 def _with_readers(schema: Any, dtypes: Iterator[Any]) -> Any:
     cls = schema["cls"] if schema["type"] == "is-instance" else None
-    read = reader_of(cls, next(dtypes, None) if _is_array(cls) else None)
+    dtype = next(dtypes, None) if _is_array(cls) else None
+    read = reader_of(cls, dtype)
     if read is None:
         return with_parts(schema, partial(_with_readers, dtypes=dtypes))
     function = {"type": "no-info", "function": read}
@@ -46,36 +56,46 @@ def _is_array(cls: Any) -> bool:
 
 
 def _count_of_arrays(schema: Any) -> int:
-    return sum(_is_array(each.get("cls")) for each in schemas_in(schema))
+    return sum(_is_array(part.get("cls")) for part in schemas_in(schema))
 
 
 def _dtypes_in(hint: Any) -> list[Any]:
     """Return the type of the elements, or None, for each hint such as `NDArray[np.float32]`."""
     arguments = get_args(hint)
-    if not _is_array(get_origin(hint) or hint) and getattr(hint, "__name__", "") != "NDArray":
-        return [found for each in arguments for found in _dtypes_in(each)]
+    cls = get_origin(hint) or hint
+    if not _is_array(cls) and getattr(hint, "__name__", "") != "NDArray":
+        return list(chain.from_iterable(map(_dtypes_in, arguments)))
     last = arguments[-1] if arguments else None
-    dtype = next(iter(get_args(last)), last)  # it may be in `np.dtype[...]`
-    return [dtype if dtype in sys.modules["numpy"].sctypeDict.values() else None]
+    # The type of the elements may be wrapped, as in `np.dtype[np.float32]`.
+    dtype = next(iter(get_args(last)), last)
+    if dtype in sys.modules["numpy"].sctypeDict.values():
+        return [dtype]
+    return [None]
 
 
 def _array(dtype: Any, value: Any) -> Any:
+    """Return a list as an array. Raises `ValueError` if the conversion would lose an element."""
     if not isinstance(value, list | tuple):
         return value
     numpy = sys.modules["numpy"]
     try:
-        array = numpy.array(value, dtype=None if _is_numeric(dtype) else dtype)
+        # Numbers are converted in a second step, which checks that each one fits.
+        initial_dtype = None if _is_numeric(dtype) else dtype
+        array = numpy.array(value, dtype=initial_dtype)
     except ValueError:
         raise ValueError("the rows of an array must have the same length") from None
-    if array.dtype.kind not in "biuf" and (dtype is None or _is_numeric(dtype)):
+    needs_numbers = dtype is None or _is_numeric(dtype)
+    if needs_numbers and array.dtype.kind not in "biuf":  # These kinds are bool, int and float.
         raise ValueError("the elements of an array must be numbers")
     if dtype is None:
         return array
     with numpy.errstate(all="ignore"):
         converted = array.astype(dtype)
-    is_float = converted.dtype.kind in "fc"
-    kept = numpy.isfinite(converted) == numpy.isfinite(array) if is_float else converted == array
-    if not kept.all():
+    if converted.dtype.kind in "fc":  # A float may be rounded, but must not overflow.
+        fits = numpy.isfinite(converted) == numpy.isfinite(array)
+    else:
+        fits = converted == array
+    if not fits.all():
         raise ValueError(f"an element does not fit into {converted.dtype}")
     return converted
 
@@ -108,8 +128,8 @@ def labelled(value: Any, path: str) -> Any:
     if pandas is None or not isinstance(value, pandas.DataFrame | pandas.Series):
         return None
     index = value.index
-    is_counted = index.name is None and index.equals(pandas.RangeIndex(len(index)))
-    if value.ndim == 2 and not is_counted:
+    has_default_index = index.name is None and index.equals(pandas.RangeIndex(len(index)))
+    if value.ndim == 2 and not has_default_index:
         try:
             value = value.reset_index()
         except ValueError:
@@ -127,4 +147,4 @@ def labelled(value: Any, path: str) -> Any:
     value = value.astype(object).where(value.notna(), None)
     if value.ndim == 2:
         return value.to_dict("records")
-    return value.tolist() if is_counted else value.to_dict()
+    return value.tolist() if has_default_index else value.to_dict()

@@ -3,6 +3,8 @@
 A result is dumped for a reader. An input is the caller's own value, so secrets and excluded fields
 are sent, unset fields are not, and a field has the key by which it is read. A serializer is used
 only where validation needs what it writes, as for `Base64Bytes`.
+
+`_Writer` walks the input. For each model or dataclass, a `_Layout` says how pydantic reads it.
 """
 
 from __future__ import annotations
@@ -41,40 +43,47 @@ class ObjectFields(dict[str, Any]):
     __slots__ = ("unset",)
 
     def __init__(self) -> None:
-        self.unset: list[Callable[[ObjectFields], None]] = []  # each adds a field that is omitted
+        # One function for each omitted field. It adds that field to the object that it is given.
+        self.unset: list[Callable[[ObjectFields], None]] = []
 
 
-def has_unset(sent: Any) -> bool:
-    """Return whether `request_value` has omitted a field in what it has returned."""
-    if type(sent) is ObjectFields and sent.unset:
+def has_unset(request: Any) -> bool:
+    """Return whether a result of `request_value` omits a field, at any depth."""
+    if type(request) is ObjectFields and request.unset:
         return True
-    parts = sent.values() if isinstance(sent, dict) else sent
-    return isinstance(sent, dict | list) and any(map(has_unset, parts))
+    parts = request.values() if isinstance(request, dict) else request
+    return isinstance(request, dict | list) and any(map(has_unset, parts))
 
 
-def has_bytes(sent: Any) -> bool:
-    """Return whether there are bytes in what `request_value` has returned."""
-    parts = sent.values() if isinstance(sent, dict) else sent
-    return any(map(has_bytes, parts)) if isinstance(sent, dict | list) else type(sent) is bytes
+def has_bytes(request: Any) -> bool:
+    """Return whether a result of `request_value` contains bytes, at any depth."""
+    if isinstance(request, dict):
+        return any(map(has_bytes, request.values()))
+    if isinstance(request, list):
+        return any(map(has_bytes, request))
+    return type(request) is bytes
 
 
-def with_unset_where(is_needed: Callable[[Any, Any], bool], sent: Any) -> Any:
-    """Add the omitted fields to objects in what `request_value` has returned, and return that.
-    `is_needed` gets each object without them and with them.
+def with_unset_where(is_needed: Callable[[Any, Any], bool], request: Any) -> Any:
+    """Add omitted fields to the objects in a result of `request_value`, in place, and return it.
+
+    An object gets its omitted fields if `is_needed(without_them, with_them)` is true.
     """
-    if type(sent) is ObjectFields and sent.unset:
-        whole = ObjectFields()
-        whole.update(sent)
-        for add in sent.unset:
-            with suppress(NoJsonForm):  # then only the server can make this default
-                add(whole)
-        if is_needed(sent, whole):
-            sent.update(whole)
-        sent.unset.clear()
-    if isinstance(sent, dict | list):
-        for part in sent.values() if isinstance(sent, dict) else sent:
+    if type(request) is ObjectFields and request.unset:
+        complete = ObjectFields()
+        complete.update(request)
+        for add in request.unset:
+            # A default without a JSON form stays omitted, and the server makes it.
+            with suppress(NoJsonForm):
+                add(complete)
+        if is_needed(request, complete):
+            request.update(complete)
+        request.unset.clear()
+    if isinstance(request, dict | list):
+        parts = request.values() if isinstance(request, dict) else request
+        for part in parts:
             with_unset_where(is_needed, part)
-    return sent
+    return request
 
 
 def request_value(value: Any, *, keep_nan: bool = False) -> Any:
@@ -94,16 +103,19 @@ def json_input(value: Any) -> Any:
     return _finite(request_value(value, keep_nan=True))
 
 
-def _finite(sent: Any) -> Any:
-    if isinstance(sent, float) and not math.isfinite(sent):
-        if math.isinf(sent):
-            raise ResultNotJson("$", f"JSON has no number {sent}")
+def _finite(request: Any) -> Any:
+    """Replace each NaN by None, in place. Raises `ResultNotJson` for an infinity."""
+    if isinstance(request, float) and not math.isfinite(request):
+        if math.isinf(request):
+            raise ResultNotJson("$", f"JSON has no number {request}")
         return None
-    if isinstance(sent, dict | list):
-        for key, part in sent.items() if isinstance(sent, dict) else enumerate(sent):
-            if (finite := _finite(part)) is not part:
-                sent[key] = finite
-    return sent
+    if isinstance(request, dict | list):
+        entries = request.items() if isinstance(request, dict) else enumerate(request)
+        for key, part in entries:
+            finite = _finite(part)
+            if finite is not part:
+                request[key] = finite
+    return request
 
 
 class _Writer:
@@ -117,6 +129,7 @@ class _Writer:
         self._walk_in_model = walker(convert_other=partial(self._other, True))
 
     def _other(self, is_in_model: bool, value: Any) -> Any:
+        """Convert a value of a class that `json_walker` does not know."""
         walk = self._walk_in_model if is_in_model else self.walk
         if hasattr(type(value), "get_secret_value"):
             return walk(value.get_secret_value())
@@ -127,7 +140,8 @@ class _Writer:
         if is_dataclass(value) and not isinstance(value, type):
             return self._object(value, walk)
         if is_in_model and isinstance(value, timedelta):
-            return to_jsonable_python(value)  # a strict model takes no seconds
+            # A strict model reads a duration only from text, and not from seconds.
+            return to_jsonable_python(value)
         return _parts_or_scalar(value)
 
     def _object(self, value: Any, walk: Check) -> Any:
@@ -135,47 +149,53 @@ class _Writer:
         layout = _layout_of(cls)
         if has_lazy_fields(cls):
             with_lists(value)
-        whole = partial(self._fields, value, layout, walk)
-        dumped = partial(layout.dump, value)
-        return _read_as(value, layout.check, whole, dumped)
+        as_fields = partial(self._fields, value, layout, walk)
+        as_dumped = partial(layout.dump, value)
+        return _read_as(value, layout.check, as_fields, as_dumped)
 
     def _fields(self, value: Any, layout: _Layout, walk: Check) -> Any:
         is_root = getattr(value, "__pydantic_root_model__", False)
 
-        def add(name: str, item: Any, found: ObjectFields) -> None:
+        def add(name: str, field_value: Any, written: ObjectFields) -> None:
             field = layout.fields.get(name) or _Field((name,))
-            dumped = partial(layout.dump, value, None if is_root else name)
+            dumped_name = None if is_root else name
+            dumped = partial(layout.dump, value, dumped_name)
             try:
-                sent = _read_as(item, field.check, partial(walk, item), dumped)
+                sent = _read_as(field_value, field.check, partial(walk, field_value), dumped)
             except NoJsonForm as error:
                 raise NoJsonForm(error.reason, f".{name}{error.path}") from None
-            _put(found, field.path, sent if field.encode is None else field.encode(sent))
+            if field.encode is not None:
+                sent = field.encode(sent)
+            _put(written, field.path, sent)
 
-        found = ObjectFields()
-        for name, item, is_sent in self._items(value, layout, is_root):
+        written = ObjectFields()
+        for name, field_value, is_sent in self._items(value, layout, is_root):
             if is_sent:
-                add(name, item, found)
+                add(name, field_value, written)
             else:
-                found.unset.append(partial(add, name, item))
-        return found["root"] if is_root else found
+                written.unset.append(partial(add, name, field_value))
+        return written["root"] if is_root else written
 
     def _items(self, value: Any, layout: _Layout, is_root: bool) -> Iterator[tuple[str, Any, bool]]:
+        """Yield the name and the value of each field, and whether the field has to be sent."""
         if not is_model(value):
-            yield from ((each.name, getattr(value, each.name), True) for each in fields(value))
+            yield from ((field.name, getattr(value, field.name), True) for field in fields(value))
             return
         declared = type(value).__pydantic_fields__
-        for name, item in vars(value).items():
+        for name, field_value in vars(value).items():
             if name not in declared:
-                continue  # of a cached property
+                continue  # A cached property keeps its value in `vars` too.
             is_set = is_root or name in value.__pydantic_fields_set__
-            yield name, item, is_set or name in layout.tags or not _is_default(item, declared[name])
-        yield from ((name, item, True) for name, item in (value.__pydantic_extra__ or {}).items())
+            is_sent = is_set or name in layout.tags or not _is_default(field_value, declared[name])
+            yield name, field_value, is_sent
+        for name, field_value in (value.__pydantic_extra__ or {}).items():
+            yield name, field_value, True
 
 
 _writer = cache(_Writer)
 
 
-class _BytesKey(str):  # noqa: SLOT000  # it is short-lived
+class _BytesKey(str):  # noqa: SLOT000  # Its objects are short-lived.
     """The text that validation reads as a key of type `bytes`."""
 
 
@@ -221,48 +241,58 @@ def _is_default(value: Any, field: Any) -> bool:
             return bool(value == field.default)
         has_parts = isinstance(value, list | tuple | dict | set | frozenset | deque)
         if not (has_parts or value is None or is_model(value) or is_dataclass(value)):
-            return False  # without a call, which might use up a number
+            # The factory of a scalar is not called, because it might use up the next id.
+            return False
         return bool(value == field.default_factory())
-    except Exception:  # noqa: BLE001  # of an array, or of a factory that takes the other fields
+    except Exception:  # noqa: BLE001
+        # An array has no truth value, and a factory may require the other fields as its argument.
         return False
 
 
 def _read_as(
-    value: Any, check: Check | None, own: Callable[[], Any], dumped: Callable[[], Any]
+    value: Any, check: Check | None, as_walked: Callable[[], Any], as_dumped: Callable[[], Any]
 ) -> Any:
-    """Return the `own` form of a value, or the `dumped` one if only that exists or only that is
-    read as the value.
+    """Return the form of a value from which the server's validation makes the same value again.
+
+    The form of `as_walked` is preferred. The form of pydantic's serializer, `as_dumped`, is used if
+    the first does not exist, or if only the second passes `check` with an equal result.
     """
     try:
-        found = own()
+        walked = as_walked()
     except NoJsonForm:
-        if (other := dumped()) is _NOTHING:
+        serialized = as_dumped()
+        if serialized is _NOTHING:
             raise
-        return other
-    if check is None or _gives(check, found, value):
-        return found
-    other = dumped()
-    return other if other is not _NOTHING and _gives(check, other, value) else found
+        return serialized
+    if check is None or _gives(check, walked, value):
+        return walked
+    serialized = as_dumped()
+    if serialized is not _NOTHING and _gives(check, serialized, value):
+        return serialized
+    return walked
 
 
 def _gives(check: Check, sent: Any, value: Any) -> bool:
+    """Return whether validating `sent` gives `value`."""
     try:
-        return bool(check(request_value(sent, keep_nan=True)) == value)  # a validator gets a copy
-    except Exception:  # noqa: BLE001  # of a validator of the user's
+        duplicate = request_value(sent, keep_nan=True)  # A validator may change its argument.
+        return bool(check(duplicate) == value)
+    except Exception:  # noqa: BLE001  # The user's validator may raise anything.
         return False
 
 
-def _put(found: Any, path: tuple[Any, ...], value: Any) -> None:
+def _put(container: Any, path: tuple[Any, ...], value: Any) -> None:
     """Put a value where an alias reads it. An integer in the path is the index of a list."""
     step, *rest = path
-    if isinstance(found, list):
-        found += [None] * (max(step + 1, -step) - len(found))
+    if isinstance(container, list):
+        container += [None] * (max(step + 1, -step) - len(container))
     if not rest:
-        found[step] = value
+        container[step] = value
         return
-    if (found[step] if isinstance(found, list) else found.get(step)) is None:
-        found[step] = [] if isinstance(rest[0], int) else {}
-    _put(found[step], tuple(rest), value)
+    inner = container[step] if isinstance(container, list) else container.get(step)
+    if inner is None:
+        container[step] = [] if isinstance(rest[0], int) else {}
+    _put(container[step], tuple(rest), value)
 
 
 # --- what pydantic knows of a class ---
@@ -270,9 +300,14 @@ def _put(found: Any, path: tuple[Any, ...], value: Any) -> None:
 
 @dataclass(frozen=True, slots=True)
 class _Field:
-    path: tuple[Any, ...]  # its key, or the steps of an `AliasPath`
-    check: Check | None = None  # its validation, if that may need the form of its serializer
-    encode: Check | None = None  # replaces its bytes, if it reads those from base64
+    """How one field of a model or a dataclass is read."""
+
+    # The key of the field, or the steps of its `AliasPath`.
+    path: tuple[Any, ...]
+    # The field's validation. It is set only if it may need the form that the serializer writes.
+    check: Check | None = None
+    # Turns the field's bytes into text, if the field reads them from base64 or hex.
+    encode: Check | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -280,14 +315,18 @@ class _Layout:
     """How a model or a dataclass is read."""
 
     fields: Mapping[str, _Field]
-    tags: frozenset[str] = frozenset()  # fields with one possible value: a union needs them
-    check: Check | None = None  # of the whole, if the class has a serializer of its own
+    # The fields with one possible value. They are always sent, as a union picks its member by them.
+    tags: frozenset[str] = frozenset()
+    # The validation of the whole object, if the class has a serializer of its own.
+    check: Check | None = None
     serializer: Any = None
 
     def dump(self, value: Any, name: str | None = None) -> Any:
         """Return what pydantic writes for a field or for a class with a serializer, if anything."""
         is_root = getattr(value, "__pydantic_root_model__", False)
-        if self.serializer is None or (name is None and self.check is None and not is_root):
+        if self.serializer is None:
+            return _NOTHING
+        if name is None and self.check is None and not is_root:
             return _NOTHING
         include = None if name is None else {name}
         try:
@@ -306,50 +345,58 @@ def _layout_of(cls: type) -> _Layout:
         return _Layout({})
     schema: Any = adapter.core_schema
     definitions = schema.get("definitions", [])
-    by_ref = {each["ref"]: each for each in definitions}
-    has_serializer, config = False, None
+    by_ref = {definition["ref"]: definition for definition in definitions}
+    has_serializer = False
+    config = None
+    # Descend through references, validators and the class itself, to the schema with the fields.
     while config is None or schema["type"] in ("function-before", "function-wrap"):
         has_serializer |= "serialization" in schema
-        config = schema.get("config", {}) if schema["type"] in _CLASSES else config
+        if schema["type"] in _CLASSES:
+            config = schema.get("config", {})
         is_root = schema.get("root_model", False)
         schema = by_ref.get(schema.get("schema_ref")) or schema.get("schema")
-        if schema is None:  # the class has a schema of its own
+        if schema is None:  # The class defines a custom schema, which has no fields.
             return _Layout({}, check=adapter.validate_python, serializer=adapter.serializer)
         if is_root:
             schema = {"type": "model-fields", "fields": {"root": {"schema": schema}}}
     listed = schema.get("fields", {})
-    named = listed if isinstance(listed, dict) else {each["name"]: each for each in listed}
+    named = listed if isinstance(listed, dict) else {field["name"]: field for field in listed}
     return _Layout(
-        {name: _field_of(name, each, definitions, config) for name, each in named.items()},
-        frozenset(name for name, each in named.items() if _is_tag(each["schema"])),
-        adapter.validate_python if has_serializer else None,
-        adapter.serializer,
+        fields={name: _field_of(name, field, definitions, config) for name, field in named.items()},
+        tags=frozenset(name for name, field in named.items() if _is_tag(field["schema"])),
+        check=adapter.validate_python if has_serializer else None,
+        serializer=adapter.serializer,
     )
 
 
 def _path_of(name: str, field: Mapping[str, Any], config: Mapping[str, Any]) -> tuple[Any, ...]:
+    """Return where validation reads a field. Of several aliases, the shortest path is used."""
     alias = field.get("validation_alias")
     if alias is None or config.get("validate_by_alias") is False:
         return (name,)
     if isinstance(alias, str):
         return (alias,)
-    return tuple(min(alias if isinstance(alias[0], list) else [alias], key=len))
+    paths = alias if isinstance(alias[0], list) else [alias]
+    return tuple(min(paths, key=len))
 
 
 def _is_tag(schema: Mapping[str, Any]) -> bool:
+    """Return whether a field is a `Literal` with one value."""
     return len(schema.get("schema", schema).get("expected", ())) == 1
 
 
 def _field_of(name: str, field: Mapping[str, Any], definitions: list[Any], config: Any) -> _Field:
     parts = _own_schemas(field["schema"])
-    kinds = {each["type"] for each in parts}
+    kinds = {part["type"] for part in parts}
     check = encode = None
-    has_serializer = "json" in kinds or any("serialization" in each for each in parts)
+    has_serializer = "json" in kinds or any("serialization" in part for part in parts)
     if has_serializer and not kinds.isdisjoint(_READERS):
         schema = {"type": "definitions", "schema": field["schema"], "definitions": definitions}
         check = SchemaValidator(schema, config).validate_python
-    mode, is_text = config.get("val_json_bytes", "utf8"), config.get("ser_json_bytes") == "base64"
-    if "bytes" in kinds and mode != "utf8":  # with `is_text`, the schema has a string for values
+    mode = config.get("val_json_bytes", "utf8")
+    is_text = config.get("ser_json_bytes") == "base64"
+    # With `is_text`, the published schema has a string for values too, and not only for keys.
+    if "bytes" in kinds and mode != "utf8":
         text = partial(_encoded, mode)
         walker = partial(json_walker, convert_other=text, convert_key=text, keep_nan=True)
         encode = walker(keep_bytes=not is_text)
@@ -363,13 +410,13 @@ def _encoded(mode: Any, value: Any) -> Any:
 
 def _own_schemas(schema: dict[str, Any]) -> list[dict[str, Any]]:
     """Return a schema and those within it, without the classes, which have their own layouts."""
-    found = []
+    schemas = []
 
     def visit(part: dict[str, Any]) -> Any:
         if part["type"] in _CLASSES:
             return part
-        found.append(part)
+        schemas.append(part)
         return with_parts(part, visit)
 
     visit(schema)
-    return found
+    return schemas

@@ -1,4 +1,8 @@
-"""Files as inputs and results. HTTP streams them, and other protocols carry them as bytes."""
+"""Files as inputs and results: `UploadFile` and `FileResponse`.
+
+HTTP streams them, and other protocols carry them as bytes. Both can be pickled for a worker
+process. A file on disk then travels as its path, so that its content is not copied.
+"""
 
 from __future__ import annotations
 
@@ -59,7 +63,7 @@ class UploadFile:
         if self._path is None and self.size + len(data) > SPOOL_BYTES:
             self.file.seek(0)
             so_far = self.file.read()
-            # With a name, so that a worker process can open it.
+            # The temporary file has a name, so that a worker process can open it.
             self.file = tempfile.NamedTemporaryFile(prefix="holon-upload-")  # noqa: SIM115
             self._path = self.file.name
             weakref.finalize(self, self.file.close)
@@ -98,24 +102,29 @@ def _as_upload(value: Any) -> UploadFile:
     if isinstance(value, UploadFile):
         return value
     if not isinstance(value, bytes | str):
-        raise ValueError("expected a file")  # pydantic reports no other class
-    return UploadFile(value.encode() if isinstance(value, str) else value)
+        # pydantic turns a ValueError into a validation error, but not a TypeError.
+        raise ValueError("expected a file")
+    content = value.encode() if isinstance(value, str) else value
+    return UploadFile(content)
 
 
-def _upload_of(content: bytes | str, filename: str, content_type: str, at: int) -> UploadFile:
+def _upload_of(content: bytes | str, filename: str, content_type: str, position: int) -> UploadFile:
+    """Unpickle an upload. A string as `content` is the path of its temporary file."""
     data = content if isinstance(content, bytes) else b""
-    made = UploadFile(data, filename=filename, content_type=content_type)
+    upload = UploadFile(data, filename=filename, content_type=content_type)
     if isinstance(content, str):
-        made.file = Path(content).open("rb")  # noqa: SIM115  # closed with the object
-        made._path, made.size = content, os.fstat(made.file.fileno()).st_size
-        weakref.finalize(made, made.file.close)
-    made.file.seek(at)
-    return made
+        upload.file = Path(content).open("rb")  # noqa: SIM115  # The finalizer closes it.
+        upload._path = content
+        upload.size = os.fstat(upload.file.fileno()).st_size
+        weakref.finalize(upload, upload.file.close)
+    upload.file.seek(position)
+    return upload
 
 
 def base_name(filename: str) -> str:
     """Return the name of a file without directories and control characters."""
-    name = _CONTROL.sub("", filename).replace("\\", "/").rpartition("/")[2].strip()
+    path = _CONTROL.sub("", filename).replace("\\", "/")
+    name = path.rsplit("/", 1)[-1].strip()
     return "" if name in (".", "..") else name
 
 
@@ -134,8 +143,10 @@ class FileResponse:
     A missing file is a 500. Under an idempotency key, the whole content is stored.
     """
 
-    _identity: tuple[int, ...] | None = None  # of the file that the original of a copy has held
-    _written: tuple[int, int] = (0, 0)  # its size and time of change, when this object was made
+    # In an unpickled copy, the `_identity_of` the file that the original object had open.
+    _identity: tuple[int, ...] | None = None
+    # The size of the file and the time of its last change, when this object was made.
+    _written: tuple[int, int] = (0, 0)
 
     def __init__(
         self,
@@ -145,12 +156,13 @@ class FileResponse:
     ) -> None:
         self.content: bytes | None = None
         self.path: Path | None = None
-        self._held: IO[bytes] | None = None  # keeps the content of a file that is deleted
+        # An open file keeps its content readable if the application deletes the path.
+        self._held: IO[bytes] | None = None
         if isinstance(content_or_path, bytes | bytearray | memoryview):
             self.content = bytes(content_or_path)
         elif isinstance(content_or_path, str | os.PathLike):
             self.path = Path(content_or_path).absolute()
-            with suppress(OSError):  # it may be written later
+            with suppress(OSError):  # The application may write the file later.
                 self._held = _open_regular(self.path)
                 weakref.finalize(self, self._held.close)
                 self._written = _size_and_time(self._held)
@@ -158,7 +170,8 @@ class FileResponse:
             kind = type(content_or_path).__name__  # type: ignore[unreachable]
             raise ConfigError(f"FileResponse: expected bytes or a path, got {kind}")
         self.filename = None if filename is None else base_name(filename)
-        self.content_type = content_type or _type_of(self.filename or str(self.path or ""))
+        name = self.filename or self.path or ""
+        self.content_type = content_type or _type_of(str(name))
         if not _CONTENT_TYPE.fullmatch(self.content_type):
             raise ConfigError(f"FileResponse(content_type={content_type!r}): not a media type")
 
@@ -171,15 +184,18 @@ class FileResponse:
             return file.read()
 
     def _open(self) -> IO[bytes]:
-        """Open the file. Readers of a deleted one share their position. Raises `OSError`."""
+        """Open the file. If it was deleted, all readers share one position. Raises `OSError`."""
         assert self.path is not None
         if self._held is None:
             if self._identity is not None:
                 raise FileNotFoundError(f"{self.path} was gone before it could be sent")
             return _open_regular(self.path)
-        if self._written[0] and self._written != (now := _size_and_time(self._held)):
-            logging.getLogger("holon_actors").warning(_OVERWRITTEN, str(self.path))
-            self._written = now
+        first_size, _ = self._written
+        if first_size:
+            now = _size_and_time(self._held)
+            if now != self._written:
+                logging.getLogger("holon_actors").warning(_OVERWRITTEN, str(self.path))
+                self._written = now
         with suppress(OSError):
             file = _open_regular(self.path)
             if os.path.sameopenfile(file.fileno(), self._held.fileno()):
@@ -195,9 +211,9 @@ class FileResponse:
         return FileResponse, (source, self.content_type, self.filename), {"_identity": identity}
 
     def __setstate__(self, state: dict[str, Any]) -> None:
-        known = self._identity = state.get("_identity")
-        if self._held and known and known != _identity_of(self._held, known[0]):
-            self._held = None
+        identity = self._identity = state.get("_identity")
+        if self._held and identity and identity != _identity_of(self._held, identity[0]):
+            self._held = None  # Another file has taken the path since the original was pickled.
 
     def __repr__(self) -> str:
         return f"<FileResponse {self.filename or self.path or self.content_type}>"
@@ -214,17 +230,20 @@ class FileResponse:
 
 
 def _size_and_time(file: IO[bytes]) -> tuple[int, int]:
-    found = os.fstat(file.fileno())
-    return found.st_size, found.st_mtime_ns
+    status = os.fstat(file.fileno())
+    return status.st_size, status.st_mtime_ns
 
 
 def _identity_of(file: IO[bytes], size: int) -> tuple[int, ...]:
-    """Return what tells a file, which may have grown beyond `size`, from one that has replaced it.
-    A new file often gets the inode of the deleted one.
+    """Return numbers that distinguish a file from another that has replaced it.
+
+    A new file often gets the inode of the deleted one, so checksums of both ends are included. They
+    cover only the first `size` bytes, because the file may have grown.
     """
-    length, descriptor = min(size, 1 << 16), file.fileno()
-    ends = (crc32(os.pread(descriptor, length, at)) for at in (0, size - length))
-    return size, os.fstat(descriptor).st_ino, *ends
+    length = min(size, 1 << 16)
+    descriptor = file.fileno()
+    checksums = (crc32(os.pread(descriptor, length, offset)) for offset in (0, size - length))
+    return size, os.fstat(descriptor).st_ino, *checksums
 
 
 def _is_at(file: IO[bytes], path: Any) -> bool:

@@ -1,7 +1,10 @@
-"""Makes the checks of single type hints, with pydantic.
+"""Turns a type hint into a *check*: a function that validates and coerces a value, with pydantic.
+
+Start at `check_of`, in the last section. It takes pydantic's core schema for the hint, and passes
+it through the rewrites of the earlier sections, each of which corrects one behaviour of pydantic.
 
 A name in a dataclass that exists for type checkers only stands for any value. A type that pydantic
-cannot check has no adapter.
+cannot check has no adapter, and its check accepts any value.
 """
 
 from __future__ import annotations
@@ -57,9 +60,10 @@ _DATE = re.compile(
 )
 _TIME = re.compile(r"(\d\d)(\d\d)(\d\d)?", re.ASCII)
 _FEW_DIGITS = re.compile(r"\d{4,8}(?:\.\d+)?", re.ASCII)
-_YEARS = range(1900, 2200)  # of dates that are saved as numbers
-_SPREADSHEET_START = datetime(1899, 12, 30)  # day 0
-_SPREADSHEET_DAYS = 20_000, 80_000  # from 1954 to 2119
+# A number counts as a possible date only if it starts with one of these years.
+_YEARS = range(1900, 2200)
+_SPREADSHEET_START = datetime(1899, 12, 30)  # Spreadsheets count days from this date.
+_SPREADSHEET_DAYS = 20_000, 80_000  # These are the days from 1954 to 2119.
 _MILLISECONDS_FROM = 2e10  # pydantic takes larger numbers for milliseconds
 
 _HOOK = "__get_pydantic_core_schema__"
@@ -67,6 +71,8 @@ _HOOK = "__get_pydantic_core_schema__"
 Check = Callable[[Any], Any]
 
 
+# --- compact dates ---
+#
 # Reads dates without separators, such as "20240301", as ISO 8601 does.
 #
 # pydantic takes a string of digits for seconds (or milliseconds) since 1970. This module puts a
@@ -86,35 +92,49 @@ def with_compact_dates(schema: Any, choices: Iterable[Any] = ()) -> Any:
     are no dates in it. `choices` are those of the union that it is in.
     """
     kind = schema["type"]
-    if (reader := _READERS.get(kind)) is None:
+    reader = _READERS.get(kind)
+    if reader is None:
         if not kind.startswith("function-"):
             choices = choices_of(schema) if kind == "union" else ()
         return with_parts(schema, partial(with_compact_dates, choices=choices))
     rival = {"date": "datetime", "datetime": "date"}.get(kind)
-    if rivals := [build_validator(each) for each in choices if _checked_type(each) == rival]:
+    rivals = [build_validator(choice) for choice in choices if _checked_type(choice) == rival]
+    if rivals:
         reader = partial(_read_choice, rivals, whole_days=kind == "date")
-        vars(reader)["__name__"] = f"read_{kind}"  # errors would have the `repr`
+        # Without a name, pydantic's errors would show the `repr` of the partial.
+        vars(reader)["__name__"] = f"read_{kind}"
     function = {"type": "no-info", "function": reader}
     return {"type": "function-before", "function": function, "schema": schema}
 
 
 def _checked_type(schema: Any) -> Any:
+    """Return the type of the schema behind any validator functions."""
     is_wrapper = schema["type"].startswith("function-") and "schema" in schema
     return _checked_type(schema["schema"]) if is_wrapper else schema["type"]
 
 
 def _read_choice(rivals: list[Any], value: Any, *, whole_days: bool) -> Any:
-    """In `date | datetime`, both would take a midnight. A text with a time is for the second."""
-    value, is_taken = _read_date(value, whole_days=whole_days), False
-    if type(value) is str and "-" in value[1:] and (":" in value) == whole_days:
-        with suppress(Exception):  # of a validator that needs the other fields
-            is_taken = any(each.isinstance_python(value) for each in rivals)
+    """Read a value for one member of `date | datetime`, where both would accept a midnight.
+
+    A text with a time belongs to `datetime`, and one without to `date`. This member rejects a text
+    that belongs to the other, provided that one of the other's validators, the `rivals`, accepts
+    it.
+    """
+    value = _read_date(value, whole_days=whole_days)
+    is_taken = False
+    is_date_text = type(value) is str and "-" in value[1:]
+    # The text is for the other member if this is `date` and it has a time, or `datetime` and it has
+    # none.
+    if is_date_text and (":" in value) == whole_days:
+        with suppress(Exception):  # A validator may fail without the other fields.
+            is_taken = any(rival.isinstance_python(value) for rival in rivals)
     if is_taken:
         raise ValueError("it is for another choice of the union")
     return value
 
 
 def _read_date(value: Any, *, whole_days: bool) -> Any:
+    """Add the separators to a compact date, and reject a value that could mean two dates."""
     if type(value) is str:
         date = _spelled(value)
         if date is None and _FEW_DIGITS.fullmatch(value):
@@ -129,12 +149,12 @@ def _read_date(value: Any, *, whole_days: bool) -> Any:
 
 def _spelled(text: str) -> str | None:
     """Return a compact date with its separators, or None if `text` is none."""
-    found = _DATE.fullmatch(text)
-    if found is None:
+    match = _DATE.fullmatch(text)
+    if match is None:
         return None
-    year, month, day, hour, minute, second, fraction, zone = found.groups()
+    year, month, day, hour, minute, second, fraction, zone = match.groups()
     if len(text) == 12 and int(year) not in _YEARS:
-        return None  # milliseconds since 1970, until 2001
+        return None  # Twelve digits are also the milliseconds since 1970 of a time before 2001.
     try:
         datetime(
             int(year), int(month), int(day), int(hour or 0), int(minute or 0), int(second or 0)
@@ -159,9 +179,11 @@ def _spreadsheet_date(days: float) -> str:
 def _ambiguous(number: float, date: str, whole_days: bool) -> Exception:
     from pydantic_core import PydanticCustomError  # noqa: PLC0415
 
-    unit, seconds = "seconds", number
+    unit = "seconds"
+    seconds = number
     if number > _MILLISECONDS_FROM:
-        unit, seconds = "milliseconds", number / 1000
+        unit = "milliseconds"
+        seconds = number / 1000
     moment = datetime.fromtimestamp(seconds, UTC)
     since_1970 = f"{moment:%Y-%m-%d}" if whole_days else f"{moment:%Y-%m-%dT%H:%M:%SZ}"
     reason = f'ambiguous, a date or {unit} since 1970: write "{date}" or "{since_1970}"'
@@ -169,17 +191,20 @@ def _ambiguous(number: float, date: str, whole_days: bool) -> Exception:
 
 
 def _read_time(value: Any) -> Any:
-    found = _TIME.fullmatch(value) if type(value) is str else None
-    return ":".join(part for part in found.groups() if part) if found else value
+    match = _TIME.fullmatch(value) if type(value) is str else None
+    if not match:
+        return value
+    return ":".join(part for part in match.groups() if part)
 
 
 def _read_duration(value: Any) -> Any:
     if type(value) is not str:
         return value
     try:
-        return f"PT{parse_duration(value):.6f}S"  # a string, so that `timedelta | str` stays one
+        # The result is a string, so that a string under the hint `timedelta | str` stays a string.
+        return f"PT{parse_duration(value):.6f}S"
     except ConfigError:
-        return value  # pydantic may know it, or rejects it
+        return value  # pydantic either knows this spelling, or rejects it.
 
 
 _READERS: dict[str, Callable[[Any], Any]] = {
@@ -190,6 +215,8 @@ _READERS: dict[str, Callable[[Any], Any]] = {
 }
 
 
+# --- collections under the hint `Iterable` ---
+#
 # Lets a list stay a list under the hint `Iterable[...]`, of which pydantic makes an iterator.
 #
 # An iterator can be read only once, so it could not be stored, sent or passed to a retry. The items
@@ -209,18 +236,25 @@ def with_collections(schema: Any, hint: Any, *, for_json: bool = False) -> Any:
 
 
 def _has_generator(hint: Any) -> bool:
-    return (get_origin(hint) or hint) is Generator or any(map(_has_generator, get_args(hint)))
+    cls = get_origin(hint) or hint
+    return cls is Generator or any(map(_has_generator, get_args(hint)))
 
 
 def _eager(schema: dict[str, Any], for_json: bool) -> Any:
+    """Return a schema in which each iterable, and each union that reads items, has a wrapper."""
     inner = with_parts(schema, partial(_eager, for_json=for_json))
-    wrap = _iterable if schema["type"] == "generator" else not for_json and _of_union(schema)
+    wrap: Any = None
+    if schema["type"] == "generator":
+        wrap = _iterable
+    elif not for_json:
+        wrap = _of_union(schema)
     if not wrap:
         return inner
     inner = dict(inner)
     ref = {"ref": inner.pop("ref")} if "ref" in inner else {}
     # Behind a function that wraps it, a schema would no longer see its input as JSON.
-    kind, call = ("function-after", list) if for_json else ("function-wrap", wrap)
+    kind = "function-after" if for_json else "function-wrap"
+    call = list if for_json else wrap
     function = {"type": "no-info", "function": call}
     return {"type": kind, "function": function, "schema": inner, **ref}
 
@@ -228,17 +262,20 @@ def _eager(schema: dict[str, Any], for_json: bool) -> Any:
 def _of_union(schema: dict[str, Any]) -> Any:
     """Return the wrapper of a union in which one choice would use up an iterator for the next."""
     choices = choices_of(schema) if schema["type"] == "union" else []
-    reading = [each["type"] for each in choices if each["type"] in _READ_ITEMS]
-    as_is = tuple(
-        each.get("cls", object) for each in choices if each["type"] in ("any", "is-instance")
+    reading = [choice["type"] for choice in choices if choice["type"] in _READ_ITEMS]
+    accepted_unread = tuple(
+        choice.get("cls", object) for choice in choices if choice["type"] in ("any", "is-instance")
     )
 
     def check(value: Any, validate: Callable[[Any], Any]) -> Any:
         if not isinstance(value, Iterator):
             return validate(value)
-        return value if isinstance(value, as_is) else validate(list(value))
+        return value if isinstance(value, accepted_unread) else validate(list(value))
 
-    return check if reading and reading[0] != "generator" and (as_is or reading[1:]) else None
+    if not reading or reading[0] == "generator":
+        return None
+    has_another_taker = bool(accepted_unread) or len(reading) > 1
+    return check if has_another_taker else None
 
 
 class ValidatedCollection:
@@ -260,6 +297,7 @@ class ValidatedCollection:
 
 
 def _iterable(value: Any, validate: Callable[[Any], Any]) -> Any:
+    """Validate the items of a collection at once, and those of an iterator while it is read."""
     lazy = validate(value)
     if not isinstance(value, list | tuple | set | frozenset | deque | dict | MappingView):
         # The progress bar of tqdm is a collection too, although it may wrap an iterator.
@@ -275,6 +313,8 @@ def _iterable(value: Any, validate: Callable[[Any], Any]) -> Any:
     return items
 
 
+# --- `typing.TypedDict` on Python 3.11 ---
+#
 # Lets pydantic check `typing.TypedDict` on Python 3.11.
 #
 # Before Python 3.12, pydantic accepts only the `TypedDict` of `typing_extensions`. Each class made
@@ -293,8 +333,9 @@ class _SchemaOfTwin:
         if self._twin is None:
             self._twin = _twin_of(get_origin(source) or source)
         arguments = get_args(source)
+        twin = self._twin[arguments] if arguments else self._twin
         # In a recursive type this returns a reference to the schema that is being made.
-        return handler.generate_schema(self._twin[arguments] if arguments else self._twin)
+        return handler.generate_schema(twin)
 
     def __reduce__(self) -> tuple[type[_SchemaOfTwin], tuple[()]]:
         return _SchemaOfTwin, ()
@@ -302,9 +343,9 @@ class _SchemaOfTwin:
 
 def make_checkable(hint: Any) -> None:
     """Give each `typing.TypedDict` in `hint` the hook."""
-    for found in _typed_dicts_in(hint, set()):
-        if type(found).__module__ == "typing" and _HOOK not in vars(found):
-            setattr(found, _HOOK, _SchemaOfTwin())
+    for typed_dict in _typed_dicts_in(hint, set()):
+        if type(typed_dict).__module__ == "typing" and _HOOK not in vars(typed_dict):
+            setattr(typed_dict, _HOOK, _SchemaOfTwin())
 
 
 def _twin_of(original: Any) -> Any:
@@ -313,10 +354,12 @@ def _twin_of(original: Any) -> Any:
     hints = resolved_hints(original)
     required = original.__required_keys__
     # Whether a key with an unresolved hint is required is not known: the hint may declare it.
-    keys = {
-        key: _qualified(hints[key], key in required) if key in hints else NotRequired[Any]
-        for key in original.__annotations__
-    }
+    keys: dict[str, Any] = {}
+    for key in original.__annotations__:
+        if key in hints:
+            keys[key] = _qualified(hints[key], key in required)
+        else:
+            keys[key] = NotRequired[Any]
     body = {
         "__annotations__": keys,
         "__doc__": original.__doc__,
@@ -328,7 +371,9 @@ def _twin_of(original: Any) -> Any:
         body["__pydantic_config__"] = config
     generic: Any = Generic
     variables = getattr(original, "__parameters__", ())
-    bases = (typing_extensions.TypedDict, *([generic[variables]] if variables else []))
+    bases: tuple[Any, ...] = (typing_extensions.TypedDict,)
+    if variables:
+        bases += (generic[variables],)
     return types.new_class(original.__name__, bases, {}, lambda namespace: namespace.update(body))
 
 
@@ -346,14 +391,14 @@ def _is_qualified(hint: Any) -> bool:
     return origin is Required or origin is NotRequired
 
 
-def _typed_dicts_in(hint: Any, seen: set[int]) -> Iterator[Any]:
-    if id(hint) in seen:
+def _typed_dicts_in(hint: Any, visited: set[int]) -> Iterator[Any]:
+    if id(hint) in visited:
         return
-    seen.add(id(hint))
+    visited.add(id(hint))
     parts = [get_origin(hint), *get_args(hint)]
     if is_typeddict(hint):
         yield hint
-    if isinstance(hint, list):  # the parameters of a Callable
+    if isinstance(hint, list):  # A list holds the parameters of a `Callable`.
         parts = hint
     elif _has_fields(hint):
         parts = list(resolved_hints(hint).values())
@@ -361,15 +406,17 @@ def _typed_dicts_in(hint: Any, seen: set[int]) -> Iterator[Any]:
         parts = [getattr(hint, "__supertype__", None) or hint.__value__]
     for part in parts:
         if part is not None:
-            yield from _typed_dicts_in(part, seen)
+            yield from _typed_dicts_in(part, visited)
 
 
 def _has_fields(hint: Any) -> bool:
-    return isinstance(hint, type) and (
-        is_typeddict(hint) or is_dataclass(hint) or hasattr(hint, "_fields")
-    )
+    if not isinstance(hint, type):
+        return False
+    return is_typeddict(hint) or is_dataclass(hint) or hasattr(hint, "_fields")
 
 
+# --- undeclared keys of a `TypedDict` ---
+#
 # Lets a `TypedDict` keep the keys that it does not declare, which pydantic drops.
 #
 # To a type checker a dict with more keys is still that `TypedDict`, so a flow may hint the keys
@@ -385,18 +432,20 @@ def with_undeclared_keys(schema: Any) -> Any:
         return _keeping(schema, [])
     used: list[str] = []  # the definitions that are referred to from outside of models
     root = _keeping(schema["schema"], used)
-    given = {each["ref"]: each for each in schema["definitions"]}
+    definitions = {definition["ref"]: definition for definition in schema["definitions"]}
     changed: dict[str, Any] = {}
     while used:
         ref = used.pop()
         if ref not in changed:
-            changed[ref] = _keeping(given[ref], used)
-    if root is schema["schema"] and all(each is given[ref] for ref, each in changed.items()):
+            changed[ref] = _keeping(definitions[ref], used)
+    are_same = all(definition is definitions[ref] for ref, definition in changed.items())
+    if are_same and root is schema["schema"]:
         return schema
-    return {**schema, "schema": root, "definitions": list((given | changed).values())}
+    return {**schema, "schema": root, "definitions": list((definitions | changed).values())}
 
 
 def _keeping(schema: dict[str, Any], used: list[str]) -> Any:
+    """Wrap the typed dicts outside of models. Appends the references that it passes to `used`."""
     kind = schema["type"]
     if kind == "model":
         return schema
@@ -414,10 +463,12 @@ def _keeping(schema: dict[str, Any], used: list[str]) -> Any:
     return {"type": "function-wrap", "function": function, "schema": inner, **ref}
 
 
-def _labelled(given: Any, choice: Any) -> Any:
+def _labelled(original: Any, choice: Any) -> Any:
     """Let errors name a choice of a union by its class, not by the function around it."""
-    is_wrapped = isinstance(given, dict) and given["type"] == "typed-dict" and "cls" in given
-    return (choice, given["cls"].__name__) if is_wrapped else choice
+    is_wrapped = (
+        isinstance(original, dict) and original["type"] == "typed-dict" and "cls" in original
+    )
+    return (choice, original["cls"].__name__) if is_wrapped else choice
 
 
 def _validate_and_keep(declared: Container[str], value: Any, validate: Callable[[Any], Any]) -> Any:
@@ -425,9 +476,12 @@ def _validate_and_keep(declared: Container[str], value: Any, validate: Callable[
     if not isinstance(value, Mapping):
         return valid
     # A declared key that is not in `valid` is an alias.
-    kept = {key: item for key, item in value.items() if key in valid or key not in declared}
-    kept.update(valid)
-    return kept
+    row = {key: item for key, item in value.items() if key in valid or key not in declared}
+    row.update(valid)
+    return row
+
+
+# --- checks and adapters ---
 
 
 def check_of(hint: Any, *, keep_undeclared: bool = False, by_name: bool = False) -> Check:
@@ -472,9 +526,11 @@ def _check_by(adapter: TypeAdapter[Any], hint: Any, keep_undeclared: bool, by_na
     if by_name:
         schema = _without_aliases(schema)
     schema = with_collections(schema, hint)
-    # That of the adapter itself only adds a call to this one.
-    own = adapter.validator.validate_python
-    check = own if schema is adapter.core_schema else build_validator(schema).validate_python
+    if schema is adapter.core_schema:
+        # `adapter.validate_python` would only add a call to this method.
+        check = adapter.validator.validate_python
+    else:
+        check = build_validator(schema).validate_python
     if not _is_strict(adapter.core_schema):
         return check
     of_json = with_collections(adapter.core_schema, hint, for_json=True)
@@ -490,8 +546,8 @@ def _without_aliases(schema: dict[str, Any]) -> Any:
 
 def _is_strict(schema: Any) -> bool:
     return any(
-        each.get("strict") is True or each.get("config", {}).get("strict") is True
-        for each in schemas_in(schema, without="strict_schema")
+        part.get("strict") is True or part.get("config", {}).get("strict") is True
+        for part in schemas_in(schema, without="strict_schema")
     )
 
 
@@ -532,7 +588,7 @@ def adapter_of(hint: Any, *, any_class: bool = False) -> TypeAdapter[Any] | None
     if any_class:
         try:
             return _complete(TypeAdapter(hint, config=ConfigDict(arbitrary_types_allowed=True)))
-        except (NameError, SchemaError):  # the latter: `isinstance` does not work with a protocol
+        except (NameError, SchemaError):  # A protocol that `isinstance` rejects is a SchemaError.
             return None
         except PydanticUserError:
             pass  # A model, dataclass or TypedDict has its own configuration and accepts no other.
@@ -554,6 +610,6 @@ def _complete(adapter: TypeAdapter[Any]) -> TypeAdapter[Any] | None:
             if error.name is None or error.name in names:
                 return None
             names[error.name] = Any
-        except TypeError:  # such as a name that is used as a generic type
+        except TypeError:  # `Any` cannot stand for a name that has type arguments.
             return None
     return adapter

@@ -30,18 +30,20 @@ _UNRESOLVED = (NameError, TypeError, AttributeError, SyntaxError)
 _LAYERS_MAX = 100  # `__wrapped__` may form a cycle, and a mock has it at any depth
 
 
-# Parameters whose default is pydantic's `Field(...)`, as in `limit: int = Field(10, le=100)`.
+# --- defaults that are pydantic fields ---
 #
-# Such a default carries the real default, the constraints and the description of its parameter.
-# FastAPI's `Query(...)` and `Body(...)` are of the same class.
+# A default such as that of `limit: int = Field(10, le=100)` carries the real default, the
+# constraints and the description of its parameter. FastAPI's `Query(...)` and `Body(...)` are of
+# the same class.
 
 
-def field_defaults(seen: Signature) -> dict[str, Any]:
+def field_defaults(signature: Signature) -> dict[str, Any]:
     """Return the `FieldInfo` of each parameter that has one as its default."""
-    module = sys.modules.get("pydantic.fields")  # if it is not loaded, no code has called `Field`
+    # If the module is not loaded, no code has called `Field`.
+    module = sys.modules.get("pydantic.fields")
     if module is None:
         return {}
-    parameters = seen.parameters.values()
+    parameters = signature.parameters.values()
     return {p.name: p.default for p in parameters if isinstance(p.default, module.FieldInfo)}
 
 
@@ -54,18 +56,19 @@ def with_constraints(hint: Any, field: Any) -> Any:
     return Annotated[hint, *field.metadata, Field(**facts)]
 
 
-def with_real_defaults(seen: Signature) -> Signature:
+def with_real_defaults(signature: Signature) -> Signature:
     """Return a signature with the defaults that its fields carry."""
-    fields = field_defaults(seen)
+    fields = field_defaults(signature)
     if not fields:
-        return seen
-    parameters = [
-        p.replace(default=_default_of(fields[p.name])) if p.name in fields else p
-        for p in seen.parameters.values()
-    ]
-    # A required field may follow a parameter with a default.
+        return signature
+    parameters = []
+    for parameter in signature.parameters.values():
+        if parameter.name in fields:
+            parameter = parameter.replace(default=_default_of(fields[parameter.name]))
+        parameters.append(parameter)
+    # The order is not validated, because a required field may follow a parameter with a default.
     return Signature(
-        parameters, return_annotation=seen.return_annotation, __validate_parameters__=False
+        parameters, return_annotation=signature.return_annotation, __validate_parameters__=False
     )
 
 
@@ -98,6 +101,9 @@ def with_field_defaults(
     return filled
 
 
+# --- hints of wrapped callables ---
+
+
 def layers_of(function: Any) -> Iterator[Any]:
     """Yield a callable and what it calls in turn: the function of a `partial`, the one that a
     decorator has wrapped, and the `__call__` of an object.
@@ -120,13 +126,17 @@ def layers_of(function: Any) -> Iterator[Any]:
 
 def annotated_in(function: Callable[..., Any]) -> Any:
     """Return the layer of a callable that has the annotations of its parameters."""
-    found = None
+    annotated = None
     for layer in layers_of(function):
         if not (isfunction(layer) or ismethod(layer)):
-            found = None  # `wraps` has copied no annotations from it, or those of its fields
-        elif found is None and annotations_of(layer):
-            found = layer
-    return layer.__init__ if isinstance(layer, type) else found or layer  # type: ignore[misc]
+            # The outer layers' annotations do not count. `wraps` has copied either nothing from
+            # this layer, or the annotations of its fields.
+            annotated = None
+        elif annotated is None and annotations_of(layer):
+            annotated = layer
+    if isinstance(layer, type):
+        return layer.__init__  # type: ignore[misc]
+    return annotated or layer
 
 
 def hints_of(function: Callable[..., Any]) -> dict[str, Any]:
@@ -140,15 +150,17 @@ def hints_of(function: Callable[..., Any]) -> dict[str, Any]:
     if getattr(target, "__name__", None) == "__init__":
         hints.pop("return", None)  # the class returns an instance, not None
     try:
-        seen = signature_of(target)
+        signature = signature_of(target)
     except (TypeError, ValueError):
         return hints
-    for name, parameter in seen.parameters.items():
+    for name, parameter in signature.parameters.items():
         if parameter.default is None and hints.get(name, Any) not in (Any, object):
             hints[name] = Optional[hints[name]]  # noqa: UP045  `|` rejects hints that are functions
-    for name, field in field_defaults(seen).items():
+    for name, field in field_defaults(signature).items():
         hint = hints.get(name, Any)
-        hints[name] = with_constraints(Optional[hint] if field.default is None else hint, field)  # noqa: UP045
+        if field.default is None:
+            hint = Optional[hint]  # noqa: UP045
+        hints[name] = with_constraints(hint, field)
     return hints
 
 
@@ -158,14 +170,16 @@ def resolved_hints(target: Any) -> dict[str, Any]:
         return get_type_hints(target, include_extras=True)
     except _UNRESOLVED:
         pass
-    found: dict[str, Any] = {}
-    for owner in reversed(target.__mro__) if isinstance(target, type) else [target]:
+    # One bad hint fails them all, so resolve them one by one.
+    hints: dict[str, Any] = {}
+    owners = reversed(target.__mro__) if isinstance(target, type) else [target]
+    for owner in owners:
         for name, hint in annotations_of(owner).items():
             try:
-                found[name] = evaluated(hint, owner)
+                hints[name] = evaluated(hint, owner)
             except _UNRESOLVED:
-                found.pop(name, None)
-    return found
+                hints.pop(name, None)
+    return hints
 
 
 def evaluated(hint: Any, owner: Any, local_names: Mapping[str, Any] | None = None) -> Any:
@@ -176,10 +190,10 @@ def evaluated(hint: Any, owner: Any, local_names: Mapping[str, Any] | None = Non
     names = getattr(source, "__globals__", None)
     if names is None:
         names = getattr(sys.modules.get(getattr(owner, "__module__", "")), "__dict__", {})
-    variables = {each.__name__: each for each in getattr(source, "__type_params__", ())}
+    variables = {variable.__name__: variable for variable in getattr(source, "__type_params__", ())}
     holder = SimpleNamespace(__annotations__={"hint": hint})
-    found = get_type_hints(holder, names, {**(local_names or {}), **variables}, include_extras=True)
-    return found["hint"]
+    hints = get_type_hints(holder, names, {**(local_names or {}), **variables}, include_extras=True)
+    return hints["hint"]
 
 
 def bare(hint: Any) -> Any:
@@ -189,7 +203,7 @@ def bare(hint: Any) -> Any:
 
 def mentions(hint: Any, cls: type) -> bool:
     """Return whether a hint is a class, or a union or container with that class in it."""
-    return hint is cls or any(mentions(each, cls) for each in get_args(hint))
+    return hint is cls or any(mentions(argument, cls) for argument in get_args(hint))
 
 
 # --- aliases ---
@@ -203,25 +217,31 @@ def without_aliases(hint: Any, within: tuple[Any, ...] = ()) -> Any:
     """Return a hint with the type that each `type` alias or `NewType` in it names. An alias that is
     recursive or cannot be resolved stays.
     """
-    origin, arguments = get_origin(hint), get_args(hint)
+    origin = get_origin(hint)
+    arguments = get_args(hint)
     if isinstance(hint, NewType):
         return without_aliases(hint.__supertype__, within)
     if origin is Literal:
         return hint
     arguments = arguments[:1] if origin is Annotated else arguments
-    plain = tuple(without_aliases(each, within) for each in arguments)
-    if type(origin or hint).__name__ == "TypeAliasType":  # of `typing` or `typing_extensions`
+    plain = tuple(without_aliases(argument, within) for argument in arguments)
+    # The name is compared, because `typing` and `typing_extensions` each have such a class.
+    if type(origin or hint).__name__ == "TypeAliasType":
         return _named_by(hint, plain, within)
-    if all(new is old for new, old in zip(plain, arguments, strict=True)) or origin is Callable:
+    is_unchanged = all(new is old for new, old in zip(plain, arguments, strict=True))
+    if is_unchanged or origin is Callable:
         return hint
     if origin is Annotated:
         return Annotated[plain[0], *hint.__metadata__]
     if origin is Union or origin is UnionType:
-        return Union[plain]  # noqa: UP007  # of any number of members
+        return Union[plain]  # noqa: UP007  # `|` cannot take a variable number of members.
     return GenericAlias(origin, plain) if type(hint) is GenericAlias else hint.copy_with(plain)
 
 
 def _named_by(hint: Any, arguments: tuple[Any, ...], within: tuple[Any, ...]) -> Any:
+    """Return the type that an alias names, with `arguments` for its type variables. `within` has
+    the aliases that are being resolved around it.
+    """
     alias = get_origin(hint) or hint
     if alias in within:
         raise _Recursive(alias)
@@ -229,11 +249,11 @@ def _named_by(hint: Any, arguments: tuple[Any, ...], within: tuple[Any, ...]) ->
         value = without_aliases(evaluated(alias.__value__, alias), (*within, alias))
         if not arguments:
             return value
-        given = dict(zip(alias.__type_params__, arguments, strict=True))
+        by_variable = dict(zip(alias.__type_params__, arguments, strict=True))
         if value in alias.__type_params__:
-            return given[value]
+            return by_variable[value]
         free = getattr(value, "__parameters__", ())
-        return value[tuple(given[each] for each in free)] if free else value
+        return value[tuple(by_variable[variable] for variable in free)] if free else value
     except _Recursive as recursion:
         if recursion.args[0] is not alias:
             raise

@@ -1,9 +1,14 @@
-"""Follows a JSON value along the type that it is for, without running code of the user.
+"""Prepares a JSON value for its type, without running code of the user.
 
-The type is a core schema of pydantic. Where it asks for a `Decimal` or for bytes, the value gets
-all its digits, or its bytes; elsewhere numbers and texts become plain ones. Keys that no field
-takes are noted. In a union, the value belongs to the member that leaves the fewest keys over, and
-then to the one that changes the fewest numbers and texts.
+To *fit* a value is to walk it together with its core schema. Where the schema asks for a `Decimal`
+or for bytes, the value gets all its digits, or its bytes (see `json_values`). Elsewhere numbers and
+texts become plain ones. Keys that no field takes are noted, so that commands can warn of them.
+
+In a union, the value belongs to the member that leaves the fewest keys over, and then to the one
+that changes the fewest numbers and texts.
+
+Two types of schema are Holon's own, from `flows.signatures.json_input`: "input" has a schema for
+each class of value, and "every" has one for each branch of a `parallel`.
 """
 
 from __future__ import annotations
@@ -45,8 +50,8 @@ _SCALARS = frozenset(
 class Fitting:
     """The state of one walk.
 
-    `unknown` lists the keys that no field takes, each with the fields that were not given and
-    with whether an engine keeps it all the same.
+    After `fit`, `unknown` has an entry for each key that no field takes: the path of its object,
+    the key, the fields that the object leaves out, and whether an engine keeps the key anyway.
     """
 
     def __init__(self, *, exact: bool = True) -> None:
@@ -55,6 +60,7 @@ class Fitting:
         self._simple = _SIMPLE if exact else _SIMPLE | {str}
         self.unknown: list[tuple[Path, str, tuple[str, ...], bool]] = []
         self._in_model = False
+        # The cost of the conversions so far, by which a union picks its member.
         self._changes = 0
         self._definitions: dict[str, Schema] = {}
         self._records: dict[tuple[int, int], tuple[RecordSchema, Schema]] = {}
@@ -63,20 +69,22 @@ class Fitting:
         """Return the value for `schema`, or `MISFIT`."""
         if _is_simple(value):
             return value
-        place = id(schema), id(config)
-        if place in self._records:
-            return self._record(*self._records[place], value, path)
+        cache_key = id(schema), id(config)
+        if cache_key in self._records:
+            return self._record(*self._records[cache_key], value, path)
         schema, config = _innermost(schema, config)
         kind = schema["type"]
         if kind in RECORDS:
-            self._records[place] = record_of(schema, config), config
-            return self._record(*self._records[place], value, path)
+            self._records[cache_key] = record_of(schema, config), config
+            return self._record(*self._records[cache_key], value, path)
         match kind:
             case "input":
                 chosen = schema.get(type(value).__name__, schema["other"])
                 return self.fit(chosen, value, path, config)
             case "definitions":
-                self._definitions |= {each["ref"]: each for each in schema["definitions"]}
+                self._definitions |= {
+                    definition["ref"]: definition for definition in schema["definitions"]
+                }
                 return self.fit(schema["schema"], value, path, config)
             case "definition-ref":
                 return self.fit(self._definitions[schema["schema_ref"]], value, path, config)
@@ -101,17 +109,19 @@ class Fitting:
             self._changes += 1
             try:
                 return Decimal(value.text)
-            except InvalidOperation:  # the exponent is too large: the check rejects the text
+            except InvalidOperation:  # The exponent is too large. The check will reject the text.
                 return value.text
         if type(value) is str and kind == "bytes":
             return bytes_of(value)
-        self._changes += 2 * (kind in _SCALARS)
+        if kind in _SCALARS:
+            self._changes += 2  # In a union, this member loses to one that keeps the digits.
         return self._plain(value)
 
     def _container(self, schema: Schema, value: Any, path: Path, config: Schema) -> Any:
         if schema["type"] in _SCALARS or schema["type"] == "float":
             return MISFIT
-        items, values = schema.get("items_schema"), schema.get("values_schema")
+        items = schema.get("items_schema")
+        values = schema.get("values_schema")
         if items is None and values is None:
             return self._plain(value)
         if type(value) is dict:
@@ -120,15 +130,14 @@ class Fitting:
             if any(map(_is_marked, value)):
                 keys = schema.get("keys_schema", ANY)
                 value = {self.fit(keys, key): item for key, item in value.items()}
-            wanted = zip(value, value.values(), repeat(values), strict=False)
-            return self._items(value, wanted, path, config)
+            entries = zip(value, value.values(), repeat(values), strict=False)
+            return self._items(value, entries, path, config)
         if items is None:
             return MISFIT
-        schemas = (
-            [items] * len(value)
-            if isinstance(items, Mapping)
-            else _spread(items, schema, len(value))
-        )
+        if isinstance(items, Mapping):
+            schemas = [items] * len(value)
+        else:
+            schemas = _spread(items, schema, len(value))
         return self._list(schemas, value, path, config)
 
     def _record(self, record: RecordSchema, config: Schema, value: Any, path: Path) -> Any:
@@ -141,19 +150,23 @@ class Fitting:
         if not fields.keys() >= value.keys():
             value = {self._plain(key): item for key, item in value.items()}
             if record.others is None:
-                free = tuple(key for key in fields if key not in value)
-                kept = record.is_open and not self._in_model
-                self.unknown += [(path, key, free, kept) for key in value if key not in fields]
+                unused_fields = tuple(key for key in fields if key not in value)
+                is_kept = record.is_open and not self._in_model
+                self.unknown += [
+                    (path, key, unused_fields, is_kept) for key in value if key not in fields
+                ]
         if not record.required <= value.keys():
             return MISFIT
-        if self._simple.issuperset(map(type, value.values())):  # the common case, and fast
+        # Most records have only simple values, which need no fitting.
+        if self._simple.issuperset(map(type, value.values())):
             return value
-        others = record.others or ANY
-        wanted = [(key, item, fields.get(key, others)) for key, item in value.items()]
-        outer, self._in_model = self._in_model, self._in_model or record.is_model
-        found = self._items(value, wanted, path, config)
+        extra_schema = record.others or ANY
+        entries = [(key, item, fields.get(key, extra_schema)) for key, item in value.items()]
+        outer = self._in_model
+        self._in_model = self._in_model or record.is_model
+        fitted = self._items(value, entries, path, config)
         self._in_model = outer
-        return found
+        return fitted
 
     def _list(self, schemas: Sequence[Any], value: list[Any], path: Path, config: Schema) -> Any:
         if len(schemas) < len(value):
@@ -163,70 +176,85 @@ class Fitting:
     def _items(
         self,
         value: Any,
-        wanted: Iterable[tuple[int | str, Any, Schema]],
+        entries: Iterable[tuple[int | str, Any, Schema]],
         path: Path,
         config: Schema,
     ) -> Any:
-        """Return a list or dict with each item fitted; `wanted` has key, item and schema of all.
+        """Return a list or dict with each item fitted, or `value` itself if nothing changes.
 
-        It is `value` itself if nothing changes.
+        `entries` has the key or index, the item and the schema of every item.
         """
-        found = value
-        for key, item, schema in wanted:
+        result = value
+        for key, item, schema in entries:
             if _is_simple(item):
                 continue
             fitted = self.fit(schema, item, (path, key), config)
             if fitted is MISFIT:
                 return MISFIT
             if fitted is not item:
-                found = value.copy() if found is value else found
-                found[key] = fitted
-        return found
+                if result is value:
+                    result = value.copy()
+                result[key] = fitted
+        return result
 
     def _union(self, choices: Iterable[Schema], value: Any, path: Path, config: Schema) -> Any:
-        before, changes = self.unknown, self._changes
-        best: tuple[int, int, list[Any], Any] | None = None
+        """Try each member with fresh counts, and keep the outcome of the cheapest."""
+        unknown_before = self.unknown
+        changes_before = self._changes
+        best_cost: tuple[int, int] | None = None
+        best_unknown: list[Any] = []
+        best_value = MISFIT
         for choice in choices:
-            self.unknown, self._changes = [], 0
-            found = self.fit(choice, value, path, config)
+            self.unknown = []
+            self._changes = 0
+            fitted = self.fit(choice, value, path, config)
             cost = len(self.unknown), self._changes
-            if found is not MISFIT and (best is None or cost < best[:2]):
-                best = (*cost, self.unknown, found)
-        self.unknown, self._changes = before, changes
-        if best is None:
-            return MISFIT
-        self._changes += best[1]
-        self.unknown += best[2]
-        return best[3]
+            if fitted is MISFIT:
+                continue
+            if best_cost is None or cost < best_cost:
+                best_cost = cost
+                best_unknown = self.unknown
+                best_value = fitted
+        self.unknown = unknown_before
+        self._changes = changes_before
+        if best_cost is not None:
+            _, best_changes = best_cost
+            self._changes += best_changes
+            self.unknown += best_unknown
+        return best_value
 
     def _every(self, choices: Sequence[Schema], value: Any, path: Path) -> Any:
         """Fit the one input of several branches: a key is unknown if all of them drop it."""
         before = self.unknown
-        found, dropped = [], []
+        outcomes = []
+        dropped = []
         for choice in choices:
-            self.unknown, self._changes = [], 0
+            self.unknown = []
+            self._changes = 0
             fitted = self.fit(choice, value, path)
-            found.append((self._changes, fitted))
+            outcomes.append((self._changes, fitted))
             dropped.append(self.unknown)
         self.unknown = before
-        if any(each != found[0] or each[1] is MISFIT for each in found):
-            return self._plain(value)
-        everywhere = [{(at, key) for at, key, *_ in keys} for keys in dropped]
-        self.unknown += [
-            each for each in dropped[0] if all(each[:2] in keys for keys in everywhere)
-        ]
-        return found[0][1]
+        _, first_value = outcomes[0]
+        if first_value is MISFIT or any(outcome != outcomes[0] for outcome in outcomes):
+            return self._plain(value)  # The branches disagree, so each converts the value itself.
+        places_by_branch = [{(parent, key) for parent, key, *_ in keys} for keys in dropped]
+        for entry in dropped[0]:
+            parent, key, *_ = entry
+            if all((parent, key) in places for places in places_by_branch):
+                self.unknown.append(entry)
+        return first_value
 
     def _behind_function(self, schema: Schema, value: Any, path: Path, config: Schema) -> Any:
-        """Fit what a validator gets first. One that the user wrote may take any key."""
+        """Fit a value that a validator sees before the schema. The user's own may take any key."""
         before = list(self.unknown)
-        found = self.fit(schema["schema"], value, path, config)
+        fitted = self.fit(schema["schema"], value, path, config)
         function = schema["function"]["function"]
         module = getattr(getattr(function, "func", function), "__module__", None) or ""
         if not module.startswith("pydantic."):
             self.unknown = before
-            return self._plain(value) if found is MISFIT else found
-        return found
+            return self._plain(value) if fitted is MISFIT else fitted
+        return fitted
 
 
 def from_json(hint: Any, value: Any) -> Any:
@@ -237,7 +265,9 @@ def from_json(hint: Any, value: Any) -> Any:
     """
     adapter = adapter_of(hint, any_class=True)
     fitted = MISFIT if adapter is None else Fitting().fit(adapter.core_schema, value)
-    return check_of(hint)(without_marks(value) if fitted is MISFIT else fitted)
+    if fitted is MISFIT:
+        fitted = without_marks(value)
+    return check_of(hint)(fitted)
 
 
 def _innermost(schema: Schema, config: Schema) -> tuple[Schema, Schema]:
@@ -264,7 +294,8 @@ def _is_marked(value: Any) -> bool:
 
 def _spread(items: Sequence[Schema], schema: Schema, size: int) -> list[Schema]:
     """Return the schemas for the `size` values of a tuple."""
-    schemas, variadic = list(items), schema.get("variadic_item_index")
+    schemas = list(items)
+    variadic = schema.get("variadic_item_index")
     if variadic is not None:
         schemas[variadic : variadic + 1] = [schemas[variadic]] * (size - len(schemas) + 1)
     return schemas
@@ -272,9 +303,10 @@ def _spread(items: Sequence[Schema], schema: Schema, size: int) -> list[Schema]:
 
 def _choices_for(schema: Schema, value: Any) -> Iterable[Schema]:
     choices = schema["choices"]
-    if isinstance(choices, dict):  # by the value of a key that is called the discriminator
+    # A tagged union picks its member by the value of one key, the discriminator.
+    if isinstance(choices, dict):
         tag = schema["discriminator"]
-        given = value.get(tag) if type(value) is dict and isinstance(tag, str) else None
-        if type(given) is str and given in choices:
-            return [choices[given]]
+        tag_value = value.get(tag) if type(value) is dict and isinstance(tag, str) else None
+        if type(tag_value) is str and tag_value in choices:
+            return [choices[tag_value]]
     return choices_of(schema)

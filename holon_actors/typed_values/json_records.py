@@ -1,4 +1,8 @@
-"""The keys that dataclasses, models and other records take, read from pydantic's core schemas."""
+"""Reads from a core schema which keys a *record* takes.
+
+A record is a type with named fields: a model, a dataclass, a `TypedDict` or a named tuple. pydantic
+describes each of them differently, and `record_of` gives all of them one form.
+"""
 
 from __future__ import annotations
 
@@ -18,10 +22,13 @@ class RecordSchema:
 
     fields: Mapping[str, Any]  # the schema of each key
     required: frozenset[str]
-    others: Any  # the schema of all other keys; None if they are dropped
-    positional: bool = False  # a list of values will do, too
+    # The schema of the keys that are no fields, or None if validation drops them.
+    others: Any
+    # True if a list of values is accepted too.
+    positional: bool = False
     is_model: bool = False
-    is_open: bool = False  # an engine keeps the other keys, outside of models
+    # True if an engine keeps undeclared keys, provided that the record is not within a model.
+    is_open: bool = False
 
 
 def record_of(schema: Mapping[str, Any], config: Mapping[str, Any]) -> RecordSchema:
@@ -35,17 +42,18 @@ def record_of(schema: Mapping[str, Any], config: Mapping[str, Any]) -> RecordSch
             fields = schema["arguments_schema"]["arguments_schema"]
     total = schema["type"] != "typed-dict" or schema.get("total", True)
     extra = schema.get("extra_behavior") or config.get("extra_fields_behavior") or "ignore"
-    by_name = any(
-        settings.get(setting)
-        for settings in (schema, config)
-        for setting in ("populate_by_name", "validate_by_name")
-    )
-    keys = [(field, list(_keys_of(field, by_name))) for field in fields]
+    by_name = _accepts_names(schema) or _accepts_names(config)
+    schemas = {}
+    required = set()
+    for field in fields:
+        keys = list(_keys_of(field, by_name))
+        schemas.update(dict.fromkeys(keys, field["schema"]))
+        # If a field can be given under several keys, none of them is required.
+        if len(keys) == 1 and is_required(field, total):
+            required.add(keys[0])
     return RecordSchema(
-        fields={key: field["schema"] for field, names in keys for key in names},
-        required=frozenset(
-            names[0] for field, names in keys if len(names) == 1 and is_required(field, total)
-        ),
+        fields=schemas,
+        required=frozenset(required),
         others=None if extra == "ignore" else schema.get("extras_schema", ANY),
         positional=schema["type"] in ("named-tuple", "call"),
         is_model=schema["type"] == "model-fields",
@@ -60,6 +68,11 @@ def keeps_undeclared_keys(schema: Mapping[str, Any]) -> bool:
         and schema.get("extra_behavior") in (None, "ignore")
         and schema.get("config", {}).get("extra_fields_behavior") is None
     )
+
+
+def _accepts_names(settings: Mapping[str, Any]) -> bool:
+    """Return whether a field with an alias is read by its own name too."""
+    return bool(settings.get("populate_by_name") or settings.get("validate_by_name"))
 
 
 def _keys_of(field: Mapping[str, Any], by_name: bool) -> Iterator[str]:

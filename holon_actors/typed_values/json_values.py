@@ -5,6 +5,8 @@ character of such a string is written as an escape: `"\\u0061Gk="` instead of `"
 programs both are the same text. A reader that needs the bytes calls `mark_bytes` before it parses
 the JSON. `InputTypes.fit` then replaces marked texts and `JsonFloat`s as the types of a flow need
 it.
+
+A *marked text* is base64 with `MARK` in front of it.
 """
 
 from __future__ import annotations
@@ -80,9 +82,12 @@ def mark_bytes(json_text: str) -> str:
     """Put `MARK` in front of the texts that were written for bytes."""
     if r'"\u00' not in json_text:
         return json_text
-    return _ESCAPED.sub(
-        lambda found: f'"{_MARK_IN_JSON}{chr(int(found[1], 16))}{found[2]}"', json_text
-    )
+    return _ESCAPED.sub(_marked_text, json_text)
+
+
+def _marked_text(match: re.Match[str]) -> str:
+    first_code, rest = match.groups()
+    return f'"{_MARK_IN_JSON}{chr(int(first_code, 16))}{rest}"'
 
 
 def with_marks(value: Any) -> Any:
@@ -108,7 +113,7 @@ def escape_bytes(json_text: str) -> str:
     """Replace each `MARK` in JSON text: the character behind it is written as an escape."""
     if MARK not in json_text and _MARK_IN_JSON not in json_text:
         return json_text
-    return _MARKED.sub(lambda found: f"\\u{ord(found[1]):04x}", json_text)
+    return _MARKED.sub(lambda match: f"\\u{ord(match[1]):04x}", json_text)
 
 
 def without_marks(value: Any) -> Any:
@@ -127,7 +132,7 @@ def exact_json(value: Any, *, for_people: bool = False) -> str:
     """Return JSON text from which a reader gets all digits and bytes that are in `value`."""
     indent = 2 if for_people else None
     text = json.dumps(_with_digits(value), allow_nan=False, indent=indent, ensure_ascii=not indent)
-    text = text.encode("utf-8", "backslashreplace").decode()  # the marks as escapes
+    text = text.encode("utf-8", "backslashreplace").decode()  # This writes the marks as escapes.
     return escape_bytes(_DIGITS_IN_JSON.sub(r"\1", text))
 
 
@@ -149,6 +154,7 @@ def is_exact(value: Any) -> bool:
 
 
 def _with_digits(value: Any) -> Any:
+    """Replace each `JsonFloat` by a string that `exact_json` turns back into a number."""
     if type(value) is dict:
         return {key: _with_digits(item) for key, item in value.items()}
     if type(value) is list:

@@ -26,7 +26,9 @@ class NoJsonForm(Exception):
         super().__init__(reason)
         self.reason = reason
         self.path = path
-        self._failed: tuple[Any, ...] = ()  # the value at which `path` starts, once it is known
+        # The value at which `path` starts. It is in a tuple, which is empty until the value is
+        # known, because the value itself may be None.
+        self._failed: tuple[Any, ...] = ()
 
     def add_step(self, outer: Any, parts: Any) -> None:
         """Make `path` start at `outer`, whose dict, list or tuple is `parts`.
@@ -42,10 +44,10 @@ class NoJsonForm(Exception):
         self._failed = (outer,)
 
 
-def _with_all_keys(made: dict[Any, Any], given: dict[Any, Any]) -> dict[Any, Any]:
-    if len(made) < len(given):
+def _with_all_keys(converted: dict[Any, Any], original: dict[Any, Any]) -> dict[Any, Any]:
+    if len(converted) < len(original):
         raise NoJsonForm("two keys are the same as strings, so one would be lost")
-    return made
+    return converted
 
 
 def json_walker(
@@ -71,16 +73,17 @@ def json_walker(
             Otherwise `convert_other` gets them.
         distinct_keys: keys that become one string, such as 1 and "1", are an error.
     """
-    kept: set[type] = {str, int, bool, type(None)}
+    unchanged_types: set[type] = {str, int, bool, type(None)}
     if keep_nan:
-        kept.add(float)
+        unchanged_types.add(float)
     if keep_bytes:
-        kept.add(bytes)
+        unchanged_types.add(bytes)
 
-    # Scalar items are recognized in place, as a call costs more than the test.
+    # `walk` runs for every value of every result, so it is dense on purpose: it recognizes scalar
+    # items in place, because a call would cost more than the test.
     def walk(value: Any) -> Any:
         kind = type(value)
-        if kind in kept:
+        if kind in unchanged_types:
             return value
         if kind is float:
             return value if isfinite(value) else None
@@ -97,16 +100,16 @@ def json_walker(
                 if kind is not dict and kind is not list:
                     return parts
             if kind is dict:
-                made = {
+                converted = {
                     key if type(key) is str or convert_key is None else convert_key(key): (
-                        item if type(item) in kept else walk(item)
+                        item if type(item) in unchanged_types else walk(item)
                     )
                     for key, item in parts.items()
                 }
-                return _with_all_keys(made, parts) if distinct_keys else made
+                return _with_all_keys(converted, parts) if distinct_keys else converted
             return [
                 item
-                if type(item) in kept or (type(item) is float and isfinite(item))
+                if type(item) in unchanged_types or (type(item) is float and isfinite(item))
                 else walk(item)
                 for item in parts
             ]
@@ -119,4 +122,4 @@ def json_walker(
 
 def fields_of(value: Any) -> dict[str, Any]:
     """Return the fields of a dataclass by their names, with the values as they are."""
-    return {each.name: getattr(value, each.name) for each in fields(value)}
+    return {field.name: getattr(value, field.name) for field in fields(value)}

@@ -1,4 +1,8 @@
-"""Results with an HTTP status, headers and cookies. Only `integrations.http` acts on those."""
+"""`Response` and `Cookie`: results with an HTTP status, headers and cookies.
+
+Only `integrations.http` acts on these settings. Everything else sends the value inside, so this
+module also has the functions that take a `Response` out of a value or a type hint.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +43,7 @@ class Cookie:
     """
 
     name: str
-    value: str = field(repr=False)  # it is often a secret
+    value: str = field(repr=False)  # The value is often a secret.
     _: KW_ONLY
     max_age: int | None = None
     path: str = "/"
@@ -69,8 +73,8 @@ class Cookie:
             raise self._invalid("same_site", '"lax", "strict" or "none"')
 
     def _invalid(self, attribute: str, expected: str) -> ValueError:
-        given = getattr(self, attribute)
-        return ValueError(f"cookie {self.name!r}: {attribute}={given!r:.60}: expected {expected}")
+        value = getattr(self, attribute)
+        return ValueError(f"cookie {self.name!r}: {attribute}={value!r:.60}: expected {expected}")
 
 
 def _matches(pattern: re.Pattern[str], text: object) -> bool:
@@ -113,11 +117,13 @@ class Response(Generic[T_co]):
     ) -> None:
         if type(value) is Response:
             raise ValueError("the value of a Response cannot be a Response: pass its .value")
-        keep = object.__setattr__
-        keep(self, "value", value)
-        keep(self, "status", None if status is None else checked_status(status, 200, 399))
-        keep(self, "headers", ResponseHeaders(headers))
-        keep(self, "cookies", _checked_cookies(cookies))
+        set_field = object.__setattr__
+        set_field(self, "value", value)
+        if status is not None:
+            status = checked_status(status, 200, 399)
+        set_field(self, "status", status)
+        set_field(self, "headers", ResponseHeaders(headers))
+        set_field(self, "cookies", _checked_cookies(cookies))
 
     @staticmethod
     def redirect(
@@ -158,7 +164,7 @@ class Response(Generic[T_co]):
         return with_settings, (self.value, settings_of(self))
 
     def __repr__(self) -> str:
-        names = f"headers={[*self.headers]}, cookies={[each.name for each in self.cookies]}"
+        names = f"headers={[*self.headers]}, cookies={[cookie.name for cookie in self.cookies]}"
         return f"<Response {self.value!r}, status={self.status}, {names}>"
 
     @classmethod
@@ -169,10 +175,10 @@ class Response(Generic[T_co]):
 
 
 def _checked_cookies(cookies: Any) -> tuple[Cookie, ...]:
-    found = tuple(cookies) if isinstance(cookies, Iterable) else None
-    if found is None or not all(isinstance(each, Cookie) for each in found):
+    listed = tuple(cookies) if isinstance(cookies, Iterable) else None
+    if listed is None or not all(isinstance(cookie, Cookie) for cookie in listed):
         raise ValueError("cookies must be a list of Cookie objects")
-    return found
+    return listed
 
 
 def with_value(response: Response[Any], value: Any) -> Response[Any]:
@@ -184,14 +190,12 @@ def with_value(response: Response[Any], value: Any) -> Response[Any]:
 
 def settings_of(response: Response[Any]) -> list[Any]:
     """Return the status, headers and cookies as JSON values. They are stored and sent like this."""
-    cookies = [list(astuple(each)) for each in response.cookies]
+    cookies = [list(astuple(cookie)) for cookie in response.cookies]
     return [response.status, dict(response.headers), cookies]
 
 
 def with_settings(value: Any, settings: list[Any]) -> Response[Any]:
-    """Return a response with what `settings_of` has returned. Raises `ValueError` if that is
-    invalid.
-    """
+    """Return a response with the settings from `settings_of`. Raises `ValueError` for bad ones."""
     status, headers, cookies = settings
     return Response(value, status=status, headers=headers, cookies=map(_cookie_of, cookies))
 
@@ -207,8 +211,10 @@ def without_responses(value: Any) -> Any:
     if type(value) is Response:
         return without_responses(value.value)
     if type(value) is dict:
-        return {key: without_responses(each) for key, each in value.items()}
-    return type(value)(map(without_responses, value)) if type(value) in (list, tuple) else value
+        return {key: without_responses(part) for key, part in value.items()}
+    if type(value) in (list, tuple):
+        return type(value)(map(without_responses, value))
+    return value
 
 
 # --- type hints ---
@@ -233,7 +239,8 @@ def sent_hint(hint: Any) -> Any:
     hint = _without_alias(hint)
     if not mentions_response(hint):
         return hint
-    origin, arguments = get_origin(hint), tuple(map(sent_hint, get_args(hint)))
+    origin = get_origin(hint)
+    arguments = tuple(map(sent_hint, get_args(hint)))
     if _is_response(hint):
         return arguments[0] if arguments else Any
     container: Any = Union if origin is UnionType else origin
@@ -243,7 +250,8 @@ def sent_hint(hint: Any) -> Any:
 def _without_alias(hint: Any) -> Any:
     """Resolve `type Created = Response[Note]`. Other aliases stay, as they may be recursive."""
     if type(hint).__name__ == "TypeAliasType":
-        with suppress(NameError, RecursionError):  # its value is evaluated only now
+        # The value of an alias is evaluated only now, and may fail.
+        with suppress(NameError, RecursionError):
             if is_response_hint(hint.__value__):
                 return hint.__value__
     return hint

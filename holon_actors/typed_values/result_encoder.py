@@ -1,10 +1,14 @@
-"""Results as they leave for other programs, over HTTP, over gRPC and from consumers.
+"""Encodes results for other programs: over HTTP, over gRPC and from consumers.
 
-The declared type decides which fields leave, and under which names. pydantic-core does the work,
-with a serializer that is made once for a type (`result_rules.py`). If a result is not made of the
-declared classes, as a dict in place of a model, `result_fitting.py` first
-makes it so. What has no declared type, or does not match it at all, is written by its own type, as
-in `to_json.py`.
+The declared type decides which fields are sent, and under which names. `ResultEncoder` has three
+ways, from the fastest to the most general:
+
+- *Direct*: the result is made of the declared classes, and goes to a serializer of pydantic-core
+  that is built once for the type (see `result_rules`).
+- *Fitted*: the result has other classes, such as a dict in place of a model. `result_fitting` first
+  copies it into the declared ones.
+- *Untyped*: nothing is declared, or the result does not match at all. It is written by its own
+  type, as in `to_json`.
 """
 
 from __future__ import annotations
@@ -44,7 +48,7 @@ _SCALARS = frozenset({str, int, float, bool, type(None)})
 _REPLACED: dict[Any, Any] = {Collection: Iterable, defaultdict: dict}
 
 
-# Decides whether a result can go to pydantic's serializer as it is.
+# --- whether a result can go to the serializer directly ---
 #
 # The serializer detects most values of other types. But outside of unions it takes an object of any
 # class for a model, and any dict for a typed dict, and leaves out the fields that it does not find.
@@ -58,10 +62,13 @@ def direct_check(fitting: ResultFitting) -> Check:
 
 
 class _Checks:
+    """Builds the test of `direct_check` from the parts of a schema."""
+
     def __init__(self, fitting: ResultFitting) -> None:
         self._fitting = fitting
         self._of_records: dict[int, Check] = {}
-        self._flat: dict[Check, Any] = {}  # classes, by the checks that are only `isinstance`
+        # The classes of each check that is only an `isinstance`, so that a list can skip the calls.
+        self._flat: dict[Check, Any] = {}
 
     def of(self, schema: Schema) -> Check | None:
         """Return the check of a schema, or None if it needs none."""
@@ -69,12 +76,16 @@ class _Checks:
         if schema["type"] in ("model", "dataclass", "typed-dict"):
             key = id(schema)
             if key not in self._of_records:
-                self._of_records[key] = lambda value: self._of_records[key](value)  # noqa: PLW0108  # for a type that refers to itself
+                # A type that refers to itself gets this placeholder, which finds the real check
+                # later.
+                self._of_records[key] = lambda value: self._of_records[key](value)  # noqa: PLW0108
                 self._of_records[key] = self._record(schema)
             return self._of_records[key]
         if "values_schema" in schema:
-            each = self._each(schema["values_schema"])
-            return each and (lambda value: value is None or each(value.values()))
+            check_values = self._each(schema["values_schema"])
+            if check_values is None:
+                return None
+            return lambda value: value is None or check_values(value.values())
         if isinstance(schema.get("items_schema"), dict):
             return self._each(schema["items_schema"])
         if schema["type"] in ("tuple", "named-tuple"):
@@ -83,6 +94,7 @@ class _Checks:
         return None
 
     def _each(self, schema: Schema) -> Check | None:
+        """Return the check of a collection whose items have this schema."""
         check = self.of(schema)
         if check is None:
             return None
@@ -91,8 +103,10 @@ class _Checks:
         def check_each(items: Any) -> bool:
             if items is None:
                 return True
-            len(items)  # raises for an iterator, which the check would use up
-            return all(map(isinstance, items, repeat(classes)) if classes else map(check, items))
+            len(items)  # This raises for an iterator, which the check would use up.
+            if classes:
+                return all(map(isinstance, items, repeat(classes)))
+            return all(map(check, items))
 
         return check_each
 
@@ -100,10 +114,12 @@ class _Checks:
         parts = self._parts(dict(enumerate(item_schemas(schema, 0))))
         if not parts:
             return None
-        return lambda value: value is None or all(check(value[at]) for at, check in parts)
+        return lambda value: value is None or all(check(value[index]) for index, check in parts)
 
     def _parts(self, schemas: Mapping[Any, Schema]) -> list[tuple[Any, Check]]:
-        return [(key, check) for key, each in schemas.items() if (check := self.of(each))]
+        """Return the key and the check of each part that needs a check."""
+        checks = {key: self.of(schema) for key, schema in schemas.items()}
+        return [(key, check) for key, check in checks.items() if check]
 
     def _record(self, schema: Schema) -> Check:
         if schema.get("root_model"):
@@ -118,7 +134,7 @@ class _Checks:
         def check_object(value: Any) -> bool:
             if not isinstance(value, cls):
                 return value is None
-            for name, check in parts:  # noqa: SIM110  # twice as fast as `all`
+            for name, check in parts:  # noqa: SIM110  # The loop is twice as fast as `all`.
                 if not check(getattr(value, name)):
                     return False
             return True
@@ -140,11 +156,15 @@ def _keys_check(required: set[str], parts: list[tuple[Any, Check]]) -> Check:
     return check_keys
 
 
-class ResultEncoder:
-    """Encodes the results that are declared as `hint`. Both methods raise `ResultNotJson`, which
-    names the place, and whatever a serializer of the user's raises.
+# --- declared results ---
 
-    Of a `Response` they encode the value. With `has_responses`, the items of a result may be such.
+
+class ResultEncoder:
+    """Encodes the results that are declared as `hint`.
+
+    `json` and `values` raise `ResultNotJson`, which names the place, and whatever a serializer of
+    the user's raises. Of a `Response` they encode only the value. With `has_responses`, the items
+    of a result may be `Response` objects too.
     """
 
     def __init__(self, hint: Any, *, has_responses: bool = False) -> None:
@@ -152,7 +172,8 @@ class ResultEncoder:
         self._schema = None if hint is Any else core_schema_of(_with_known_containers(hint))
         rules = None if self._schema is None else ResultRules(self._schema, _untyped_text)
         self._rules = rules if rules is not None and rules.needs_pydantic else None
-        self._has_iterables = makes_iterators(self._schema)  # a result may be read twice
+        # A result may be read twice, directly and then fitted, so its iterators become lists first.
+        self._has_iterables = makes_iterators(self._schema)
         if self._rules is not None:
             self._to_json = self._rules.serializer().to_json
             fitting = ResultFitting(self._rules.schema)
@@ -176,7 +197,7 @@ class ResultEncoder:
             if self._is_direct(value):
                 text: bytes = self._to_json(value, by_alias=True, warnings="error")
                 return with_escapes(text) if rules.has_bytes else text
-        except Exception:  # noqa: BLE001, S110  # `values` fits it, or raises the cause
+        except Exception:  # noqa: BLE001, S110  # `values` fits the result, or raises the cause.
             pass
         return _untyped_json(self.values(value))
 
@@ -191,11 +212,13 @@ class ResultEncoder:
         serializer, has_bytes = self._for_values
         try:
             if self._is_direct(value):
-                found = serializer.to_python(value, mode="json", by_alias=True, warnings="error")
-                return without_marked(found) if has_bytes else found
-        except Exception:  # noqa: BLE001, S110  # as above
+                dumped = serializer.to_python(value, mode="json", by_alias=True, warnings="error")
+                return without_marked(dumped) if has_bytes else dumped
+        except Exception:  # noqa: BLE001, S110  # The fitted way succeeds, or raises the cause.
             pass
-        return self._fitted.values(without_responses(value) if self._has_responses else value)
+        if self._has_responses:
+            value = without_responses(value)
+        return self._fitted.values(value)
 
     @cached_property
     def _for_values(self) -> tuple[Any, bool]:
@@ -224,8 +247,10 @@ class _FittingEncoder:
 
     def _part(self, schema: Any, config: Any, value: Any) -> Any:
         member, fitted = self._fitting.member_for(schema, value)
-        if fitted is MISFIT:  # a union may have a member without fields for it
-            member, fitted = schema, value
+        # The union may still have a member that takes the value, such as a scalar.
+        if fitted is MISFIT:
+            member = schema
+            fitted = value
         if id(member) not in self._of_parts:
             self._of_parts[id(member)] = self._rules.serializer(member, config)
         return _leniently(self._of_parts[id(member)], fitted)
@@ -246,22 +271,27 @@ def core_schema_of(hint: Any) -> Any:
     adapter = adapter_of(hint, any_class=True)
     if adapter is not None:
         return adapter.core_schema
-    # A dataclass or typed dict takes the permission for any class only from a type around it.
+    # pydantic lets a dataclass or typed dict have fields of unknown classes only if a type around
+    # it allows them. So the hint is wrapped in `Optional`, and the wrapper is removed from the
+    # schema.
     is_record = is_dataclass(hint) or hasattr(hint, "__required_keys__")
     adapter = adapter_of(Optional[hint], any_class=True) if is_record else None  # noqa: UP045
-    schema: Any = None if adapter is None else adapter.core_schema
-    if schema is not None and schema["type"] == "definitions":
+    if adapter is None:
+        return None
+    schema: Any = adapter.core_schema
+    if schema["type"] == "definitions":
         return schema | {"schema": schema["schema"]["schema"]}
-    return schema and schema["schema"]
+    return schema["schema"]
 
 
 def _with_known_containers(hint: Any) -> Any:
     """Return a hint without the containers in which pydantic would not look at the items."""
-    origin, given = get_origin(hint), get_args(hint)
-    if not given or origin not in (*_REPLACED, list, tuple, dict, Sequence, Union, UnionType):
+    origin = get_origin(hint)
+    declared = get_args(hint)
+    if not declared or origin not in (*_REPLACED, list, tuple, dict, Sequence, Union, UnionType):
         return hint
-    arguments = tuple(map(_with_known_containers, given))
-    if arguments == given and origin not in _REPLACED:
+    arguments = tuple(map(_with_known_containers, declared))
+    if arguments == declared and origin not in _REPLACED:
         return hint
     container: Any = Union if origin is UnionType else _REPLACED.get(origin, origin)
     return container[arguments]
@@ -270,6 +300,9 @@ def _with_known_containers(hint: Any) -> Any:
 @lru_cache(maxsize=512)
 def _encoder_of(cls: type) -> ResultEncoder:
     return ResultEncoder(cls)
+
+
+# --- untyped results ---
 
 
 def _untyped_json(value: Any) -> bytes:
@@ -318,7 +351,7 @@ _walk_marking_bytes = json_walker(
 
 
 def _simpler(value: Any) -> Any:
-    """Return a value that JSON lacks as a list, a dict, bytes or a scalar. Its parts may remain."""
+    """Convert the outermost level of a value to a list, a dict, bytes or a scalar."""
     if isinstance(value, (bytes, bytearray, memoryview)):
         return bytes(value)
     cls: Any = type(value)

@@ -3,6 +3,9 @@
 A flow that is declared `-> User` may return a dict, a row or an object of another class. This
 module copies the declared fields of such a value into a `User`. It rejects nothing: a missing field
 stays missing, and a part that has nothing in common with its type stays as it is.
+
+A *record* is a model, a dataclass or a typed dict. A *score* is a tuple that says how well a value
+fits a member of a union. The highest score wins, and its first number is one of the ranks below.
 """
 
 from __future__ import annotations
@@ -23,6 +26,14 @@ Schema = Mapping[str, Any]
 
 MISFIT: Any = object()  # the value has nothing in common with the type
 _ABSENT: Any = object()
+
+# The ranks with which a score starts.
+_UNRELATED = 0
+_SAME_CONTAINER = 1
+_HAS_FIELDS = 2
+_TAKES_ANYTHING = 3
+_IS_INSTANCE = 4
+
 _NO_RECORDS = (str, bytes, int, float, list, set, frozenset, Enum, BaseException, type(None))
 _RECORDS = frozenset({"model", "dataclass", "typed-dict"})
 _CONTAINERS = {"set": set, "frozenset": frozenset, "tuple": tuple, "deque": deque}
@@ -43,7 +54,9 @@ class ResultFitting:
     """Fits results to one core schema."""
 
     def __init__(self, schema: Schema) -> None:
-        self._definitions = {each["ref"]: each for each in schema.get("definitions", ())}
+        self._definitions = {
+            definition["ref"]: definition for definition in schema.get("definitions", ())
+        }
         self.root = schema["schema"] if self._definitions else schema
         self._validators: dict[int, Callable[[Any], Any] | None] = {}
 
@@ -64,7 +77,9 @@ class ResultFitting:
         scores = [self._score(choice, value) for choice in choices]
         best = max(scores)
         member = choices[scores.index(best)]
-        return member, self._fit(member, value) if best[0] else MISFIT
+        if best[0] == _UNRELATED:
+            return member, MISFIT
+        return member, self._fit(member, value)
 
     def innermost(self, schema: Schema, *, until: str = "") -> Schema:
         """Return the schema behind references, defaults and validators, or one of type `until`."""
@@ -80,6 +95,7 @@ class ResultFitting:
                 return schema
 
     def _part(self, schema: Schema, value: Any) -> Any:
+        """Fit a part of a result. A part that does not fit stays as it is."""
         fitted = self._fit(schema, value)
         return value if fitted is MISFIT else fitted
 
@@ -92,27 +108,33 @@ class ResultFitting:
             fit = self._root_model if schema.get("root_model") else self._record
             return fit(schema, value)
         if "choices" in schema:
-            return self.member_for(schema, value)[1]
+            _, fitted = self.member_for(schema, value)
+            return fitted
         if "values_schema" in schema:
             if not isinstance(value, Mapping):
                 return MISFIT
-            return {key: self._part(schema["values_schema"], each) for key, each in value.items()}
+            return {key: self._part(schema["values_schema"], part) for key, part in value.items()}
         if "items_schema" in schema or kind == "named-tuple":
             return self._items(schema, value)
         return value if "serialization" in schema or kind != "any" else MISFIT
 
     def _items(self, schema: Schema, value: Any) -> Any:
-        if type(value) is not list and (rows := labelled(value, "$")) is not None:
+        rows = None if type(value) is list else labelled(value, "$")
+        if rows is not None:
             value = rows
-        if not _has_items(value):  # one record in place of a list has no further fields either
+        if not _has_items(value):
+            # A single record in place of a list is fitted too, so that it leaks no undeclared
+            # field.
             is_list = schema["type"] == "list"
             one = self.innermost(schema.get("items_schema", ANY)) if is_list else schema
             return self._fit(one, value) if one["type"] in _RECORDS else MISFIT
         if isinstance(value, set | frozenset):
             value = in_order(value)
         schemas = item_schemas(schema, len(value))
-        items = [self._part(*each) for each in zip(schemas, value, strict=False)]
-        with suppress(TypeError):  # models cannot be in a set, and the number of values may differ
+        pairs = zip(schemas, value, strict=False)
+        items = [self._part(item_schema, item) for item_schema, item in pairs]
+        # Models cannot be in a set, and a named tuple may take another number of values.
+        with suppress(TypeError):
             if schema["type"] == "named-tuple":
                 return schema["cls"](*items)
             return _CONTAINERS.get(schema["type"], list)(items)
@@ -125,35 +147,35 @@ class ResultFitting:
         return schema["cls"].model_construct(self._part(schema["schema"], root))
 
     def _record(self, schema: Schema, value: Any) -> Any:
-        if type(value) is list:  # of records, in place of one
-            items = [self._record(schema, each) for each in value]
-            return MISFIT if any(each is MISFIT for each in items) else items
+        if type(value) is list:  # The flow has returned several records in place of one.
+            items = [self._record(schema, part) for part in value]
+            return MISFIT if any(part is MISFIT for part in items) else items
         fields = self.fields_of(schema)
-        is_own = schema["type"] != "typed-dict" and isinstance(value, schema["cls"])
-        found = _found(fields, value)
-        is_unrelated = not found and (
-            not _has_keys(value) or any(map(is_required, fields.values()))
-        )
-        if is_unrelated and not is_own:
+        is_instance = schema["type"] != "typed-dict" and isinstance(value, schema["cls"])
+        present = _found(fields, value)
+        if not (present or is_instance or _fits_without_fields(fields, value)):
             return MISFIT
-        convert = self._part if is_own or schema["type"] == "typed-dict" else self._converted
-        values = {name: convert(fields[name]["schema"], each) for name, each in found.items()}
+        convert = self._part if is_instance or schema["type"] == "typed-dict" else self._converted
+        values = {name: convert(fields[name]["schema"], part) for name, part in present.items()}
         if schema["type"] == "dataclass":
-            return _dataclass_of(schema["cls"], fields, values, value if is_own else None)
-        if is_own:
-            made = copy(value)
-            vars(made).update(values)
-            return made
+            original = value if is_instance else None
+            return _dataclass_of(schema["cls"], fields, values, original)
+        if is_instance:
+            instance = copy(value)
+            vars(instance).update(values)
+            return instance
         values |= _extras(schema, fields, value)
         if schema["type"] == "typed-dict":
             return {
-                name: each
-                for name, each in values.items()
+                name: part
+                for name, part in values.items()
                 if not fields.get(name, {}).get("serialization_exclude")
             }
-        made = schema["cls"].model_construct(**values)
-        vars(made).update({name: values[name] for name in found})  # a name may be another's alias
-        return made
+        instance = schema["cls"].model_construct(**values)
+        # `model_construct` reads aliases first, and the name of one field may be the alias of
+        # another.
+        vars(instance).update({name: values[name] for name in present})
+        return instance
 
     def fields_of(self, record: Schema) -> Mapping[str, Schema]:
         """Return the fields of a model, dataclass or typed dict by their names."""
@@ -175,12 +197,13 @@ class ResultFitting:
         validate = self._validators[id(schema)]
         fitted = self._part(schema, value)
         if validate is not None:
-            with suppress(Exception):  # also of the user's validators; the value then stays
+            # If validation fails, even in a validator of the user's, the value is sent as it is.
+            with suppress(Exception):
                 return validate(fitted)
         return fitted
 
     def _score(self, schema: Schema, value: Any) -> tuple[int, ...]:
-        """Return how well a value fits a member of a union. It starts with 0 if not at all."""
+        """Return how well a value fits a member of a union."""
         schema = self.innermost(schema)
         kind = schema["type"]
         if kind in _RECORDS:
@@ -189,26 +212,39 @@ class ResultFitting:
             return max(self._score(choice, value) for choice in choices_of(schema))
         if "values_schema" in schema and isinstance(value, Mapping):
             return self._score_of_first([schema["values_schema"]], value.values())
-        if ("items_schema" in schema or kind == "named-tuple") and _has_items(value):
+        takes_items = "items_schema" in schema or kind == "named-tuple"
+        if takes_items and _has_items(value):
             return self._score_of_first(item_schemas(schema, 1), value)
-        return (3,) if kind == "any" else (0,)
+        return (_TAKES_ANYTHING,) if kind == "any" else (_UNRELATED,)
 
     def _score_of_first(self, schemas: list[Schema], values: Collection[Any]) -> tuple[int, ...]:
-        scores = (self._score(*each) for each in zip(schemas, values, strict=False))
-        return max(next(scores, (1,)), (1,))
+        """Return the score of a container, which is judged by its first item alone."""
+        for schema, first in zip(schemas, values, strict=False):
+            return max(self._score(schema, first), (_SAME_CONTAINER,))
+        return (_SAME_CONTAINER,)
 
     def _record_score(self, schema: Schema, value: Any) -> tuple[int, ...]:
         if schema["type"] != "typed-dict" and isinstance(value, schema["cls"]):
-            return 4, len(schema["cls"].__mro__)
+            return _IS_INSTANCE, len(schema["cls"].__mro__)  # The most specific class wins.
         if schema.get("root_model"):
             return self._score(schema["schema"], value)
         fields = self.fields_of(schema)
-        found = _found(fields, value)
-        tags = ((self.innermost(fields[name]["schema"]), each) for name, each in found.items())
-        wrong = sum(tag["type"] == "literal" and each not in tag["expected"] for tag, each in tags)
-        missing = sum(is_required(field) for name, field in fields.items() if name not in found)
-        is_related = bool(found) or (_has_keys(value) and not missing)
-        return (2, -wrong, -missing, len(found)) if is_related else (0,)
+        present = _found(fields, value)
+        wrong_literals = 0
+        for name, part in present.items():
+            expected = self.innermost(fields[name]["schema"])
+            if expected["type"] == "literal" and part not in expected["expected"]:
+                wrong_literals += 1
+        missing = sum(is_required(field) for name, field in fields.items() if name not in present)
+        is_related = bool(present) or (_has_keys(value) and not missing)
+        if not is_related:
+            return (_UNRELATED,)
+        return _HAS_FIELDS, -wrong_literals, -missing, len(present)
+
+
+def _fits_without_fields(fields: Mapping[str, Schema], value: Any) -> bool:
+    """Return whether a value with none of the fields fits: it is a dict, and all are optional."""
+    return _has_keys(value) and not any(map(is_required, fields.values()))
 
 
 def _has_keys(value: Any) -> bool:
@@ -217,15 +253,16 @@ def _has_keys(value: Any) -> bool:
 
 
 def _has_items(value: Any) -> bool:
-    return isinstance(value, Collection) and not (
-        isinstance(value, str | bytes) or _has_keys(value)
-    )
+    if not isinstance(value, Collection) or isinstance(value, str | bytes):
+        return False
+    return not _has_keys(value)
 
 
 def _paths_of(name: str, field: Schema) -> list[list[Any]]:
     """Return the places at which a value may have a field: its name, then its aliases."""
     alias = field.get("validation_alias") or name
-    paths = [alias] if type(alias) is str or type(alias[0]) is not list else alias
+    is_single = type(alias) is str or type(alias[0]) is not list
+    paths = [alias] if is_single else alias
     places: Any = (name, *paths, field.get("serialization_alias") or name)
     return [[place] if type(place) is str else place for place in places]
 
@@ -235,25 +272,28 @@ def _found(fields: Mapping[str, Schema], value: Any) -> dict[str, Any]:
     if isinstance(value, _NO_RECORDS) or type(value) is tuple:
         return {}
     keys = set(value.keys()) if _has_keys(value) else None
-    found = {}
+    present = {}
     for name, field in fields.items():
-        each = _entry(value, keys, name)
-        for key, *further in _paths_of(name, field) if each is _ABSENT else ():
-            each = _along(_entry(value, keys, key), further)
-            if each is not _ABSENT:
-                break
-        if each is not _ABSENT:
-            found[name] = each
-    return found
+        part = _entry(value, keys, name)
+        if part is _ABSENT:
+            for key, *further in _paths_of(name, field):
+                part = _along(_entry(value, keys, key), further)
+                if part is not _ABSENT:
+                    break
+        if part is not _ABSENT:
+            present[name] = part
+    return present
 
 
 def _entry(value: Any, keys: Collection[Any] | None, key: str) -> Any:
+    """Return the entry of a value that has `keys`, or else its attribute, or `_ABSENT`."""
     if keys is None:
         return getattr(value, key, _ABSENT)
     return value[key] if key in keys else _ABSENT
 
 
 def _along(value: Any, path: list[Any]) -> Any:
+    """Follow the further steps of an alias path. Returns `_ABSENT` if one of them is missing."""
     for step in path:
         try:
             value = value[step] if hasattr(value, "__getitem__") else getattr(value, step)
@@ -265,23 +305,25 @@ def _along(value: Any, path: list[Any]) -> Any:
 def _extras(record: Schema, fields: Mapping[str, Schema], value: Any) -> dict[str, Any]:
     """Return the further fields of a value, if its type declares that it takes any."""
     extra = record.get("extra_behavior") or record.get("config", {}).get("extra_fields_behavior")
-    given = value if isinstance(value, Mapping) else getattr(value, "__pydantic_extra__", None)
-    if extra != "allow" or not given:
+    entries = value if isinstance(value, Mapping) else getattr(value, "__pydantic_extra__", None)
+    if extra != "allow" or not entries:
         return {}
     declared = {path[0] for name, field in fields.items() for path in _paths_of(name, field)}
-    return {key: each for key, each in given.items() if key not in declared}
+    return {key: part for key, part in entries.items() if key not in declared}
 
 
 def _dataclass_of(
     cls: Any, fields: Mapping[str, Schema], values: dict[str, Any], original: Any
 ) -> Any:
     """Return an instance without running `__init__`, which may have other parameters."""
-    made = object.__new__(cls)
-    if hasattr(made, "__dict__"):
-        vars(made).update(getattr(original, "__dict__", {}))  # computed fields may read them
+    instance = object.__new__(cls)
+    if hasattr(instance, "__dict__"):
+        # Computed fields may read attributes that are no fields.
+        vars(instance).update(getattr(original, "__dict__", {}))
     for name, field in fields.items():
-        object.__setattr__(made, name, values[name] if name in values else _default_of(field))
-    return made
+        value = values[name] if name in values else _default_of(field)
+        object.__setattr__(instance, name, value)
+    return instance
 
 
 def _default_of(field: Schema) -> Any:
@@ -294,8 +336,12 @@ def _default_of(field: Schema) -> Any:
 def _validator_of(schema: Schema, definitions: Collection[Schema]) -> Callable[[Any], Any] | None:
     from pydantic_core import SchemaError, SchemaValidator  # noqa: PLC0415
 
-    whole: Any = {"type": "definitions", "schema": schema, "definitions": list(definitions)}
+    with_definitions: Any = {
+        "type": "definitions",
+        "schema": schema,
+        "definitions": list(definitions),
+    }
     try:
-        return SchemaValidator(whole).validate_python
+        return SchemaValidator(with_definitions).validate_python
     except SchemaError:
         return None

@@ -19,10 +19,14 @@ from holon_actors.util.values.core_schemas import schemas_in, with_parts
 
 Schema = dict[str, Any]
 
-BASE64 = "holon_base64"  # in the metadata of a schema whose bytes are sent in this way
-_OUTSIDE = "outside."  # in front of the name of a definition that is used outside of models
+# This key in the metadata of a schema says that its bytes are sent as base64.
+BASE64 = "holon_base64"
+# The prefix for the name of a definition that is used outside of models.
+_OUTSIDE = "outside."
 _RECORDS = frozenset({"model", "dataclass", "typed-dict"})
-_OPEN = frozenset({"any", "callable", "function-plain", "is-subclass"})  # they take any value
+# Schemas of these types take any value.
+_OPEN = frozenset({"any", "callable", "function-plain", "is-subclass"})
+# The types that Holon writes itself outside of models, each with its Python classes.
 _OWN_FORMS: dict[str, Any] = {
     "bytes": (bytes, bytearray, memoryview),
     "datetime": datetime,
@@ -53,13 +57,20 @@ class ResultRules:
         self._write_part = write_part
         self._untyped = untyped
         self._keeps_bytes = keeps_bytes
-        self.needs_pydantic = False  # else the untyped form is the same, and no slower
-        self.has_bytes = False  # there may be marked text in the output
-        self.needs_fitting = False  # pydantic would not detect a value that is to be fitted
-        self._given = {each["ref"]: each for each in declared.get("definitions", ())}
+        # While this is False, the untyped form of a result is the same, and no slower to write.
+        self.needs_pydantic = False
+        # True if the output may have marked text (see `served_values.marked`).
+        self.has_bytes = False
+        # True if every result must be fitted, as pydantic would not notice one that does not fit.
+        self.needs_fitting = False
+        self._given = {
+            definition["ref"]: definition for definition in declared.get("definitions", ())
+        }
         self._made: dict[str, Schema] = {}
-        self._config: Any = None  # of the model around the schema that is being rewritten
-        root = self._rewritten(declared["schema"] if self._given else declared, in_model=False)
+        # The config of the model around the schema that is being rewritten.
+        self._config: Any = None
+        declared_root = declared["schema"] if self._given else declared
+        root = self._rewritten(declared_root, in_model=False)
         definitions = list(self._made.values())
         with_definitions = {"type": "definitions", "schema": root, "definitions": definitions}
         self.schema: Schema = with_definitions if definitions else root
@@ -74,44 +85,52 @@ class ResultRules:
         return build_serializer(schema, config)
 
     def _rewritten(self, schema: Schema, in_model: bool) -> Schema:
-        if _is_sequence(schema):  # its serializer leaves sequences of some classes as they are
-            schema = schema["json_schema"] | ({"ref": schema["ref"]} if "ref" in schema else {})
+        """Return a schema and its parts rewritten, and update the flags of this object."""
+        if _is_sequence(schema):
+            # pydantic's serializer for a `Sequence` leaves some classes as they are, so use a
+            # list's.
+            ref = {"ref": schema["ref"]} if "ref" in schema else {}
+            schema = schema["json_schema"] | ref
         kind = schema["type"]
         if kind == "definition-ref":
-            made: Schema = schema | {"schema_ref": self._defined(schema["schema_ref"], in_model)}
+            rewritten: Schema = schema | {
+                "schema_ref": self._defined(schema["schema_ref"], in_model)
+            }
         else:
             in_model = in_model or kind == "model"
             before = self._config
             if kind == "model":
                 self._config = schema.get("config")
-            made = dict(with_parts(_simplified(schema), partial(self._part, in_model)))
+            rewritten = dict(with_parts(_simplified(schema), partial(self._part, in_model)))
             self._config = before
-            if "ref" in made and not in_model:
-                made["ref"] = _OUTSIDE + made["ref"]
+            if "ref" in rewritten and not in_model:
+                rewritten["ref"] = _OUTSIDE + rewritten["ref"]
         is_floats = kind == "list" and schema.get("items_schema", ANY)["type"] == "float"
         self.needs_pydantic |= kind in _RECORDS or is_floats or "serialization" in schema
         if kind == "typed-dict-field" and "validation_alias" in schema:
             self.needs_fitting = True  # pydantic would drop a value that is under the alias
-        if made["type"] == "union":
-            self._order_choices(made)
+        if rewritten["type"] == "union":
+            self._order_choices(rewritten)
         if "serialization" in schema:
-            made["serialization"] = self._of_serializer(schema["serialization"], in_model)
+            rewritten["serialization"] = self._of_serializer(schema["serialization"], in_model)
         elif (function := self._function_for(schema, in_model)) is not None:
-            made["serialization"] = {"type": "function-plain", "function": function}
+            rewritten["serialization"] = {"type": "function-plain", "function": function}
             if kind == "bytes" and not in_model:
-                made["metadata"] = {**made.get("metadata", {}), BASE64: True}
+                rewritten["metadata"] = {**rewritten.get("metadata", {}), BASE64: True}
         if kind == "computed-field" and _has_rules(schema["return_schema"]):
-            made["return_schema"] = self._written_apart(made["return_schema"], ANY)
+            rewritten["return_schema"] = self._written_apart(rewritten["return_schema"], ANY)
         elif "choices" in schema and _has_rules(schema["choices"]):
-            made = self._union_written_apart(made)
-        return made
+            rewritten = self._union_written_apart(rewritten)
+        return rewritten
 
-    def _written_apart(self, schema: Schema, shown: Any) -> Schema:
-        """Return `shown` with a serializer that calls `write_part` for `schema`, if it is given."""
+    def _written_apart(self, schema: Schema, outer: Any) -> Schema:
+        """Return `outer` with a serializer that calls `write_part` for `schema`. Without a
+        `write_part`, return `schema`.
+        """
         if self._write_part is None:
             return schema
         function = partial(self._write_part, schema, self._config)
-        return {**shown, "serialization": {"type": "function-plain", "function": function}}
+        return {**outer, "serialization": {"type": "function-plain", "function": function}}
 
     def _union_written_apart(self, union: Schema) -> Schema:
         serializer = union.get("serialization")
@@ -119,7 +138,7 @@ class ResultRules:
             return self._written_apart(union, union)
         if serializer["type"] != "function-wrap" or "schema" in serializer:
             return union
-        bare = {key: each for key, each in union.items() if key not in ("serialization", "ref")}
+        bare = {key: part for key, part in union.items() if key not in ("serialization", "ref")}
         return union | {"serialization": serializer | {"schema": self._written_apart(bare, bare)}}
 
     def _part(self, in_model: bool, schema: Schema) -> Schema:
@@ -127,12 +146,14 @@ class ResultRules:
 
     def _defined(self, ref: str, in_model: bool) -> str:
         """Rewrite a definition once, and return its name."""
-        given = self._given[ref]
-        in_model = in_model or self._record_in(given).get("type") == "model"
+        definition = self._given[ref]
+        in_model = in_model or self._record_in(definition).get("type") == "model"
         name = ref if in_model else _OUTSIDE + ref
         if name not in self._made:
-            self._made[name] = given  # it may refer to itself
-            self._made[name] = self._rewritten(given, in_model) | {"ref": name}
+            self._made[name] = (
+                definition  # This placeholder ends the recursion of a recursive type.
+            )
+            self._made[name] = self._rewritten(definition, in_model) | {"ref": name}
         return name
 
     def _of_serializer(self, serializer: Schema, in_model: bool) -> Schema:
@@ -162,13 +183,14 @@ class ResultRules:
         return self._untyped if classes is None else partial(_checked, classes, self._untyped)
 
     def _order_choices(self, union: Schema) -> None:
-        """Put members with more fields first: pydantic takes the first one that a value of a
-        subclass, or a dict with further keys, is valid.
+        """Put the members with more fields first. pydantic takes the first member that accepts a
+        value, and a smaller one accepts a subclass, or a dict with further keys, too.
         """
 
         def size(choice: Any) -> int:
             schema = choice[0] if isinstance(choice, tuple) else choice
-            self.needs_fitting |= schema["type"] in _OPEN  # pydantic may pick that member
+            # pydantic may pick a member that takes any value, and so write all fields.
+            self.needs_fitting |= schema["type"] in _OPEN
             record = self._record_in(schema)
             while "fields" not in record and "schema" in record:
                 record = record["schema"]
@@ -203,22 +225,27 @@ def _is_sequence(schema: Schema) -> bool:
 
 
 def _simplified(schema: Schema) -> Schema:
-    """Return a schema by which pydantic would write values of any type as one by which it does
-    not.
+    """Replace the schema of an iterator by that of a list, and that of a named tuple by that of a
+    tuple. With the originals, pydantic would write values of any type.
     """
     if schema["type"] == "generator":
         return {"type": "list", "items_schema": schema.get("items_schema", ANY)}
     if schema["type"] == "call" and "arguments_schema" in schema["arguments_schema"]:
-        arguments = schema["arguments_schema"]["arguments_schema"]  # of a named tuple
+        # These are the fields of a named tuple.
+        arguments = schema["arguments_schema"]["arguments_schema"]
         ref = {"ref": schema["ref"]} if "ref" in schema else {}
-        return {"type": "tuple", "items_schema": [each["schema"] for each in arguments], **ref}
+        return {
+            "type": "tuple",
+            "items_schema": [argument["schema"] for argument in arguments],
+            **ref,
+        }
     return schema
 
 
 def _has_rules(schema: Any) -> bool:
     """Return whether a part of a schema has fields or a serializer."""
     kinds = (*_RECORDS, "definition-ref")
-    return any(each["type"] in kinds or "serialization" in each for each in schemas_in(schema))
+    return any(part["type"] in kinds or "serialization" in part for part in schemas_in(schema))
 
 
 def _checked(classes: Any, write: Callable[[Any], Any], value: Any) -> Any:

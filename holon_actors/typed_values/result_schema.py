@@ -1,4 +1,9 @@
-"""The JSON Schemas of results: each class is a `schema_generator` of pydantic, which it imports."""
+"""Generates the JSON Schemas of results.
+
+pydantic's own schemas differ from what Holon sends, so each class here adjusts its generator for
+one purpose: `ResultSchema` for `flow.output_schema()`, `NumberedSchema` for gRPC, and `SentSchema`
+for the JSON of `ResultEncoder`. This module imports pydantic, so others import it late.
+"""
 
 from __future__ import annotations
 
@@ -11,9 +16,10 @@ from pydantic.json_schema import GenerateJsonSchema
 
 from holon_actors.typed_values.result_rules import BASE64, is_users
 
-COMPUTED = "x-computed"  # marks a computed field
-RESERVED = "x-reserved"  # marks a property that is never sent
-READ_AS = "x-read-as"  # the name of a property in an input, if it is sent under another
+COMPUTED = "x-computed"  # This key marks a computed field.
+RESERVED = "x-reserved"  # This key marks a property that is never sent.
+# This key has the name of a property in an input, if a result has it under another name.
+READ_AS = "x-read-as"
 
 
 class ResultSchema(GenerateJsonSchema):
@@ -26,10 +32,10 @@ class ResultSchema(GenerateJsonSchema):
 
     def model_fields_schema(self, schema: Any) -> dict[str, Any]:
         """Add the computed fields after the others."""
-        made = super().model_fields_schema(schema)
+        described = super().model_fields_schema(schema)
         for field in schema.get("computed_fields", ()):
-            made["properties"][field["property_name"]] = self._computed(field)
-        return made
+            described["properties"][field["property_name"]] = self._computed(field)
+        return described
 
     def _computed(self, field: Any) -> dict[str, Any]:
         try:
@@ -51,19 +57,20 @@ class NumberedSchema(ResultSchema):
         is_followed = is_users(serializer) and not _is_byte_size(schema)
         returned = serializer.get("return_schema") if is_followed else None
         is_record = schema["type"] in ("model", "dataclass", "typed-dict", "definition-ref")
-        if returned is None or returned["type"] in (("any", "dict") if is_record else ("any",)):
+        vague_types = ("any", "dict") if is_record else ("any",)
+        if returned is None or returned["type"] in vague_types:
             return super().generate_inner(schema)
-        made = super().generate_inner(returned)
-        if "ref" in schema:  # others may refer to it
+        described = super().generate_inner(returned)
+        if "ref" in schema:  # Other schemas may refer to this one by its name.
             return super().generate_inner(returned | {"ref": schema["ref"]})
         if schema["type"] == "nullable" and serializer.get("when_used", "").endswith("unless-none"):
-            return {"anyOf": [made, {"type": "null"}]}
-        return made
+            return {"anyOf": [described, {"type": "null"}]}
+        return described
 
     def model_fields_schema(self, schema: Any) -> dict[str, Any]:
         """Describe the fields of a model."""
-        made = GenerateJsonSchema.model_fields_schema(self, schema)
-        return self._as_sent(made, schema["fields"].items(), schema)
+        described = GenerateJsonSchema.model_fields_schema(self, schema)
+        return self._as_sent(described, schema["fields"].items(), schema)
 
     def typed_dict_schema(self, schema: Any) -> dict[str, Any]:
         """Describe the keys of a typed dict."""
@@ -75,22 +82,34 @@ class NumberedSchema(ResultSchema):
         return self._as_sent(super().dataclass_args_schema(schema), fields, schema)
 
     def _as_sent(
-        self, made: dict[str, Any], fields: Iterable[tuple[str, Any]], record: Mapping[str, Any]
+        self,
+        described: dict[str, Any],
+        fields: Iterable[tuple[str, Any]],
+        record: Mapping[str, Any],
     ) -> dict[str, Any]:
-        properties, given = {}, made.get("properties", {})
+        """Return a record's schema with the names that are sent. A field that is never sent keeps
+        its place, so that the later fields keep their numbers.
+        """
+        properties = {}
+        by_input_name = described.get("properties", {})
         for name, field in fields:
-            read_as = next((key for key in _input_names(name, field) if key in given), None)
-            if read_as is not None:
-                sent_as, each = field.get("serialization_alias") or name, given[read_as]
-                if field.get("serialization_exclude") or field.get("init_only"):
-                    # Another field may be sent under its name.
-                    sent_as, each = f"{read_as} (reserved)", {RESERVED: True}
-                properties[sent_as] = each if sent_as == read_as else each | {READ_AS: read_as}
+            read_as = next((key for key in _input_names(name, field) if key in by_input_name), None)
+            if read_as is None:
+                continue
+            sent_as = field.get("serialization_alias") or name
+            field_schema = by_input_name[read_as]
+            if field.get("serialization_exclude") or field.get("init_only"):
+                # The placeholder has another name, as a different field may be sent under this one.
+                sent_as = f"{read_as} (reserved)"
+                field_schema = {RESERVED: True}
+            if sent_as != read_as:
+                field_schema = field_schema | {READ_AS: read_as}
+            properties[sent_as] = field_schema
         for field in record.get("computed_fields", ()):
             name = field["property_name"]
             computed = self._computed(field) | {COMPUTED: True, READ_AS: name}
             properties[field.get("alias") or name] = computed
-        return made | {"properties": properties, "required": []}
+        return described | {"properties": properties, "required": []}
 
 
 def _is_byte_size(schema: Mapping[str, Any]) -> bool:
@@ -101,9 +120,12 @@ def _is_byte_size(schema: Mapping[str, Any]) -> bool:
 
 
 def _input_names(name: str, field: Mapping[str, Any]) -> list[Any]:
+    """Return the keys under which an input may have a field: its aliases, then its name."""
     alias = field.get("validation_alias")
     if isinstance(alias, list):
-        return [*(path[0] for path in alias if isinstance(path, list) and len(path) == 1), name]
+        paths = (path for path in alias if isinstance(path, list))
+        keys = [path[0] for path in paths if len(path) == 1]
+        return [*keys, name]
     return [alias, name]
 
 
@@ -123,7 +145,9 @@ class SentSchema(GenerateJsonSchema):
         if schema.get("metadata", {}).get(BASE64):
             return {"type": "string", "contentEncoding": "base64"}
         kind = super().bytes_schema(schema).get("format")
-        return {"type": "string"} | ({"contentEncoding": kind} if kind == "base64url" else {})
+        if kind == "base64url":
+            return {"type": "string", "contentEncoding": kind}
+        return {"type": "string"}
 
     def decimal_schema(self, schema: Any) -> dict[str, Any]:
         """Describe a decimal as text, which may have an exponent."""

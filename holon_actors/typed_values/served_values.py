@@ -1,7 +1,10 @@
-"""Values without a declared type, as JSON with the names by which their models are read.
+"""Converts values without a declared type to JSON that a Holon server can read back.
 
-Unlike in `to_json`, bytes stay bytes until the JSON is written. `result_encoder.py` encodes
-results, and `client_input.py` the inputs that clients send.
+It differs from `to_json` in two ways. The fields of a model get the aliases by which validation
+reads them. And bytes stay bytes until the JSON is written: they pass the encoder as *marked text*,
+base64 behind a random prefix, which `with_escapes` then turns into the form of `json_values`.
+
+`result_encoder` encodes declared results, and `client_input` the inputs that clients send.
 """
 
 from __future__ import annotations
@@ -33,17 +36,22 @@ def with_escapes(text: bytes) -> bytes:
     """Return JSON text in which the first character of each marked text is an escape."""
     if _MARK_BYTES not in text:
         return text
-    first, *others = text.split(_MARK_BYTES)
-    escaped = (each if each[:1] == b'"' else b"\\u%04x%b" % (each[0], each[1:]) for each in others)
-    return first + b"".join(escaped)
+    first, *pieces = text.split(_MARK_BYTES)
+    escaped = [first]
+    for piece in pieces:
+        is_empty_text = piece[:1] == b'"'
+        if not is_empty_text:
+            piece = b"\\u%04x%b" % (piece[0], piece[1:])
+        escaped.append(piece)
+    return b"".join(escaped)
 
 
 def without_marked(value: Any) -> Any:
     """Return JSON values with the bytes for each marked text. A key stays text."""
     if type(value) is list:
-        return [without_marked(each) for each in value]
+        return [without_marked(part) for part in value]
     if type(value) is dict:
-        return {key.removeprefix(_MARK): without_marked(each) for key, each in value.items()}
+        return {key.removeprefix(_MARK): without_marked(part) for key, part in value.items()}
     is_marked = type(value) is str and value.startswith(_MARK)
     return base64.b64decode(value[len(_MARK) :]) if is_marked else value
 
@@ -80,7 +88,7 @@ def walk_served(walk: Callable[[Any], Any], value: Any) -> Any:
     except RecursionError:
         raise ResultNotJson("$", "nested too deeply, or contains itself") from None
     except ResultNotJson:
-        plain(value)  # it raises the same with the whole path
+        plain(value)  # This raises the same error, but with the whole path to the value.
         raise
 
 
@@ -108,6 +116,7 @@ _walk = json_walker(
 
 
 def is_model(value: Any) -> bool:
+    """Return whether a value is an instance of a pydantic model, without importing pydantic."""
     return hasattr(type(value), "__pydantic_root_model__")
 
 
@@ -118,10 +127,10 @@ def _with_aliases(value: Any, dumped: Any) -> Any:
     if is_model(value) and value.__pydantic_root_model__:
         return _with_aliases(value.root, dumped)
     if isinstance(dumped, dict) and (is_model(value) or is_dataclass(value)):
-        known = getattr(type(value), "__pydantic_fields__", {})
+        declared = getattr(type(value), "__pydantic_fields__", {})
         return {
-            _alias(name, known.get(name)): _with_aliases(getattr(value, str(name), None), each)
-            for name, each in dumped.items()
+            _alias(name, declared.get(name)): _with_aliases(getattr(value, str(name), None), part)
+            for name, part in dumped.items()
         }
     if isinstance(dumped, dict):
         if isinstance(value, Mapping) and len(value) == len(dumped):
@@ -133,5 +142,8 @@ def _with_aliases(value: Any, dumped: Any) -> Any:
 
 
 def _alias(name: str, field: Any) -> str:
+    """Return the first alias of a field that is a plain key, or else its name."""
     alias = getattr(field, "validation_alias", None)
-    return next((each for each in getattr(alias, "choices", [alias]) if type(each) is str), name)
+    return next(
+        (choice for choice in getattr(alias, "choices", [alias]) if type(choice) is str), name
+    )

@@ -14,17 +14,19 @@ from typing import Any
 
 from holon_actors.errors import ConfigError
 
-_SHOWN_MAX = 1_000  # characters of a value
+_SHOWN_MAX = 1_000  # An error shows at most this many characters of a value.
 
 
 def invalid_setting(setting: str, value: object, expected: str) -> ConfigError:
     """Return the error for a setting whose value is not what `expected` describes."""
-    if isinstance(value, int) and abs(value) > float_info.max:  # `repr` may reject it
-        shown = "<a huge integer>"
-    elif len(shown := repr(value)) > _SHOWN_MAX:
-        shown = f"{shown[:_SHOWN_MAX]}..."
-    given = f"{setting[:-1]}={shown})" if setting.endswith(")") else f"{setting}={shown}"
-    return ConfigError(f"{given}: expected {expected}")
+    if isinstance(value, int) and abs(value) > float_info.max:
+        text = "<a huge integer>"  # `repr` raises for an integer with too many digits.
+    else:
+        text = repr(value)
+    if len(text) > _SHOWN_MAX:
+        text = f"{text[:_SHOWN_MAX]}..."
+    assignment = f"{setting[:-1]}={text})" if setting.endswith(")") else f"{setting}={text}"
+    return ConfigError(f"{assignment}: expected {expected}")
 
 
 def require(setting: str, value: object, is_valid: bool, expected: str) -> None:
@@ -59,7 +61,9 @@ def check_seconds(setting: str, value: object) -> None:
 
 def check_finite_seconds(setting: str, value: Any, *, zero: bool = False) -> float:
     """Accept a finite duration above 0, or with `zero` also of 0. Return it as a float."""
-    is_valid = is_number(value) and (value >= 0 if zero else value > 0) and value <= float_info.max
+    is_valid = is_number(value) and 0 <= value <= float_info.max
+    if is_valid and not zero:
+        is_valid = value > 0
     bound = "of at least 0" if zero else "above 0"
     require(setting, value, is_valid, f"a finite number of seconds {bound}")
     return float(value)

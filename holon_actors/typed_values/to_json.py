@@ -67,9 +67,7 @@ def _key(key: Any) -> str:
 
 
 def _rich(value: Any) -> Any:
-    """Convert types that JSON does not have. Specific types come first: an enum may also be an
-    int.
-    """
+    """Convert a type that JSON lacks. An enum comes first, because it may also be an int."""
     if isinstance(value, Enum):
         return _instead(value.value)
     if is_dataclass(value) and not isinstance(value, type):
@@ -114,6 +112,7 @@ def _set_order(item: Any) -> tuple[str, Any]:
 
 
 def _foreign(value: Any) -> Any:
+    """Convert a value that is neither a container nor a subclass of a JSON type."""
     match value:
         case date() | time():
             return value.isoformat()
@@ -137,12 +136,15 @@ def _foreign(value: Any) -> Any:
 def _by_method(value: Any) -> Any:
     """Convert models, URLs of pydantic, tables and arrays, which have methods for this."""
     if not isinstance(value, type):
-        if (table := _table(value)) is not None:
+        table = _table(value)
+        if table is not None:
             return _instead(table)
         if callable(getattr(value, "model_dump", None)):
             return _instead(dump_model(value, mode="json"))
-        if is_lazy(type(value)) and (items := with_lists(value)[0]) is not value:
-            return items
+        if is_lazy(type(value)):
+            items = with_lists(value)[0]
+            if items is not value:
+                return items
         if callable(getattr(value, "unicode_string", None)):
             return str(value)
         if callable(getattr(value, "tolist", None)):

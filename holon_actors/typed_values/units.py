@@ -55,7 +55,8 @@ _SECONDS = {
 _SIZES = 'a size such as "512MB" or "1GiB"'
 _TIMES = 'a duration such as "5s", "250ms" or "1h30m"'
 
-_WARNINGS_MAX = 100  # as a duration may come from a client
+# A duration may come from a client, so the set of texts that were warned about is limited.
+_WARNINGS_MAX = 100
 _warned: set[tuple[str, str]] = set()
 
 
@@ -67,10 +68,13 @@ def parse_size(size: str | int, what: str = "size") -> int:
     the error names.
     """
     if isinstance(size, str):
-        found = _QUANTITY.fullmatch(size)
-        if found is None or found[2].lower() not in _BYTES:
+        match = _QUANTITY.fullmatch(size)
+        if match is None:
             raise _rejected(size, what, _SIZES)
-        number, factor = found[1], _BYTES[found[2].lower()]
+        number, unit = match.groups()
+        factor = _BYTES.get(unit.lower())
+        if factor is None:
+            raise _rejected(size, what, _SIZES)
         # Integers are not converted to floats, which are exact only up to 2**53.
         count = int(number) * factor if "." not in number else int(float(number) * factor)
     elif isinstance(size, bool) or not isinstance(size, int):
@@ -115,37 +119,44 @@ def may_mean_months(text: str) -> bool:
     return bool(_PARTS.fullmatch(text)) and any(unit == "M" for _, unit in _PART.findall(text))
 
 
-def _warn_of_minutes(what: str, text: str) -> None:
+def _warn_of_minutes(setting: str, text: str) -> None:
     import logging  # noqa: PLC0415  # slow to import
 
-    if (what, text) not in _warned and len(_warned) < _WARNINGS_MAX:
-        _warned.add((what, text))
+    if (setting, text) not in _warned and len(_warned) < _WARNINGS_MAX:
+        _warned.add((setting, text))
         logging.getLogger("holon_actors").warning(
-            '%s: "M" in %r means minutes, not months: write "m", or days such as "30d"', what, text
+            '%s: "M" in %r means minutes, not months: write "m", or days such as "30d"',
+            setting,
+            text,
         )
 
 
 def starts_with_unit(text: str) -> bool:
     """Return whether a string is a duration without its first number, as the "min" in "10/min"."""
-    found = _PART.match(f"1{text}")
-    return found is not None and found[1] == "1" and found[2].lower() in _SECONDS
+    match = _PART.match(f"1{text}")
+    if match is None:
+        return False
+    number, unit = match.groups()
+    return number == "1" and unit.lower() in _SECONDS
 
 
-def _seconds(text: str, what: str) -> float:
-    if found := _QUANTITY.fullmatch(text):
-        parts = [(found[1], found[2])]
+def _seconds(text: str, setting: str) -> float:
+    if _QUANTITY.fullmatch(text):
+        parts = _QUANTITY.findall(text)
     elif _PARTS.fullmatch(text):
         parts = _PART.findall(text)
-    elif (found := _ISO_DURATION.fullmatch(text.strip())) and any(found.groups()):
-        parts = list(zip(found.groups("0"), ("week", "day", "h", "min", "s"), strict=True))
-        return _sum(parts)
     else:
-        raise _rejected(text, what, _TIMES)
+        iso = _ISO_DURATION.fullmatch(text.strip())
+        if iso is None or not any(iso.groups()):
+            raise _rejected(text, setting, _TIMES)
+        return _sum(list(zip(iso.groups("0"), ("week", "day", "h", "min", "s"), strict=True)))
 
+    # An unknown unit has the size 0. Only the last part may have a fraction.
     sizes = [_SECONDS.get(unit.lower(), 0.0) for _, unit in parts]
     from_large_to_small = all(one > other for one, other in itertools.pairwise(sizes))
-    if not sizes[-1] or not from_large_to_small or any("." in number for number, _ in parts[:-1]):
-        raise _rejected(text, what, _TIMES)
+    has_early_fraction = any("." in number for number, _ in parts[:-1])
+    if not sizes[-1] or not from_large_to_small or has_early_fraction:
+        raise _rejected(text, setting, _TIMES)
     return _sum(parts)
 
 
@@ -155,7 +166,7 @@ def _sum(parts: list[tuple[str, str]]) -> float:
     )
 
 
-def _rejected(text: str, what: str, expected: str) -> ConfigError:
+def _rejected(text: str, setting: str, expected: str) -> ConfigError:
     hint = ""
     if "," in text:
         hint = "; a comma is ambiguous (decimals or thousands): write 1.5 or 1500"
@@ -163,4 +174,4 @@ def _rejected(text: str, what: str, expected: str) -> ConfigError:
         hint = "; a colon is ambiguous (h:mm or m:ss)"
     elif expected is _TIMES and re.match(r"\s*P\d", text, re.IGNORECASE):
         hint = "; hours, minutes and seconds follow a T, and months have no fixed length"
-    return invalid_setting(what, text, expected + hint)
+    return invalid_setting(setting, text, expected + hint)
