@@ -16,11 +16,13 @@ A = TypeVar("A")
 B = TypeVar("B")
 C = TypeVar("C")
 D = TypeVar("D")
-F = TypeVar("F", bound=Flow[Any, Any])  # a flow; the combinator returns the same type
+F = TypeVar("F", bound=Flow[Any, Any])  # For a combinator that returns the type of its flow.
 P = ParamSpec("P")
 
 AsyncFunctionOf = Callable[[A], Coroutine[Any, Any, B]]
 FunctionOf = Callable[[A], B]
 """A plain function; listed after `AsyncFunctionOf`, which it would match too."""
 AsyncFunctionWith = Callable[P, Coroutine[Any, Any, B]]
-"""One with any parameters; listed after those with one, whose input type is known."""
+"""An async function with any parameters. It is listed after the functions with one parameter, whose
+input type is known.
+"""

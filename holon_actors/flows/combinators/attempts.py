@@ -26,9 +26,10 @@ from holon_actors.typed_values.setting_checks import check_integer
 
 
 class _Layer(Body):
-    """A combinator that is part of the flow within it."""
+    """A combinator that counts as a part of the flow that it wraps, and not as a stage."""
 
-    locates: ClassVar[bool] = True  # it adds nothing to the path of a failure
+    # A layer claims to extend the path of a failure itself, and adds nothing to it.
+    locates: ClassVar[bool] = True
 
     @property
     def per_attempt(self) -> AnyFlow:
@@ -61,27 +62,31 @@ def with_attempts(
         ConfigError: an option is invalid, or would have no effect.
     """
     attempt, present, handlers = _without_layers(function)
-    made = change(attempt)
+    layered = change(attempt)
     options = {**present, **options}
-    _check_effect(made, options)
+    _check_effect(layered, options)
     if "timeout" in options:
         limit_s = float(seconds_of("flow(timeout)", options["timeout"]))
-        made = _as_layer(TimeoutOption(made, limit_s))
+        layered = _as_layer(TimeoutOption(layered, limit_s))
     if "retries" in options:
-        retries, retry_on = options["retries"], options.get("retry_on", Exception)
+        retries = options["retries"]
+        retry_on = options.get("retry_on", Exception)
         check_integer("flow(retries)", retries, 0)
         check_retry_on("flow(retry_on)", retry_on)
-        made = _as_layer(RetriesOption(made, retry_policy(retries), retry_on))
+        layered = _as_layer(RetriesOption(layered, retry_policy(retries), retry_on))
     for handler in reversed(handlers):
-        made = handled(made, handler)
-    return made
+        layered = handled(layered, handler)
+    return layered
 
 
 def _without_layers(function: Any) -> tuple[Any, dict[str, Any], list[AnyFlow]]:
     """Return what each attempt runs, the options, and the handlers from the outermost on."""
-    inner, options, handlers = function, dict[str, Any](), []
+    inner = function
+    options: dict[str, Any] = {}
+    handlers: list[AnyFlow] = []
     while isinstance(inner, Flow):
-        match body := inner.body:
+        body = inner.body
+        match body:
             case HandledBody():
                 handlers.append(body.handler)
             case RetriesOption():
@@ -91,13 +96,14 @@ def _without_layers(function: Any) -> tuple[Any, dict[str, Any], list[AnyFlow]]:
             case _:
                 break
         inner = body.flow
-    if handlers and not options:  # `handled` has moved the settings outward
+    if handlers and not options:
+        # `handled` has moved the flow's settings to the outermost layer, so they are moved back.
         inner = build(inner.body, function.meta, function.settings)
     return inner, options, handlers
 
 
 def _check_effect(attempt: AnyFlow, options: Mapping[str, Any]) -> None:
-    given = ", ".join(f"{name}=" for name in options)
+    option_names = ", ".join(f"{name}=" for name in options)
     if attempt.meta.durable and isinstance(attempt.body, FunctionBody):
         reason = (
             "a durable function takes no such option; put it on its steps, or timeout= on the"
@@ -112,14 +118,17 @@ def _check_effect(attempt: AnyFlow, options: Mapping[str, Any]) -> None:
         reason = "without retries=, nothing is retried"
     else:
         return
-    raise ConfigError(f"flow {attempt.meta.name!r} has {given}: {reason}")
+    raise ConfigError(f"flow {attempt.meta.name!r} has {option_names}: {reason}")
 
 
 def _as_layer(body: RetriesOption | TimeoutOption) -> Any:
     attempt = body.per_attempt
     if goes_by_kind(attempt) and not isinstance(attempt.body, FunctionBody):
-        meta = attempt.given_meta and replace(attempt.given_meta, name=body.kind)
+        # An unnamed composition stays unnamed, so the layer goes by its own kind.
+        meta = attempt.given_meta
+        if meta is not None:
+            meta = replace(meta, name=body.kind)
         return build(body, meta, NO_SETTINGS)
-    made = build(body, attempt.meta, NO_SETTINGS)
-    made.__dict__["_is_named_as_kind"] = attempt.meta.name == body.kind
-    return made
+    layer = build(body, attempt.meta, NO_SETTINGS)
+    layer.__dict__["_is_named_as_kind"] = attempt.meta.name == body.kind
+    return layer

@@ -1,4 +1,8 @@
-"""The type of one call of a `batch`: a function `list[A] -> list[B]` is called as `A -> B`."""
+"""Derives the types of one call of a `batch` from those of the batched function.
+
+A function `list[A] -> list[B]` is called as `A -> B`. Schemas and validation need these item types,
+so `item_flow` makes a flow that has them in its signature.
+"""
 
 from __future__ import annotations
 
@@ -35,8 +39,8 @@ def item_flow(batched: Flow[Any, Any]) -> Flow[Any, Any]:
     returns = hints.get("return", Signature.empty)
     one_call.__signature__ = Signature([parameter], return_annotation=returns)  # type: ignore[attr-defined]
     one_call.__annotations__ = hints
-    made: Flow[Any, Any] = build(FunctionBody(one_call), FlowMeta(name=entry.meta.name))
-    return made
+    described: Flow[Any, Any] = build(FunctionBody(one_call), FlowMeta(name=entry.meta.name))
+    return described
 
 
 def _input_of(entry: Flow[Any, Any]) -> tuple[str, Any]:
@@ -46,7 +50,8 @@ def _input_of(entry: Flow[Any, Any]) -> tuple[str, Any]:
         return "value", Any
     (name,) = body.parameters.inputs
     hint = body.contract.hints.get(name, Any)
-    return name, hint if is_map else _item_of(hint)
+    item_hint = hint if is_map else _item_of(hint)
+    return name, item_hint
 
 
 def _result_of(outcome: Flow[Any, Any]) -> Any:
@@ -60,8 +65,10 @@ def _result_of(outcome: Flow[Any, Any]) -> Any:
 
 def _item_of(hint: Any) -> Any:
     hint = bare(hint)
-    origin, arguments = get_origin(hint), get_args(hint)
-    is_list = origin in _LISTS or (origin is tuple and arguments[1:] == (...,))
+    origin = get_origin(hint)
+    arguments = get_args(hint)
+    is_variadic_tuple = origin is tuple and arguments[1:] == (...,)
+    is_list = origin in _LISTS or is_variadic_tuple
     return arguments[0] if is_list and arguments else Any
 
 

@@ -1,4 +1,8 @@
-"""The cache of `memoize`: drops the least recently used entry, and entries that are too old."""
+"""The cache of `memoize`, its keys, and the rules for which results may be shared.
+
+The cache drops the least recently used entry when it is full, and an entry that is too old when it
+is looked up.
+"""
 
 from __future__ import annotations
 
@@ -68,8 +72,13 @@ def is_read_once(result: Any) -> bool:
 
 def _parts_of(result: Any) -> Iterator[Any]:
     """Yield a result, or the results of a `parallel` or `map`, each without its `Ok`."""
-    parts = result.values() if type(result) is dict else result
-    for part in parts if type(result) in (dict, list, tuple) else (result,):
+    if type(result) is dict:
+        parts: Any = result.values()
+    elif type(result) in (list, tuple):
+        parts = result
+    else:
+        parts = (result,)
+    for part in parts:
         if type(part) not in _SCALARS:
             yield part.value if type(part) is Ok else part
 

@@ -1,4 +1,8 @@
-"""Combinators that choose which flow runs, and how often: `when`, `repeat` and `loop`."""
+"""Combinators that choose which flow runs, and how often: `when`, `repeat` and `loop`.
+
+A predicate sees the same input as the flow after it, and would use up an iterator or a file. So
+`in_turn` gives the predicate a stand-in, and `again()` returns the input from its start.
+"""
 
 # A coroutine function also matches the overload for plain ones; mypy takes the first that matches.
 # mypy: disable-error-code="overload-overlap"
@@ -50,7 +54,8 @@ class WhenBody(Body):
 
         def run(value: Any) -> Any:
             value, again = in_turn(value, wiring.label, self.predicate)
-            return (then if holds(value) else otherwise)(again())
+            branch = then if holds(value) else otherwise
+            return branch(again())
 
         return run
 
@@ -59,7 +64,8 @@ class WhenBody(Body):
 
         async def run(value: Any) -> Any:
             value, again = in_turn(value, wiring.label, self.predicate)
-            return await (then if await holds(value) else otherwise)(again())
+            branch = then if await holds(value) else otherwise
+            return await branch(again())
 
         return run
 
@@ -125,7 +131,8 @@ class RepeatBody(WrappingBody):
         def run(value: Any) -> Any:
             with Rounds() as rounds:
                 for _ in range(self.times):
-                    value, rounds.has_run = call(value), True
+                    value = call(value)
+                    rounds.has_run = True
             return value
 
         return run
@@ -136,7 +143,8 @@ class RepeatBody(WrappingBody):
         async def run(value: Any) -> Any:
             with Rounds() as rounds:
                 for _ in range(self.times):
-                    value, rounds.has_run = await call(value), True
+                    value = await call(value)
+                    rounds.has_run = True
             return value
 
         return run

@@ -34,12 +34,17 @@ class _Exit(Exception):
 
 
 class HoldingExits(Coroutine[Any, Any, Any]):
-    """A coroutine for a task of its own. It wraps an exit, which `original_of` returns again."""
+    """Wraps the coroutine of a task, so that a `sys.exit()` in it does not end the event loop.
+
+    The exit leaves the task as an `_Exit`, which `original_of` unwraps. `branch_of` is the task
+    that runs the whole composition.
+    """
 
     __slots__ = ("_work", "branch_of")
 
     def __init__(self, work: Coroutine[Any, Any, Any], branch_of: Task[Any] | None = None) -> None:
-        self._work, self.branch_of = work, branch_of
+        self._work = work
+        self.branch_of = branch_of
 
     def send(self, value: Any) -> Any:
         try:
@@ -79,9 +84,11 @@ async def gather_all(branches: Sequence[Coroutine[Any, Any, Any]]) -> list[Any]:
 
     failure: BaseExceptionGroup[BaseException] | None = None
     tasks = []
-    owner, before = current_task(), cancellations()
+    owner = current_task()
+    cancellations_before = cancellations()
     try:
-        with Stop(lambda: cancellations(owner) > before):  # as it is when a branch fails
+        # A failing branch makes the group cancel the owner, so this stops the other branches too.
+        with Stop(lambda: cancellations(owner) > cancellations_before):
             async with TaskGroup() as group:
                 tasks = [group.create_task(HoldingExits(branch, owner)) for branch in branches]
     except BaseExceptionGroup as errors:
@@ -90,18 +97,25 @@ async def gather_all(branches: Sequence[Coroutine[Any, Any, Any]]) -> list[Any]:
         return [task.result() for task in tasks]
     # Raised outside the except block, so that the group does not show up as its context.
     first = first_of([original_of(error) for error in failure.exceptions])
-    if cancellations() > before:
+    if cancellations() > cancellations_before:
         uncancel_owner(group)
-    raise chain(first, CancelledError()) if cancellations() > before else first
+    if (
+        cancellations() > cancellations_before
+    ):  # What remains is a cancellation from outside the group.
+        raise chain(first, CancelledError())
+    raise first
 
 
 class FailureOrder:
-    """Makes the first failure by position count among the branches of one call, as it does in a
-    direct call, where stages that block run in turn. A branch that fails cancels the later ones,
+    """Makes concurrent branches report the failure that a direct call would report.
+
+    In a direct call, the branches that block run in order, so the earliest one that fails decides.
+    Here they run at once, in threads or processes. So a branch that fails cancels the later ones,
     and holds its error back until the earlier ones that block have succeeded.
     """
 
     def __init__(self) -> None:
+        # By position: the task of each branch and, if the branch blocks, a future for its end.
         self._running: dict[int, tuple[Task[Any], Future[None] | None]] = {}
         self._failed_at: int | None = None
 
@@ -120,8 +134,9 @@ class FailureOrder:
         try:
             return await call(*args)
         except Exception:
-            if earlier := self._fail(position):
-                await wait(earlier)  # if one of them fails, it cancels this task
+            earlier = self._fail(position)
+            if earlier:
+                await wait(earlier)  # If an earlier branch fails, it cancels this task.
             raise
         finally:
             del self._running[position]
@@ -129,10 +144,16 @@ class FailureOrder:
                 ended.set_result(None)
 
     def _fail(self, position: int) -> list[Future[None]]:
-        self._failed_at = position if self._failed_at is None else min(position, self._failed_at)
-        for later in [each for each in self._running if each > position]:
-            self._running[later][0].cancel()
-        return [end for at, (_, end) in self._running.items() if at < position and end is not None]
+        """Cancel the later branches, and return the futures of the earlier ones that block."""
+        if self._failed_at is None or position < self._failed_at:
+            self._failed_at = position
+        earlier = []
+        for other_position, (task, ended) in list(self._running.items()):
+            if other_position > position:
+                task.cancel()
+            elif other_position < position and ended is not None:
+                earlier.append(ended)
+        return earlier
 
 
 def gather_parts(
@@ -144,16 +165,18 @@ def gather_parts(
     if not blocking:
         return gather_all([call(value) for call, value in work])
     order = FailureOrder()
-    return gather_all([order.run(at, at in blocking, *piece) for at, piece in enumerate(work)])
+    return gather_all(
+        [order.run(position, position in blocking, *piece) for position, piece in enumerate(work)]
+    )
 
 
 def first_of(errors: Sequence[BaseException]) -> BaseException:
     """Return the first of several errors, with notes about the next ones."""
-    first, *others = errors
-    for other in others[:_NOTED_MAX]:
+    first, *later_errors = errors
+    for other in later_errors[:_NOTED_MAX]:
         add_note(first, f"another branch failed: {type(other).__name__}: {other}")
-    if len(others) > _NOTED_MAX:
-        add_note(first, f"and {len(others) - _NOTED_MAX} more")
+    if len(later_errors) > _NOTED_MAX:
+        add_note(first, f"and {len(later_errors) - _NOTED_MAX} more")
     return first
 
 
@@ -173,13 +196,14 @@ async def first_success(
     try:
         while running:
             _, running = await wait(running, return_when=FIRST_COMPLETED)
-            for task in tasks:  # in order, so that a tie always has the same winner
+            # The tasks are checked in order, so that a tie always has the same winner.
+            for task in tasks:
                 if not task.done():
                     continue
                 failure = _failure(task)
                 if failure is None:
                     return Ok(task.result())
-                if isinstance(failure, EXITS):  # no failure that another branch could make up for
+                if isinstance(failure, EXITS):  # An exit ends the race, whatever the others return.
                     raise failure
     finally:
         is_over = True
@@ -189,9 +213,13 @@ async def first_success(
             if running:
                 await wait(running)
         finally:
-            for task in tasks:  # marks the errors as retrieved; asyncio would log them
-                _failure(task) if task.done() else task.add_done_callback(_failure)
-    return [error for task in tasks if (error := _failure(task)) is not None]
+            # Every error is retrieved, or asyncio would log it.
+            for task in tasks:
+                if task.done():
+                    _failure(task)
+                else:
+                    task.add_done_callback(_failure)
+    return [error for error in map(_failure, tasks) if error is not None]
 
 
 def _failure(task: Task[Any]) -> BaseException | None:

@@ -13,11 +13,10 @@ from inspect import isasyncgen, isgenerator
 from typing import Any, ClassVar
 
 from holon_actors.flows.calling.body import AsyncCall, SyncCall, Wiring, WrappingBody
-from holon_actors.flows.calling.function_body import FunctionBody
 from holon_actors.flows.decorator import to_flow
 from holon_actors.flows.flow import AnyFlow, build
 from holon_actors.flows.signatures.schema import coerce_input, masked_input
-from holon_actors.flows.signatures.shape import outcome_of
+from holon_actors.flows.signatures.shape import is_async_generator
 from holon_actors.util.values.secret_errors import without_secrets
 
 _INPUT_CHARS = 200
@@ -33,8 +32,7 @@ class KeepGoingBody(WrappingBody):
     @property
     def is_async(self) -> bool:
         """True if the flow is async, or an async generator."""
-        last = outcome_of(self.flow).body
-        return self.flow.is_async or (isinstance(last, FunctionBody) and last.is_async_generator)
+        return self.flow.is_async or is_async_generator(self.flow)
 
     @property
     def stays_in_engine(self) -> bool:
@@ -50,8 +48,9 @@ class KeepGoingBody(WrappingBody):
         def run(item: Any) -> Any:
             try:
                 value = call(coerce_input(self.flow, item))
-                return {"value": list(value) if isgenerator(value) else value}
-            except (Exception, SystemExit, CancelledError) as error:  # noqa: BLE001  any failure
+                return _success(value)
+            # Any failure is an outcome of the item.
+            except (Exception, SystemExit, CancelledError) as error:  # noqa: BLE001
                 return failure(self.flow, item, error)
 
         return run
@@ -63,8 +62,8 @@ class KeepGoingBody(WrappingBody):
             try:
                 value = await call(coerce_input(self.flow, item))
                 if isasyncgen(value):
-                    return {"value": [each async for each in value]}
-                return {"value": list(value) if isgenerator(value) else value}
+                    return {"value": [part async for part in value]}
+                return _success(value)
             except (Exception, SystemExit, CancelledError) as error:
                 task = current_task()
                 if isinstance(error, CancelledError) and task and task.cancelling():
@@ -74,10 +73,17 @@ class KeepGoingBody(WrappingBody):
         return run
 
 
+def _success(result: Any) -> dict[str, Any]:
+    """Return the outcome of an item. A generator is read here, so that its errors are caught."""
+    if isgenerator(result):
+        result = list(result)
+    return {"value": result}
+
+
 def keep_going(flow: Any) -> AnyFlow:
     """Return a flow that returns `{"value": result}`, or what `failure` returns."""
-    made: AnyFlow = build(KeepGoingBody(to_flow(flow)))
-    return made
+    wrapped: AnyFlow = build(KeepGoingBody(to_flow(flow)))
+    return wrapped
 
 
 def name_within(job_flow: str) -> str | None:

@@ -70,10 +70,12 @@ class _Burst:
     __slots__ = ("callers", "due", "is_taken", "run", "value")
 
     def __init__(self) -> None:
-        self.value: Any = None  # makes the input of a run
+        self.value: Any = None  # A function that returns the last caller's input, from its start.
         self.due = 0.0
-        self.is_taken = False  # a caller has got the result
-        self.callers: dict[object, Context] = {}  # those who still wait, and the last one
+        self.is_taken = False  # True once a caller has received the result.
+        # The context of each caller that still waits, by its ticket, and of the last caller under
+        # None.
+        self.callers: dict[object, Context] = {}
         self.run: SharedRun | None = None
 
 
@@ -102,8 +104,12 @@ class DebounceBody(PacedBody):
         states: PerLoop[dict[str | None, _Burst]] = self._states
 
         async def answer(burst: _Burst, close: Callable[[], None]) -> Any:
-            while (left := burst.due - get_running_loop().time()) > 0:  # noqa: ASYNC110
-                await sleep(max(left, 1e-9))  # a virtual clock counts whole nanoseconds
+            # Each new call moves `due`, so the time is checked again after every sleep.
+            while True:
+                left_s = burst.due - get_running_loop().time()
+                if left_s <= 0:
+                    break
+                await sleep(max(left_s, 1e-9))  # A virtual clock counts whole nanoseconds.
             close()
             return await start_for([*burst.callers.values()], partial(call, burst.value()))
 
@@ -118,7 +124,8 @@ class DebounceBody(PacedBody):
             return burst
 
         async def run(value: Any) -> Any:
-            bursts, caller = states.of_engine(), current_caller.get()
+            bursts = states.of_engine()
+            caller = current_caller.get()
             burst = bursts.get(caller) or open_burst(bursts, caller)
             readers = branches_of(value, wiring.label)
             burst.value = (lambda: value) if readers is None else readers.next
@@ -128,8 +135,11 @@ class DebounceBody(PacedBody):
             burst.callers[ticket] = burst.callers[None] = copy_context()
             assert burst.run is not None
             result = await burst.run.wait(partial(burst.callers.pop, ticket))
-            was_taken, burst.is_taken = burst.is_taken, True
-            return await call(burst.value()) if was_taken and is_read_once(result) else result
+            was_taken = burst.is_taken
+            burst.is_taken = True
+            if was_taken and is_read_once(result):
+                return await call(burst.value())
+            return result
 
         return run
 
@@ -171,9 +181,11 @@ class TurnStore(Protocol):
 
 
 class TurnQueue:
-    """A `TurnStore` for one event loop, and the line of those in that loop who wait for a turn.
+    """Hands out *turns*, the permissions to start, to the callers in one event loop.
 
-    They get theirs in the order in which they came. The lock exists only while a caller waits.
+    Callers get their turns in the order of their arrival. The queue counts the turns itself, unless
+    `wait` is given a store. Its lock exists only while a caller waits, because a lock would keep
+    the event loop alive.
     """
 
     __slots__ = ("_free_at", "_lock", "_waiting")
@@ -206,7 +218,7 @@ class TurnQueue:
         self._lock = lock = self._lock or Lock()
         self._waiting += 1
         try:
-            async with lock:  # only the first in the line asks
+            async with lock:  # Only the first caller in the line asks for a turn.
                 while wait_s := await take_turn(name, distance, burst):  # noqa: ASYNC110
                     await sleep(max(wait_s, 1e-9))  # a virtual clock counts whole nanoseconds
         finally:
@@ -226,7 +238,9 @@ class ThrottleBody(PacedBody):
 
     @cached_property
     def after_limit(self) -> Body:
-        """The same pace with a state of its own, for calls that have waited for a limit since."""
+        """A copy with a state of its own. An engine paces a call again with it, if the call has
+        waited for a `max_concurrency` after its turn.
+        """
         return replace(self)
 
     def new_state(self) -> TurnQueue:
@@ -276,22 +290,30 @@ def throttle(f: Callable[..., Any], seconds: Duration) -> Any:
 
 
 class _Batch:
-    """The inputs of one batch."""
+    """The inputs of one batch.
+
+    Each caller is known by its *ticket*, the function that `start_waiting` has returned for it.
+    Calling the ticket tells whether the caller is still there.
+    """
 
     __slots__ = ("inputs", "is_due", "ready", "run", "running_max", "tickets")
 
     def __init__(self, ready: Event) -> None:
-        # By the caller's `start_waiting`, each with the caller's variables.
+        # The input and the context of each caller, by its ticket.
         self.inputs: dict[Callable[[], bool], tuple[Any, Context]] = {}
-        self.tickets: list[Callable[[], bool]] = []  # of the inputs that the flow has got
-        self.is_due = False  # its delay is over
-        self.running_max = inf  # unless it is full, it starts only while fewer batches run
+        # The tickets of the inputs that were passed to the flow, in the same order.
+        self.tickets: list[Callable[[], bool]] = []
+        # True once the batch's delay is over.
+        self.is_due = False
+        # A batch that is not full starts only while fewer than this many batches run.
+        self.running_max = inf
         self.ready = ready
         self.run: SharedRun | None = None
 
-    def take_inputs(self, into: list[Any]) -> None:
+    def take_inputs(self, values: list[Any]) -> None:
+        """Fill `values` with the inputs of the callers that are still there."""
         self.tickets = [may_go_on for may_go_on in self.inputs if may_go_on()]
-        into[:] = (self.inputs[ticket][0] for ticket in self.tickets)
+        values[:] = (self.inputs[ticket][0] for ticket in self.tickets)
 
     async def result_for(self, ticket: Callable[[], bool]) -> Any:
         """Wait for a result. The input is left out if the caller leaves before the flow starts."""
@@ -317,7 +339,8 @@ class _Batches:
     def __init__(self) -> None:
         self.open: _Batch | None = None
         self.running = 0
-        self.executions: set[object] = set()  # of the running batches
+        # The executions of the running batches, by which a recursive call is recognized.
+        self.executions: set[object] = set()
 
     def close(self, batch: _Batch) -> None:
         if self.open is batch:
@@ -333,13 +356,16 @@ class _Batches:
         self._start_if_due()
 
     def lift_limit(self, batch: _Batch) -> None:
-        """A running batch has joined this one by recursion, and would wait for itself."""
+        """Let a batch start beyond the limit. A running batch has joined it by recursion, and would
+        otherwise wait for itself.
+        """
         batch.running_max = inf
         self._start_if_due()
 
     def on_ended(self, batch: _Batch) -> None:
         self.close(batch)
-        self.running -= batch.ready.is_set()
+        if batch.ready.is_set():
+            self.running -= 1
         self._start_if_due()
 
     def _start_if_due(self) -> None:
@@ -376,16 +402,20 @@ class BatchBody(PacedBody):
         from holon_actors.flows.combinators.shared_runs import SharedRun, start_for  # noqa: PLC0415
 
         (call,) = wiring.calls
-        label, check = wiring.label, item_check(self.one_call)
+        label = wiring.label
+        check = item_check(self.one_call)
         states: PerLoop[_Batches] = self._states
         limit = self.flow.settings.limit
 
         async def call_for(batches: _Batches, batch: _Batch) -> dict[object, Any]:
             inputs: list[Any] = []
             batch.take_inputs(inputs)
-            batches.executions.add(execution := current_execution.get())
+            execution = current_execution.get()
+            batches.executions.add(execution)
+            # Callers may leave while the batch waits for a permit of its flow's limit. So the
+            # engine takes the inputs again when it grants the permit.
             on_permit = execution.host.shared_runs.on_permit if execution and limit else {}
-            on_permit[id(inputs)] = partial(batch.take_inputs, inputs)  # callers leave meanwhile
+            on_permit[id(inputs)] = partial(batch.take_inputs, inputs)
             try:
                 outputs = await call(inputs) if inputs else []
             finally:
@@ -405,7 +435,8 @@ class BatchBody(PacedBody):
 
         def open_batch(batches: _Batches) -> _Batch:
             batch = batches.open = _Batch(asyncio.Event())
-            if limit is not None and current_execution.get() is not None:  # on an engine
+            # Only an engine enforces the limit.
+            if limit is not None and current_execution.get() is not None:
                 batch.running_max = limit.most
             task = asyncio.get_running_loop().create_task(answer(batches, batch))
             task.add_done_callback(lambda _: batches.on_ended(batch))

@@ -1,4 +1,8 @@
-"""`pipe` and `compose`: flows one after the other."""
+"""`pipe` and `compose`: run flows one after the other, each on the result of the previous one.
+
+Nested pipes are merged when they are built, so a call is one loop over the stages. Most of this
+module is overloads, by which a type checker follows the types through up to six stages.
+"""
 
 # A coroutine function also matches the overload for plain ones; mypy takes the first that matches.
 # mypy: disable-error-code="overload-overlap"
@@ -57,11 +61,11 @@ class PipeBody(Body):
         return f"[{self.first + len(self.stages) - 1}]"
 
     def __post_init__(self) -> None:
-        found = any(stage.is_async for stage in self.stages)
-        self.__dict__["_is_async"] = found
+        is_async = any(stage.is_async for stage in self.stages)
+        self.__dict__["_is_async"] = is_async
         if "sleep" in (self.stages[0].body.kind, self.stages[-1].body.kind):
             # A sleep passes its input through, so the types are those of the other stages.
-            typed = [at for at, stage in enumerate(self.stages) if stage.body.kind != "sleep"]
+            typed = [index for index, stage in enumerate(self.stages) if stage.body.kind != "sleep"]
             if typed:
                 self.__dict__.update(entry=typed[0], outcome=typed[-1])
 
@@ -73,15 +77,17 @@ class PipeBody(Body):
     @property
     def parts(self) -> tuple[Part, ...]:
         """The stages, selected by number."""
-        return tuple(Part(f"[{at}]", stage) for at, stage in enumerate(self.stages, self.first))
+        return tuple(
+            Part(f"[{index}]", stage) for index, stage in enumerate(self.stages, self.first)
+        )
 
     @property
     def links(self) -> Iterable[tuple[int, int]]:
         """The edges from each stage to the next."""
         return pairwise(range(len(self.stages)))
 
-    def _locate(self, label: str, error: Exception, at: int) -> None:
-        extend_path(error, f"{label}[{self.first + at}]/", self.stages[at])
+    def _locate(self, label: str, error: Exception, index: int) -> None:
+        extend_path(error, f"{label}[{self.first + index}]/", self.stages[index])
 
     def sync(self, wiring: Wiring[SyncCall]) -> SyncCall:
         locate = partial(self._locate, wiring.label)
@@ -99,36 +105,37 @@ class PipeBody(Body):
         is_async: bool,
     ) -> SyncCall:
         """Return the callable of this pipe. `on_error` gets an error and the index of its call."""
-        stages, closes = tuple(enumerate(calls)), may_hold_resources(self)
+        stages = tuple(enumerate(calls))
+        closes_generators = may_hold_resources(self)
 
         def run(value: Any) -> Any:
-            at = 0
+            index = 0
             generators: tuple[Any, ...] = ()
             try:
-                for at, call in stages:  # noqa: B007  read by the handler
+                for index, call in stages:  # noqa: B007  # The handler reads `index`.
                     raise_if_stopped()
                     value = call(value)
-                    if closes and isgenerator(value):
+                    if closes_generators and isgenerator(value):
                         generators += (value,)
             except BaseException as error:
                 if on_error is not None and isinstance(error, Exception):
-                    on_error(error, at)
+                    on_error(error, index)
                 close_all(generators, error)
                 raise
             return value
 
         async def run_async(value: Any) -> Any:
-            at = 0
+            index = 0
             generators: tuple[Any, ...] = ()
             try:
-                for at, call in stages:  # noqa: B007  read by the handler
+                for index, call in stages:  # noqa: B007  # The handler reads `index`.
                     raise_if_stopped()
                     value = await call(value)
-                    if closes and (isgenerator(value) or isasyncgen(value)):
+                    if closes_generators and (isgenerator(value) or isasyncgen(value)):
                         generators += (value,)
             except BaseException as error:
                 if on_error is not None and isinstance(error, Exception):
-                    on_error(error, at)
+                    on_error(error, index)
                 await close_all_async(generators, error)
                 raise
             return value
@@ -256,11 +263,11 @@ def pipe(*flows: Any) -> Any:
         return to_flow(flows[0])
     stages: list[Flow[Any, Any]] = []
     for stage in flows:
-        made = to_flow(stage)
-        if isinstance(made.body, PipeBody) and made.given_meta is None:
-            stages.extend(made.body.stages)
+        stage_flow = to_flow(stage)
+        if isinstance(stage_flow.body, PipeBody) and stage_flow.given_meta is None:
+            stages.extend(stage_flow.body.stages)
         else:
-            stages.append(made)
+            stages.append(stage_flow)
     return build(PipeBody(tuple(stages))) if stages else identity
 
 

@@ -37,12 +37,12 @@ def checked_for_refills(items: Iterable[Any], label: str) -> Iterator[Any]:
     """
     previous: Any = None
     content = None
-    for at, item in enumerate(items):
+    for index, item in enumerate(items):
         is_repeated = item is previous
         if is_repeated and content is not None and content != _content_of(item):
             raise FlowInputError(label, None, _REFILLED)
         # An iterator that refills an object usually does so from its first item on.
-        is_watched = is_repeated or at == 0
+        is_watched = is_repeated or index == 0
         is_mutable = type(item).__hash__ is None
         content = _content_of(item) if is_watched and is_mutable else None
         previous = item
@@ -50,11 +50,13 @@ def checked_for_refills(items: Iterable[Any], label: str) -> Iterator[Any]:
 
 
 def _content_of(item: Any) -> object:
-    with suppress(TypeError, ValueError, BufferError):  # it is not an array
+    """Return a snapshot of a mutable item, to compare with a later one."""
+    with suppress(TypeError, ValueError, BufferError):  # Only arrays and the like have a buffer.
         return bytes(memoryview(item))
     return {key: _comparable(part) for key, part in entries_of(item).items()}
 
 
 def _comparable(part: Any) -> object:
-    # The id comes first, so that no `__eq__` of the user's is called. The part keeps its id taken.
+    # Tuples compare from the left, so different ids decide before any `__eq__` of the user's is
+    # called. The part is included so that it stays alive, and no other object gets its id.
     return part if type(part) in SCALARS else (id(part), part)

@@ -39,12 +39,11 @@ S = TypeVar("S")
 _UNSET: Any = object()
 
 
-# The error of a run that several callers share. Each caller adds its own path and notes to the
-# error that it gets, so each gets an object of its own.
-
-
 class SharedError:
-    """An error as it was when its run ended."""
+    """The error of a shared run, as it was when the run ended.
+
+    Each caller adds its own path and notes to the error that it gets, so each gets a copy.
+    """
 
     __slots__ = ("_path", "_template")
 
@@ -61,27 +60,30 @@ class SharedError:
 
 
 def _copy_of(error: BaseException) -> BaseException:
-    """Return a shallow copy, made without a call of the user's constructor. An error of an
-    extension module, which may allow none, is returned itself.
+    """Return a shallow copy, made without calling the user's constructor. If the class allows no
+    copy, as one of an extension module may, return the error itself.
     """
     cls = type(error)
     base: Any = builtin_base(cls)
     try:
-        _, args, *state = base.__reduce__(error)  # with the fields of `OSError` and the like
-        made: BaseException = base.__new__(cls, *args)
-        base.__init__(made, *args)
+        # `__reduce__` of the built-in base class includes fields such as the `errno` of an
+        # `OSError`.
+        _, args, *state = base.__reduce__(error)
+        duplicate: BaseException = base.__new__(cls, *args)
+        base.__init__(duplicate, *args)
         fields = object.__getstate__(error)
         slots = fields[1] if isinstance(fields, tuple) else {}
-        for name, value in {"args": error.args, **(state[0] if state else {}), **slots}.items():
+        attributes = state[0] if state else {}
+        for name, value in {"args": error.args, **attributes, **slots}.items():
             if name in error.__dict__:
-                made.__dict__[name] = list(value) if name == "__notes__" else value
+                duplicate.__dict__[name] = list(value) if name == "__notes__" else value
             else:
-                object.__setattr__(made, name, value)
+                object.__setattr__(duplicate, name, value)
     except (TypeError, AttributeError):
         return error
     for name in ("__cause__", "__context__", "__suppress_context__", "__traceback__"):
-        object.__setattr__(made, name, getattr(error, name))
-    return made
+        object.__setattr__(duplicate, name, getattr(error, name))
+    return duplicate
 
 
 class SharedRun:
@@ -91,16 +93,21 @@ class SharedRun:
 
     def __init__(self, task: asyncio.Task[Any], abandoned: Callable[[], None]) -> None:
         self._task = task
-        self._task.add_done_callback(retrieve_exception)  # there may be no caller left
+        # If no caller is left to take the error, asyncio must not log it.
+        self._task.add_done_callback(retrieve_exception)
         self._abandoned = abandoned
         self._waiting = 0
-        self._error: SharedError | None = None  # once the first caller has taken the error itself
+        # The first caller takes the error itself, and leaves this for the others.
+        self._error: SharedError | None = None
 
     async def wait(self, on_leave: Check = bool, does_own_work: Check = bool) -> Any:
-        """Wait for the run. Returns its result or raises its error. On an engine the caller holds
-        no slot meanwhile, as the run has one of its own. `on_leave` is called as soon as the
-        wait ends, before the caller waits for its slot again. The cleanup of a cancelled job waits
-        for a run that goes on only if that `does_own_work`, which no other caller has asked for.
+        """Wait for the run, and return its result or raise its error.
+
+        On an engine the caller holds no slot meanwhile, because the run has one of its own.
+        `on_leave` is called as soon as the wait ends, before the caller waits for its slot again.
+
+        The run may go on after this caller has left. The cleanup of a cancelled job waits for it
+        only if `does_own_work()` says that the run is working on this caller's own input.
         """
         execution = current_execution.get()
         if execution is None:
@@ -120,8 +127,8 @@ class SharedRun:
             on_leave()
             self._waiting -= 1
             if self._waiting == 0 and not self._task.done():
-                # First, so that no new caller joins the cancelled run. The run ends before this
-                # caller does.
+                # The run is closed before it is cancelled, so that no new caller joins it. This
+                # caller then waits until the run has ended.
                 self._abandoned()
                 self._task.cancel()
                 await asyncio.wait([self._task])
@@ -141,9 +148,11 @@ def start_for(
     *,
     open_ended: bool = False,
 ) -> asyncio.Task[Any]:
-    """Start `work` on behalf of callers, given by their context variables. It sees only what all of
-    them agree on, and has the latest of their deadlines. If more callers may join, it is
-    `open_ended` and has none; it is cancelled when the last one leaves.
+    """Start `work` on behalf of callers, which are given by their context variables.
+
+    The work sees only the values on which all callers agree, and has the latest of their deadlines.
+    An `open_ended` run, which more callers may join, has no deadline: it is cancelled when the last
+    caller leaves.
     """
     context = _agreed_variables(callers)
     step = shared_step([caller.get(current_step) for caller in callers], open_ended=open_ended)
@@ -151,11 +160,13 @@ def start_for(
         context.run(current_step.set, step)
         if step.job_id:  # the callers are steps of one job
             context.run(current_sink.set, callers[0].get(current_sink))
-    if earlier := max(caller.get(earlier_attempts, 0) for caller in callers):
+    earlier = max(caller.get(earlier_attempts, 0) for caller in callers)
+    if earlier:
         context.run(earlier_attempts.set, earlier)
-    # The event loop of a thread has only callers of one execution, and none of them is cancelled.
+    # One caller's stop must not end the run for the others. The stops of this thread stay, because
+    # all callers on the event loop of a stage's thread belong to one execution.
     thread = threading.get_ident()
-    context.run(stops.set, tuple(each for each in stops.get() if each.thread == thread))
+    context.run(stops.set, tuple(stop for stop in stops.get() if stop.thread == thread))
     executions = [caller.get(current_execution) for caller in callers]
     run = partial(_run, executions=executions, open_ended=open_ended)
     watched = HoldingExits(_watched(run, work))
@@ -174,16 +185,18 @@ async def _watched(call: Callable[[Any], Any], value: Any) -> Any:
 async def _run(
     work: Callable[[], Coroutine[Any, Any, Any]], executions: list[Any], open_ended: bool
 ) -> Any:
-    first = next((each for each in executions if each is not None), None)
+    first = next((execution for execution in executions if execution is not None), None)
     if first is not None:
         calls = first.host.common_resources.function_calls()
-        if calls is not PLAIN_CALLS:  # the resources around a caller may close before this run ends
+        if calls is not PLAIN_CALLS:
+            # The resources around a caller may close before this run ends, so it opens its own.
             running_function.set(calls)
         return await first.host.shared_runs.run(first, work, executions, open_ended=open_ended)
     resources = current_resources()
     if resources is None:
         return await work()
-    resources.retain()  # they are those of a direct call, which may end before this run
+    # These resources belong to a direct call, which may end before this run does.
+    resources.retain()
     try:
         return await work()
     finally:
@@ -191,18 +204,21 @@ async def _run(
 
 
 def _agreed_variables(callers: Sequence[VariableContext]) -> VariableContext:
-    first, *others = callers
-    if not others:
+    """Return a context with the variables on whose values all callers agree."""
+    first, *other_callers = callers
+    if not other_callers:
         return first.copy()
     agreed = VariableContext()
     for variable, value in first.items():
-        theirs = [other.get(variable, _UNSET) for other in others]
+        theirs = [other.get(variable, _UNSET) for other in other_callers]
         if variable is context_variable:
             value = _agreed_values(value, theirs)
         elif variable is current_trace and value is not None:
-            if any(getattr(each, "baggage", "") != value.baggage for each in theirs):
+            if any(getattr(their_value, "baggage", "") != value.baggage for their_value in theirs):
                 value = replace(value, baggage="")
-        elif not _is_plumbing(variable) and not all(_same(value, each) for each in theirs):
+        elif not _is_plumbing(variable) and not all(
+            _same(value, their_value) for their_value in theirs
+        ):
             continue
         agreed.run(variable.set, value)
     return agreed
@@ -216,22 +232,23 @@ def _is_plumbing(variable: ContextVar[Any]) -> bool:
     return variable.name.startswith("holon_") and variable not in of_one_caller
 
 
-def _agreed_values(own: Context, others: list[Any]) -> Context:
-    if any(each is _UNSET for each in others):
+def _agreed_values(first: Context, other_contexts: list[Any]) -> Context:
+    """Return the entries of `flows.context` that all callers have in common."""
+    if any(other is _UNSET for other in other_contexts):
         return Context({})
-    return Context(
-        {
-            name: value
-            for name, value in own.items()
-            if all(_same(value, each.get(name, _UNSET)) for each in others)
-        }
-    )
+
+    def is_common(name: str, value: Any) -> bool:
+        return all(_same(value, other.get(name, _UNSET)) for other in other_contexts)
+
+    return Context({name: value for name, value in first.items() if is_common(name, value)})
 
 
 def _same(one: Any, other: Any) -> bool:
+    if one is other:
+        return True
     try:
-        return one is other or (type(one) is type(other) and (one == other) is True)
-    except Exception:  # noqa: BLE001  # a comparison of the user's
+        return type(one) is type(other) and (one == other) is True
+    except Exception:  # noqa: BLE001  # The user's `__eq__` may raise anything.
         return False
 
 
@@ -272,9 +289,11 @@ class PerLoop(Generic[S]):
         """Like `current`, but each engine on the loop has its own. A run that callers share has the
         resources and processes of one engine, and ends with it.
         """
-        loop, execution = asyncio.get_running_loop(), current_execution.get()
+        loop = asyncio.get_running_loop()
+        execution = current_execution.get()
         is_on_engine = execution is not None and execution.host.loop is loop
-        return self._of(execution.host.resources if is_on_engine else loop)
+        owner = execution.host.resources if is_on_engine else loop
+        return self._of(owner)
 
     def _of(self, owner: object) -> S:
         with self._lock:

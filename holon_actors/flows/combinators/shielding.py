@@ -1,4 +1,8 @@
-"""`shield`: a flow that a cancellation does not interrupt."""
+"""`shield`: a flow that a cancellation does not interrupt.
+
+The flow runs in a task of its own, without the stops of its caller. Unlike with `asyncio.shield`, a
+cancelled caller waits for that task to end, and raises the cancellation only then.
+"""
 
 # A coroutine function also matches the overload for plain ones; mypy takes the first that matches.
 # mypy: disable-error-code="overload-overlap"
@@ -33,15 +37,16 @@ class ShieldBody(AroundBody):
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
         import asyncio  # noqa: PLC0415
 
-        (call,), streams = wiring.calls, Streams(self.flow)
+        (call,) = wiring.calls
+        streams = Streams(self.flow)
 
         async def protected(value: Any) -> Any:
             stops.set(())
             return await call(value)
 
         async def run(value: Any) -> Any:
-            made = await _result_of(asyncio.create_task(HoldingExits(protected(value))))
-            return made if made is value else streams.changed(made, _shielded)
+            result = await _result_of(asyncio.create_task(HoldingExits(protected(value))))
+            return result if result is value else streams.changed(result, _shielded)
 
         return run
 
@@ -56,37 +61,45 @@ async def _result_of(work: Task[Any]) -> Any:
             await asyncio.wait([work])
         except asyncio.CancelledError as error:
             cancellation = error
-    if not work.cancelled() and (failure := work.exception()) is not None:
+    failure = None if work.cancelled() else work.exception()
+    if failure is not None:
         failure = original_of(failure)
-        raise failure if cancellation is None else chain(failure, cancellation)
+        if cancellation is not None:
+            chain(failure, cancellation)
+        raise failure
     if cancellation is not None:
         raise cancellation
     return work.result()
 
 
-def _shielded(made: Any) -> Any:
-    return _uninterrupted(made) if type(made) is AsyncGeneratorType else made
+def _shielded(result: Any) -> Any:
+    return _uninterrupted(result) if type(result) is AsyncGeneratorType else result
 
 
-async def _uninterrupted(made: AsyncGenerator[Any, Any]) -> AsyncGenerator[Any, Any]:
+async def _uninterrupted(generator: AsyncGenerator[Any, Any]) -> AsyncGenerator[Any, Any]:
     """Yield the items of a generator, which runs in a task of its own."""
     import asyncio  # noqa: PLC0415
 
+    # A request is a value to send to the generator and a future for its next item. None ends the
+    # task.
     requests: asyncio.Queue[tuple[Any, asyncio.Future[Any]] | None] = asyncio.Queue()
 
     async def produce() -> None:
         stops.set(())
-        async with aclosing(made):
+        async with aclosing(generator):
             while request := await requests.get():
-                request[1].set_result(await resumed_async(made, request[0]))
+                sent, reply = request
+                reply.set_result(await resumed_async(generator, sent))
 
-    work, sent = asyncio.create_task(HoldingExits(produce())), None
+    work = asyncio.create_task(HoldingExits(produce()))
+    sent = None
     try:
         while True:
-            requests.put_nowait((sent, item := work.get_loop().create_future()))
+            item = work.get_loop().create_future()
+            requests.put_nowait((sent, item))
             await asyncio.wait([item, work], return_when=asyncio.FIRST_COMPLETED)
-            if not item.done() or item.result() is made:
-                return
+            if not item.done() or item.result() is generator:
+                return  # The generator has failed or ended. `_result_of` raises its error.
             sent = yield item.result()
     finally:
         requests.put_nowait(None)

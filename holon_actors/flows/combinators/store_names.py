@@ -49,7 +49,7 @@ def _described(value: Any, above: tuple[int, ...]) -> str:
 
 
 def _parts_of(value: Any) -> list[Any] | None:
-    """Return what a value is made of, or None if its `repr` has to do."""
+    """Return the parts by which a value is described, or None if its `repr` describes it."""
     match value:
         case Flow():
             return [value.meta.version, value.body]
@@ -69,12 +69,12 @@ def _parts_of(value: Any) -> list[Any] | None:
         case type() | FunctionType():
             return [value.__qualname__]
     if is_dataclass(value):
-        return [getattr(value, each.name) for each in fields(value) if each.init]
+        return [getattr(value, field.name) for field in fields(value) if field.init]
     return [vars(value)] if callable(value) and hasattr(value, "__dict__") else None
 
 
 def _content(cell: Any) -> Any:
     try:
         return cell.cell_contents
-    except ValueError:  # a variable that is assigned later
+    except ValueError:  # The variable has not been assigned yet.
         return None

@@ -35,7 +35,8 @@ from holon_actors.typed_values.setting_checks import require
 if TYPE_CHECKING:
     _Coroutine = Coroutine[Any, Any, Out]
 else:
-    _Coroutine = Generic  # `Coroutine` recognizes the methods
+    # At run time no such base is needed: `isinstance(wait, Coroutine)` only looks for the methods.
+    _Coroutine = Generic
 
 
 class _Wait(_Coroutine[Out]):
@@ -51,7 +52,9 @@ class _Wait(_Coroutine[Out]):
     if not TYPE_CHECKING:
 
         def __call__(self, *args: Any, **kwargs: Any) -> Any:
-            return super().__call__(*args, **kwargs) if args or kwargs else self.apply(None)
+            if args or kwargs:
+                return super().__call__(*args, **kwargs)
+            return self.apply(None)
 
         def apply(self, value: Any) -> Any:
             self.close()
@@ -63,7 +66,8 @@ class _Wait(_Coroutine[Out]):
         return True
 
     def _expecting_await(self) -> Self:
-        if isinstance(recorder := active_probe.get(), Recorder):
+        recorder = active_probe.get()
+        if isinstance(recorder, Recorder):
             recorder.expect_await(self.body, self.label)
         return self
 
@@ -81,13 +85,17 @@ class _Wait(_Coroutine[Out]):
         return self._resume(lambda run: run.throw(*error))
 
     def close(self) -> None:
-        """Only note that the wait was not forgotten, as a run starts in its task."""
+        """Note that the wait was not forgotten. There is nothing to close, as each task has its own
+        run.
+        """
         vars(self.body)["_is_used"] = True
 
     def _resume(self, resume: Callable[[Coroutine[Any, Any, Out]], Any]) -> Any:
+        """Advance the current task's run. A run that ends raises, and is not stored again."""
         from asyncio import current_task  # noqa: PLC0415
 
-        runs, task = self.__dict__.setdefault("_runs", {}), current_task()
+        runs = self.__dict__.setdefault("_runs", {})
+        task = current_task()
         run = runs.pop(task, None) or self._run()
         awaited = resume(run)
         runs[task] = run
@@ -131,7 +139,7 @@ class SleepBody(Body):
 
     kind: ClassVar[str] = "sleep"
     seconds: float | None
-    until: float | None  # seconds since 1970; exactly one of the two is None
+    until: float | None  # Seconds since 1970. Exactly one of `seconds` and `until` is None.
 
     @property
     def is_async(self) -> bool:
@@ -140,7 +148,7 @@ class SleepBody(Body):
 
     @property
     def length(self) -> float | None:
-        """The one of `seconds` and `until` that is given."""
+        """`seconds` or `until`, whichever is given."""
         return self.until if self.seconds is None else self.seconds
 
     def details(self) -> dict[str, Any]:
@@ -151,11 +159,13 @@ class SleepBody(Body):
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
         import asyncio  # noqa: PLC0415
 
-        seconds, until = self.seconds or 0.0, self.until
+        seconds = self.seconds or 0.0
+        until = self.until
 
         async def run(value: Any) -> Any:
             _reject_in_step(self.kind)
-            await asyncio.sleep(seconds if until is None else max(0.0, until - time.time()))
+            wait_s = seconds if until is None else max(0.0, until - time.time())
+            await asyncio.sleep(wait_s)
             return value
 
         return run
@@ -180,12 +190,13 @@ def sleep(duration_or_datetime: Duration | datetime) -> Sleep:
         ConfigError: the duration is invalid or negative, or the `datetime` has no time zone. Also
             raised when the flow runs inside a step.
     """
-    given, setting = duration_or_datetime, "sleep(duration_or_datetime)"
-    if isinstance(given, datetime):
-        require(setting, given, given.utcoffset() is not None, "a datetime with a time zone")
-        body = SleepBody(None, min(max(0.0, given.timestamp()), _LAST_TIME))
+    wait = duration_or_datetime
+    setting = "sleep(duration_or_datetime)"
+    if isinstance(wait, datetime):
+        require(setting, wait, wait.utcoffset() is not None, "a datetime with a time zone")
+        body = SleepBody(None, min(max(0.0, wait.timestamp()), _LAST_TIME))
     else:
-        body = SleepBody(float(seconds_of(setting, given, zero=True)), None)
+        body = SleepBody(float(seconds_of(setting, wait, zero=True)), None)
     return Sleep(body, _SLEEP, NO_SETTINGS)._expecting_await()
 
 
@@ -216,8 +227,8 @@ class EventBody(Body):
         def wait_for_event() -> None: ...
 
         wait_for_event.__annotations__ = {"return": self.type}
-        made: Flow[Any, Any] = build(FunctionBody(wait_for_event), FlowMeta(name=self.kind))
-        return made
+        flow: Flow[Any, Any] = build(FunctionBody(wait_for_event), FlowMeta(name=self.kind))
+        return flow
 
     def details(self) -> dict[str, Any]:
         return {"name": self.name, "timeout": self.timeout_s}
@@ -323,7 +334,7 @@ class ChildBody(AroundBody):
 
 
 class _AroundFunction(AsyncFlow[Any, Any]):
-    """Is called as its function is: a single list or dict is not unpacked into the parameters."""
+    """A flow that is called like its function: a single list or dict is not unpacked."""
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
         if len(args) == 1 and type(args[0]) is Args and not kwargs:
