@@ -49,6 +49,7 @@ class Wiring(Generic[C_co]):
     # On an engine, the parts of an async body that have a stage in a thread or a process.
     blocking: frozenset[int] = frozenset()
     # That of the flow, if an engine may act around its function: see `engine_hooks`.
+    # The flow's metadata, if an engine may act around its function: see `engine_hooks`.
     meta: FlowMeta | None = None
 
 

@@ -55,7 +55,9 @@ class FunctionCalls:
         try:
             return await call(value)
         finally:
-            if running_function.get() is function:  # else the garbage collector is closing it
+            # The variable differs if the garbage collector closes this coroutine in another
+            # context.
+            if running_function.get() is function:
                 running_function.set(self)
 
     async def call_durable(self, function: RunningFunction, call: Call, value: Any) -> Any:
@@ -75,7 +77,9 @@ PLAIN_CALLS = FunctionCalls()
 
 
 def through_engine(call: Call, flow: str, method: str) -> Call:
-    """Return the callable of a function as one that this method of `FunctionCalls` calls."""
+    """Return `call` as a function that an engine makes through its `FunctionCalls`, if one is
+    active. `method` is the name of the method to use.
+    """
     function = RunningFunction(flow)
     current = running_function.get
 

@@ -1,4 +1,9 @@
-"""The body of a flow that is one user function, called by the input rule (see `inputs`)."""
+"""`FunctionBody`: the body of a flow that is one function of the user's.
+
+It turns an input into the function's arguments by the input rule (see `inputs`), passes its
+resources, and lets an engine act around the call (see `engine_hooks`). Every call of a flow ends
+here, so the common cases have fast paths.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +32,8 @@ from holon_actors.flows.signatures.contract import Contract
 from holon_actors.interprocess.module_places import portable
 from holon_actors.typed_values.hints import mentions, with_field_defaults
 
-_PARTS = "_holon_plain_function"  # the attribute with the arguments of `sync_of_one`
+# The attribute in which a callable of `sync_of_one` keeps its arguments, for `inlined_pipe`.
+_PARTS = "_holon_plain_function"
 
 NO_DURABLE_RESPONSE = (
     "a job cannot return a Response, as its result outlives the request; return the value, or"
@@ -35,24 +41,27 @@ NO_DURABLE_RESPONSE = (
 )
 
 
-# Fast paths for sync functions with one parameter, alone and in a pipe.
+# --- fast paths for sync functions with one parameter, alone and in a pipe ---
 
 
 def sync_of_one(
-    function: Callable[..., Any], invoke: SyncCall, label: str, own: RunningFunction
+    function: Callable[..., Any], invoke: SyncCall, label: str, running: RunningFunction
 ) -> SyncCall:
-    """Return the callable of a sync function with one parameter. This is by far the most common
-    body, so a call costs only one frame: it does the work of `through_engine` and `PLAIN_CALLS`.
-    `invoke` calls it with an input that is not its argument.
+    """Return the callable of a sync function with one parameter.
+
+    This is by far the most common body, so a call costs only one frame: `run` does the work of
+    `through_engine` and `PLAIN_CALLS` itself. An input such as `Args`, which is not the argument
+    itself, goes through `invoke`.
     """
     current: Callable[[], Any] = running_function.get
 
     def run(value: Any) -> Any:
-        calls, token = current(), None
+        calls = current()
+        token = None
         if calls is PLAIN_CALLS:
-            token = running_function.set(own)
+            token = running_function.set(running)
         elif calls is not None and type(calls) is not RunningFunction:
-            return calls.call(own, run, value)
+            return calls.call(running, run, value)
         try:
             result = invoke(value) if type(value) in CALLS else function(value)
         finally:
@@ -62,38 +71,40 @@ def sync_of_one(
             raise never_awaited(label, result)
         return result
 
-    setattr(run, _PARTS, (function, invoke, label, own))
+    setattr(run, _PARTS, (function, invoke, label, running))
     return run
 
 
 def inlined_pipe(
     general: SyncCall, calls: Sequence[SyncCall], on_error: Callable[[Exception, int], None]
 ) -> SyncCall:
-    """Return a faster `general`, the callable of a pipe, if all its `calls` are of `sync_of_one`.
+    """Return a faster version of `general`, the callable of a pipe, or else `general` itself.
 
-    On an engine, it saves a frame and a reset of `running_function` for each stage. `on_error` gets
-    an error and the index of its stage.
+    That works if `sync_of_one` has made all `calls`. On an engine, it saves a frame and a reset of
+    `running_function` for each stage. `on_error` gets an error and the index of its stage.
     """
     if not all(hasattr(call, _PARTS) for call in calls):
         return general
     parts: list[tuple[Callable[..., Any], SyncCall, str, RunningFunction]]
     parts = [getattr(call, _PARTS) for call in calls]
-    stages = tuple((at, *part) for at, part in enumerate(parts))
-    current, enter = running_function.get, running_function.set
+    stages = tuple((index, *part) for index, part in enumerate(parts))
+    current = running_function.get
+    enter = running_function.set
 
     def run(value: Any) -> Any:
         if current() is not PLAIN_CALLS:
             return general(value)
-        at = 0
+        index = 0
         try:
-            for at, function, invoke, label, own in stages:  # noqa: B007  read by the handler
+            # The handler reads `index`.
+            for index, function, invoke, label, running in stages:  # noqa: B007
                 raise_if_stopped()
-                enter(own)
+                enter(running)
                 value = invoke(value) if type(value) in CALLS else function(value)
                 if type(value) is CoroutineType:
                     raise never_awaited(label, value)
         except Exception as error:
-            on_error(error, at)
+            on_error(error, index)
             raise
         finally:
             enter(PLAIN_CALLS)
@@ -106,6 +117,9 @@ def never_awaited(label: str, result: Coroutine[Any, Any, Any]) -> FlowOutputErr
     """Close the coroutine that a sync function has returned, and return the error for it."""
     result.close()
     return FlowOutputError(label, "a plain function returned a coroutine: declare it `async def`")
+
+
+# --- the body ---
 
 
 @dataclass(frozen=True, eq=False)
@@ -168,15 +182,20 @@ class FunctionBody(Body):
         raise ConfigError(f"flow {name!r} has durable=True: {reason}")
 
     def callable_as(self, label: str, *, is_stage: bool = False) -> Callable[..., Any]:
-        """Return the function, as one that gets its resources, and the defaults in its `Field`s, by
-        itself. Unlike a direct call, a stage does not start once its run has to stop.
+        """Return the function, wrapped so that it gets its resources and the defaults of its
+        `Field`s.
+
+        With `is_stage`, it does not start if its run was stopped while the resources opened.
         """
         call = self.function
         if self.needs:
             from holon_actors.flows.injection.calls import injecting  # noqa: PLC0415  # few need it
 
             call = injecting(self, label, is_stage=is_stage)
-        if not isinstance(self.function, type) and (fields := self.contract.field_defaults):
+        if isinstance(self.function, type):
+            return call
+        fields = self.contract.field_defaults
+        if fields:
             return with_field_defaults(call, fields, self.parameters.positional)
         return call
 
@@ -214,16 +233,19 @@ class FunctionBody(Body):
 
         if flow is None:
             return run
-        return through_engine(run, flow, "generate" if self.is_generator else "call")
+        method = "generate" if self.is_generator else "call"
+        return through_engine(run, flow, method)
 
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
         invoke = self._invoker(self.callable_as(wiring.label), wiring.label)
         flow = self._name_for_engines(wiring)
         if flow is None or wiring.meta is None:
             return invoke
-        return through_engine(invoke, flow, "call_durable" if wiring.meta.durable else "call_async")
+        method = "call_durable" if wiring.meta.durable else "call_async"
+        return through_engine(invoke, flow, method)
 
     def _name_for_engines(self, wiring: Wiring[Any]) -> str | None:
+        """Return the name under which an engine acts around the function, or else None."""
         return None if wiring.meta is None or is_internal(self.function) else wiring.meta.name
 
     @property
@@ -244,7 +266,8 @@ class FunctionBody(Body):
 
             return invoke_one
         least, most = parameters.positional_bounds
-        required, names = parameters.required, parameters.names
+        required = parameters.required
+        names = parameters.names
         if not parameters.inputs or parameters.positional_only or parameters.shape != "many":
             names = frozenset()
 
@@ -262,11 +285,15 @@ class FunctionBody(Body):
 
 def _upload_parameter(contract: Contract) -> str | None:
     """Return the name of the first parameter whose hint has an `UploadFile`, or None."""
-    files = sys.modules.get("holon_actors.typed_values.files")  # slow to import
+    # The module is slow to import. If it is not loaded, no hint can name its class.
+    files = sys.modules.get("holon_actors.typed_values.files")
     if files is None:
         return None
     hints = contract.hints
-    return next((n for n in hints if n != "return" and mentions(hints[n], files.UploadFile)), None)
+    for name, hint in hints.items():
+        if name != "return" and mentions(hint, files.UploadFile):
+            return name
+    return None
 
 
 def _returns_response(contract: Contract) -> bool:

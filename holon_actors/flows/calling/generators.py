@@ -1,5 +1,7 @@
-"""Generators that pass from one stage of a pipe to the next. Their code runs while the next stage
-reads them, after their own stage has returned.
+"""Finishes the generators that pass from one stage of a pipe to the next.
+
+A generator's code runs while the next stage reads it, after its own stage has returned. So it may
+still hold a resource when the pipe fails, and the pipe has to close it.
 """
 
 from __future__ import annotations
@@ -24,25 +26,28 @@ def may_hold_resources(pipe: PipeBody) -> bool:
     """Return whether a generator between the stages of a pipe may have a resource open. A pipe that
     fails or is cancelled then closes its generators, as the traceback would keep them open.
     """
-    needed = (each for stage in pipe.stages for each in summary_of(stage).resources)
-    return any(each.scope == "call" for each in needed)
+    for stage in pipe.stages:
+        for resource in summary_of(stage).resources:
+            if resource.scope == "call":
+                return True
+    return False
 
 
 def close_all(generators: Sequence[Any], error: BaseException) -> None:
-    """Close the sync ones of these generators, the latest first."""
-    for each in filter(isgenerator, reversed(generators)):
+    """Close the sync generators, the latest first. Their errors become notes on `error`."""
+    for generator in filter(isgenerator, reversed(generators)):
         try:
-            each.close()
-        except Exception as other:  # noqa: BLE001  # the first error counts
+            generator.close()
+        except Exception as other:  # noqa: BLE001
             add_note(error, f"also: {other}")
 
 
 async def close_all_async(generators: Sequence[Any], error: BaseException) -> None:
     """Close sync and async generators, the latest first."""
-    for each in reversed(generators):
-        close_all([each], error)
-        if isasyncgen(each) and not isinstance(error, GeneratorExit):
+    for generator in reversed(generators):
+        close_all([generator], error)
+        if isasyncgen(generator) and not isinstance(error, GeneratorExit):
             try:
-                await each.aclose()
-            except Exception as other:  # noqa: BLE001  # as above
+                await generator.aclose()
+            except Exception as other:  # noqa: BLE001
                 add_note(error, f"also: {other}")

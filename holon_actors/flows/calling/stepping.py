@@ -21,7 +21,11 @@ if TYPE_CHECKING:
 
 
 class NodeRunner(Protocol):
-    """Runs the nodes of a flow. `call` is the node without its runner; its parts have theirs."""
+    """Runs the nodes of a flow.
+
+    The `call` that a method gets runs the node itself. The parts of that node come back to the
+    runner.
+    """
 
     def run(self, path: str, flow: Flow[Any, Any], call: SyncCall, value: Any) -> Any:
         """Run a synchronous node."""
@@ -61,14 +65,14 @@ def _compile(flow: Flow[Any, Any], path: str, runner: NodeRunner) -> Any:
 def _part(parent: Flow[Any, Any], part: Part, parent_path: str, runner: NodeRunner) -> Any:
     child = part.flow
     path = child_path(parent_path, part)
-    in_async = parent.is_async and not child.is_async
+    is_sync_in_async = parent.is_async and not child.is_async
     call: Any
     if parent.is_async and _is_apart(child):
         call = partial(runner.run_apart, _compile(child, path, runner), is_async=child.is_async)
-    elif in_async and not child.body.parts:
+    elif is_sync_in_async and not child.body.parts:
         function = lifted(child.compiled, child)
         call = partial(runner.run_async, path, child, function)
-    elif in_async:
+    elif is_sync_in_async:
         call = partial(_run_beside, runner, child, _compile(child, path, runner))
     else:
         call = _compile(child, path, runner)
@@ -82,5 +86,6 @@ def _is_apart(flow: Flow[Any, Any]) -> bool:
 
 
 async def _run_beside(runner: NodeRunner, flow: Flow[Any, Any], call: SyncCall, value: Any) -> Any:
-    await lifted(lambda _: None, flow)(None)  # opens its resources
+    # An empty call opens the flow's resources, which a sync call could not wait for.
+    await lifted(lambda _: None, flow)(None)
     return await runner.run_beside(call, value)

@@ -31,9 +31,12 @@ stops: ContextVar[tuple[Stop, ...]] = ContextVar("holon_stops", default=())
 
 
 class Stop:
-    """A reason to stop, within a `with` block. With `in_thread` it applies to the current thread.
-    Otherwise it applies to tasks that were cancelled, so not to those behind an `asyncio.shield`.
-    It also applies while `is_late`: a sync stage has kept the event loop from running a timer.
+    """A reason to stop, which holds within a `with` block once `is_due()` is true.
+
+    With `in_thread` it applies to the current thread. Otherwise it applies to tasks that were
+    cancelled, and so not to those behind an `asyncio.shield`. It also applies while `is_late()` is
+    true, which means that a sync stage has kept the event loop from running the timer that would
+    make it due.
     """
 
     __slots__ = ("_handled", "_is_due", "_is_late", "thread")
@@ -41,7 +44,8 @@ class Stop:
     def __init__(
         self, is_due: Check, is_late: Check | None = None, *, in_thread: bool = False
     ) -> None:
-        self._is_due, self._is_late = is_due, is_late
+        self._is_due = is_due
+        self._is_late = is_late
         self.thread = threading.get_ident() if in_thread else None
         self._handled = sys.exception() if in_thread else None
 
@@ -49,32 +53,42 @@ class Stop:
         """Return whether the running code has to stop."""
         if not self._is_due():
             return self._is_late is not None and bool(self._is_late())
-        return cancellations() > 0 if self.thread is None else self.thread == threading.get_ident()
+        if self.thread is None:
+            return cancellations() > 0
+        return self.thread == threading.get_ident()
 
     def is_due(self) -> bool:
         """Return whether the reason holds, whatever code it applies to."""
         return bool(self._is_due())
 
     def spares_new_call(self) -> bool:
-        """Return whether a flow that the user's function calls now counts as its cleanup: it has to
-        stop already, or it handles an error in a thread, where nothing else would interrupt that.
+        """Return whether a flow that the user's function calls now is cleanup, and so may run.
+
+        It is if the function has to stop already. It also is if the function handles an error in a
+        thread, where nothing else would interrupt its handler.
         """
         error = sys.exception() if self.thread else None
         if error is None or error is self._handled or error.__traceback__ is None:
             return self.applies()
-        if isinstance(error, LookupError):  # such as a miss in a cache
+        if isinstance(error, LookupError):  # Handling a miss in a cache is work, and not cleanup.
             return self.applies()
         module = error.__traceback__.tb_frame.f_globals.get("__name__", "")
-        return self.applies() or not module.startswith("holon_actors.")  # such as `fallback`
+        # An error that Holon itself handles, as `fallback` does, is no sign of cleanup.
+        return self.applies() or not module.startswith("holon_actors.")
 
     def __enter__(self) -> Self:
         stops.set((*stops.get(), self))
         return self
 
     def __exit__(self, *error: object) -> None:
-        self._is_due, self._is_late = bool, None  # never, for tasks that outlive the block
-        if self in (known := stops.get()):  # the garbage collector closes a coroutine anywhere
-            stops.set(tuple(stop for stop in known if stop is not self))
+        # A task that outlives the block keeps this stop, so it must never be due. `bool()` is
+        # False.
+        self._is_due = bool
+        self._is_late = None
+        # The stop is absent if the garbage collector closes a coroutine in another context.
+        active = stops.get()
+        if self in active:
+            stops.set(tuple(stop for stop in active if stop is not self))
 
 
 class DirectCall:
@@ -87,9 +101,11 @@ class DirectCall:
 
     def __init__(self, call: Callable[[Any], Any], value: Any) -> None:
         self._before = cancellations()
-        self._groups: frozenset[TaskGroup] = frozenset()  # that have waited at a cancellation
+        # The task groups that were waiting for their tasks when a cancellation came.
+        self._groups: frozenset[TaskGroup] = frozenset()
         self._stop: Stop | None = None
-        self.watched = call(value)  # last, so that no RecursionError leaves it unawaited
+        # The coroutine is made last, so that a RecursionError above cannot leave it unawaited.
+        self.watched = call(value)
         self.__next__ = self.watched.__await__().__next__
 
     def __await__(self) -> Any:
@@ -106,12 +122,15 @@ class DirectCall:
             from holon_actors.util.loops.asyncio_private import exiting_groups  # noqa: PLC0415
 
             self._groups |= exiting_groups(self.watched)
-            self._stop = self._stop or Stop(partial(self._is_cancelled, current_task())).__enter__()
+            if self._stop is None:
+                self._stop = Stop(partial(self._is_cancelled, current_task())).__enter__()
         return self.watched.throw(*error)
 
     def _is_cancelled(self, task: Task[Any] | None) -> bool:
         from holon_actors.util.loops.asyncio_private import has_cancelled_owner  # noqa: PLC0415
 
+        # A task group cancels its owner when one of its tasks fails. Those cancellations do not
+        # count.
         return cancellations(task) > self._before + sum(map(has_cancelled_owner, self._groups))
 
     def finish(self) -> None:
@@ -141,12 +160,17 @@ def cancellations(task: Task[Any] | None = None) -> int:
         task = task or asyncio.current_task()
     except RuntimeError:
         return 0
-    return 0 if task is None or hasattr(task, "observer") else task.cancelling()
+    if task is None or hasattr(task, "observer"):  # Only the task of a durable job has an observer.
+        return 0
+    return task.cancelling()
 
 
 def main_task(task: Task[Any] | None) -> Task[Any] | None:
     """Return the task that runs the composition of which a task is a branch, or else that task."""
-    while task is not None and (owner := getattr(task.get_coro(), "branch_of", None)) is not None:
+    while task is not None:
+        owner = getattr(task.get_coro(), "branch_of", None)
+        if owner is None:
+            break
         task = owner
     return task
 
@@ -162,7 +186,9 @@ def raise_if_stopped() -> None:
         if stop.applies():
             from asyncio import CancelledError  # noqa: PLC0415
 
-            raise CancelledError if stop.thread is None else StageCancelled
+            if stop.thread is None:
+                raise CancelledError
+            raise StageCancelled
 
 
 def raise_if_replaced(error: Exception, before: int) -> None:
@@ -174,40 +200,43 @@ def raise_if_replaced(error: Exception, before: int) -> None:
     raise_if_stopped()
     raise_if_interrupted(error)
     if cancellations() > before:
+        # A cancellation that a timeout has converted into its TimeoutError does not count.
         converted = None
-        for each in _contexts(error):
-            if isinstance(each, CancelledError) and each is not converted:
+        for earlier in _contexts(error):
+            if isinstance(earlier, CancelledError) and earlier is not converted:
                 raise CancelledError from error
-            converted = each.__cause__ if isinstance(each, TimeoutError) else None
+            converted = earlier.__cause__ if isinstance(earlier, TimeoutError) else None
 
 
 def raise_if_interrupted(error: Exception) -> None:
     """Raise `error` again if it has replaced a Ctrl-C. That does not hold for one which the user's
     code has converted on purpose, or which a caller is still handling.
     """
-    if not any(isinstance(each, KeyboardInterrupt) for each in _contexts(error)):
+    if not any(isinstance(earlier, KeyboardInterrupt) for earlier in _contexts(error)):
         return
     from traceback import walk_stack  # noqa: PLC0415
 
     running = [frame for frame, _ in walk_stack(None)]
-    for later, each in pairwise(_contexts(error)):
-        if each.__traceback__ is None or each.__traceback__.tb_frame in running:
+    for later, earlier in pairwise(_contexts(error)):
+        if earlier.__traceback__ is None or earlier.__traceback__.tb_frame in running:
             return
-        if isinstance(each, KeyboardInterrupt) and not later.__suppress_context__:
+        if isinstance(earlier, KeyboardInterrupt) and not later.__suppress_context__:
             raise error
 
 
 def chain(error: BaseException, cancellation: BaseException) -> BaseException:
     """Return `error`, marked as one that replaces a cancellation."""
-    *_, oldest = known = [*_contexts(error)]
-    if not any(each is cancellation for each in known):
+    contexts = [*_contexts(error)]
+    oldest = contexts[-1]
+    if not any(earlier is cancellation for earlier in contexts):
         BaseException.__setattr__(oldest, "__context__", cancellation)
     return error
 
 
 def _contexts(error: BaseException | None) -> Iterator[BaseException]:
-    seen = set()
-    while error is not None and id(error) not in seen:
-        seen.add(id(error))
+    """Yield an error, then the one that was being handled when it was raised, and so on."""
+    visited = set()
+    while error is not None and id(error) not in visited:
+        visited.add(id(error))
         yield error
         error = error.__context__

@@ -24,7 +24,8 @@ if TYPE_CHECKING:
 def compile_plain(flow: Flow[Any, Any]) -> SyncCall | AsyncCall:
     """Return a callable that applies `flow` to one input."""
     body = flow.body
-    calls = [(_async_part if flow.is_async else _sync_part)(flow, part) for part in body.parts]
+    compile_part = _async_part if flow.is_async else _sync_part
+    calls = [compile_part(flow, part) for part in body.parts]
     wiring = Wiring(flow.label, calls, meta=flow.given_meta)
     return body.asynchronous(wiring) if flow.is_async else body.sync(wiring)
 
@@ -36,7 +37,8 @@ def compile_traced(flow: Flow[Any, Any], path: str) -> SyncCall | AsyncCall:
     body = flow.body
     calls = [_traced_part(flow, part, path) for part in body.parts]
     wiring = Wiring(flow.label, calls, meta=flow.given_meta)
-    return reported(body.asynchronous(wiring) if body.is_async else body.sync(wiring), flow, path)
+    call = body.asynchronous(wiring) if body.is_async else body.sync(wiring)
+    return reported(call, flow, path)
 
 
 def reported(call: SyncCall, flow: Flow[Any, Any], path: str) -> SyncCall:
@@ -133,10 +135,10 @@ def extend_path(error: Exception, prefix: str, child: Flow[Any, Any]) -> None:
     For a leaf the path starts again: a path that the error already has is left from an earlier
     raise, or belongs to another flow that the leaf's code called.
     """
-    known = failure_path(error) if child.body.parts else None
-    if known is None or not known.startswith(child.label):
-        known = child.label
-    set_failure_path(error, prefix + known)
+    inner_path = failure_path(error) if child.body.parts else None
+    if inner_path is None or not inner_path.startswith(child.label):
+        inner_path = child.label
+    set_failure_path(error, prefix + inner_path)
 
 
 def note_path(error: BaseException, flow: Flow[Any, Any]) -> None:
@@ -234,7 +236,8 @@ def _rooted_async(call: AsyncCall, flow: Flow[Any, Any]) -> AsyncCall:
                 with as_cleanup():
                     return await call(value)
             if not has_parts or isinstance(running_function.get(), FunctionCalls):
-                return await call(value)  # an engine has its own stops
+                # A single function needs no stop, and an engine has its own.
+                return await call(value)
             direct = DirectCall(call, value)
             try:
                 return await direct

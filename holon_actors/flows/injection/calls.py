@@ -1,4 +1,9 @@
-"""Calls functions with their resources, and gives a direct call resources of its own."""
+"""Calls a function with the resources that it needs.
+
+A resource with the scope "engine" comes from the current `ResourceSet`. One with the scope "call"
+is opened before the call, and closed after it, or after the last item of a generator. A direct call
+has no engine, so it gets a `ResourceSet` of its own, which closes when the call ends.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +34,10 @@ _CLOSED_EARLY = "%s returns a generator, which runs after its resources have clo
 
 
 class CallResources:
-    """The resources of one call of a function. `own` has the open ones of the scope "call"."""
+    """The resources of one call of a function.
+
+    `shared` has those with the scope "engine", and `own` those with the scope "call" that are open.
+    """
 
     __slots__ = ("_flow", "_own", "_shared")
 
@@ -41,31 +49,32 @@ class CallResources:
     def open(self, needed: dict[str, Resource[Any]], stack: ExitStack) -> Keywords:
         """Return the instances by parameter. `stack` closes those of the scope "call"."""
         values = {}
-        for name, each in needed.items():
-            if each.scope == "engine" or (OVERRIDES and override_of(each)):
-                values[name] = self._shared.get(each, self._flow)
+        for name, resource in needed.items():
+            if resource.scope == "engine" or (OVERRIDES and override_of(resource)):
+                values[name] = self._shared.get(resource, self._flow)
                 continue
-            if each not in self._own:
-                instance = Instance(each, self.open(each.needs, stack), self._flow)
-                self._own[each] = stack.enter_context(instance)
-            values[name] = self._own[each]
+            if resource not in self._own:
+                instance = Instance(resource, self.open(resource.needs, stack), self._flow)
+                self._own[resource] = stack.enter_context(instance)
+            values[name] = self._own[resource]
         return values
 
     async def open_async(self, needed: dict[str, Resource[Any]], stack: AsyncExitStack) -> Keywords:
         """Like `open`."""
         values = {}
-        for name, each in needed.items():
-            if each.scope == "engine" or (OVERRIDES and override_of(each)):
-                values[name] = await self._shared.get_async(each, self._flow)
+        for name, resource in needed.items():
+            if resource.scope == "engine" or (OVERRIDES and override_of(resource)):
+                values[name] = await self._shared.get_async(resource, self._flow)
                 continue
-            if each not in self._own:
-                instance = Instance(each, await self.open_async(each.needs, stack), self._flow)
-                self._own[each] = (
-                    await _enter_async(instance, stack)
-                    if each.is_async
-                    else stack.enter_context(instance)
+            if resource not in self._own:
+                instance = Instance(
+                    resource, await self.open_async(resource.needs, stack), self._flow
                 )
-            values[name] = self._own[each]
+                if resource.is_async:
+                    self._own[resource] = await _enter_async(instance, stack)
+                else:
+                    self._own[resource] = stack.enter_context(instance)
+            values[name] = self._own[resource]
         return values
 
 
@@ -90,6 +99,8 @@ def injecting(body: FunctionBody, flow: str, *, is_stage: bool) -> Callable[...,
 
 
 class _Injector:
+    """Calls one function with its resources. It has one method for each kind of function."""
+
     def __init__(self, body: FunctionBody, flow: str, *, is_stage: bool) -> None:
         self._is_stage = is_stage
         self._function = body.receiver_of_needs(flow)
@@ -98,7 +109,7 @@ class _Injector:
         self._positional = body.parameters.positional
         # The inputs behind a resource's parameter have to be passed by name.
         self._by_position = body.contract.inputs_before_resources
-        self._closes = any(each.scope == "call" for each in self._needs.values())
+        self._closes = any(resource.scope == "call" for resource in self._needs.values())
 
     def _bind(
         self, args: tuple[Any, ...], kwargs: Keywords
@@ -111,13 +122,14 @@ class _Injector:
                 raise TypeError(
                     f"{self._flow}() got too many positional arguments; pass a resource by keyword"
                 )
-            args, kwargs = args[:first], kwargs | named
+            args = args[:first]
+            kwargs = kwargs | named
         if kwargs.keys().isdisjoint(self._needs):
             return args, kwargs, self._needs
         return args, kwargs, {name: r for name, r in self._needs.items() if name not in kwargs}
 
     def _resources(self, shared: ResourceSet) -> CallResources:
-        """Return those of a new call, which shares what its engine has opened around it."""
+        """Return the resources of a new call. They include what its engine has opened around it."""
         shared.was_used = True
         running = running_function.get()
         opened = running.opened if isinstance(running, RunningFunction) else None
@@ -126,13 +138,15 @@ class _Injector:
     def call(self, /, *args: Any, **kwargs: Any) -> Any:
         shared = current_resources()
         if shared is None:
-            with _own_resources() as own:
-                return self._checked(self.call(*args, **kwargs), len(own))
+            with _own_resources() as resource_set:
+                return self._checked(self.call(*args, **kwargs), len(resource_set))
         args, kwargs, needed = self._bind(args, kwargs)
-        may_stop = self._is_stage and not is_stopped()  # or it is a cleanup
-        if not self._closes:  # the common case, without the time that an exit stack takes
-            for name, each in needed.items():
-                kwargs[name] = shared.get(each, self._flow)
+        # A call that begins after the stop is cleanup, and has to run.
+        may_stop = self._is_stage and not is_stopped()
+        # In the common case nothing has to be closed, which saves the time of an exit stack.
+        if not self._closes:
+            for name, resource in needed.items():
+                kwargs[name] = shared.get(resource, self._flow)
             return self._started(args, kwargs, may_stop=may_stop)
         with ExitStack() as stack:
             kwargs |= self._resources(shared).open(needed, stack)
@@ -144,22 +158,23 @@ class _Injector:
             raise_if_stopped()
         return self._function(*args, **kwargs)
 
-    def _checked(self, result: Any, closing: int) -> Any:
-        """Return a result, after which a number of resources close."""
-        if closing and type(result) in (GeneratorType, AsyncGeneratorType):
+    def _checked(self, result: Any, closing_count: int) -> Any:
+        """Return a result. Warn if it is a generator, and resources close before it can be read."""
+        if closing_count and type(result) in (GeneratorType, AsyncGeneratorType):
             warn_once(_CLOSED_EARLY, self._flow)
         return result
 
     async def call_async(self, /, *args: Any, **kwargs: Any) -> Any:
         shared = current_resources()
         if shared is None:
-            async with _own_resources_async() as own:
-                return self._checked(await self.call_async(*args, **kwargs), len(own))
+            async with _own_resources_async() as resource_set:
+                return self._checked(await self.call_async(*args, **kwargs), len(resource_set))
         args, kwargs, needed = self._bind(args, kwargs)
         async with AsyncExitStack() as stack:
             resources = await self._resources(shared).open_async(needed, stack)
             result = await self._function(*args, **kwargs, **resources)
-            return self._checked(result, self._closes and _of_call(needed))
+            closing_count = _of_call(needed) if self._closes else 0
+            return self._checked(result, closing_count)
 
     def generate(
         self, shared: ResourceSet | None, args: tuple[Any, ...], kwargs: Keywords
@@ -169,7 +184,8 @@ class _Injector:
             if shared is None or shared.is_closed:
                 shared = ResourceSet()
                 stack.callback(shared.close)
-            may_stop = self._is_stage and not is_stopped()  # or it is a cleanup
+            # A call that begins after the stop is cleanup, and has to run.
+            may_stop = self._is_stage and not is_stopped()
             kwargs |= self._resources(shared).open(needed, stack)
             return (yield from self._started(args, kwargs, may_stop=may_stop))
 
@@ -188,7 +204,7 @@ class _Injector:
 
 
 def _of_call(needed: dict[str, Resource[Any]]) -> int:
-    return sum(each.scope == "call" for each in needed.values())
+    return sum(resource.scope == "call" for resource in needed.values())
 
 
 # --- direct calls ---
@@ -196,26 +212,26 @@ def _of_call(needed: dict[str, Resource[Any]]) -> int:
 
 @contextmanager
 def _own_resources() -> Iterator[ResourceSet]:
-    own = ResourceSet()
-    token = outside_engines.set(own)
+    resources = ResourceSet()
+    token = outside_engines.set(resources)
     try:
-        yield own
+        yield resources
     finally:
         outside_engines.reset(token)
-        own.close()
+        resources.close()
 
 
 @asynccontextmanager
 async def _own_resources_async() -> AsyncIterator[ResourceSet]:
     from asyncio import get_running_loop  # noqa: PLC0415
 
-    own = ResourceSet(get_running_loop())
-    token = outside_engines.set(own)
+    resources = ResourceSet(get_running_loop())
+    token = outside_engines.set(resources)
     try:
-        yield own
+        yield resources
     finally:
         outside_engines.reset(token)
-        await own.close_async()
+        await resources.close_async()
 
 
 def with_own_resources(call: Callable[[Any], Any], *, is_async: bool) -> Callable[[Any], Any]:
@@ -226,43 +242,47 @@ def with_own_resources(call: Callable[[Any], Any], *, is_async: bool) -> Callabl
     def run(value: Any) -> Any:
         if current_resources() is not None:
             return call(value)
-        with _own_resources() as own:
-            return _keeping_open(own, call(value))
+        with _own_resources() as resources:
+            return _keeping_open(resources, call(value))
 
     async def run_async(value: Any) -> Any:
         if current_resources() is not None:
             return await call(value)
-        async with _own_resources_async() as own:
-            return _keeping_open(own, await call(value))
+        async with _own_resources_async() as resources:
+            return _keeping_open(resources, await call(value))
 
     return run_async if is_async else run
 
 
-def _keeping_open(own: ResourceSet, result: Any) -> Any:
+def _keeping_open(resources: ResourceSet, result: Any) -> Any:
     """Return the result. If it is a generator, the resources stay open until it ends."""
-    if not len(own):
+    if not len(resources):
         return result  # a generator opens what it needs by itself
     if isasyncgen(result):
-        return _items_async(own.retain(), result)
+        return _items_async(resources.retain(), result)
     if not isgenerator(result):
         return result
-    items = _items(own.retain(), result)
-    next(items)  # from here on it closes them, even if no item is ever read
+    items = _items(resources.retain(), result)
+    # Once the generator is started, its `finally` closes the resources even if no item is ever
+    # read.
+    next(items)
     return items
 
 
-def _items(own: ResourceSet, items: Generator[Any, Any, Any]) -> Generator[Any, Any, Any]:
+def _items(resources: ResourceSet, items: Generator[Any, Any, Any]) -> Generator[Any, Any, Any]:
     try:
         yield None
         return (yield from items)
     finally:
-        own.close()
+        resources.close()
 
 
-async def _items_async(own: ResourceSet, items: AsyncGenerator[Any, Any]) -> AsyncIterator[Any]:
+async def _items_async(
+    resources: ResourceSet, items: AsyncGenerator[Any, Any]
+) -> AsyncIterator[Any]:
     try:
         async with aclosing(items):
             async for item in items:
                 yield item
     finally:
-        await own.close_async()
+        await resources.close_async()

@@ -16,20 +16,25 @@ from typing import Any
 from holon_actors.flows.calling.stopping import cancellations, chain, stops
 from holon_actors.util.loops.asyncio_private import take_over
 
-GRACE_S = 5.0  # from the cancellation
+GRACE_S = 5.0  # The time that a cleanup has left once its task is cancelled.
 
 _running: ContextVar[Cleanup | None] = ContextVar("holon_cleanup", default=None)
 
 
 class Cleanup:
-    """Awaits `work`. A cancellation is raised when that has finished, or in it after `GRACE_S`."""
+    """Awaits `work`, and holds back a cancellation until it has finished.
+
+    If it has not finished `GRACE_S` after the cancellation, the cancellation is raised within it.
+    """
 
     def __init__(self, work: Coroutine[Any, Any, None]) -> None:
         self._work = work
         self._wait: _Wait | None = None
-        self._timer: asyncio.TimerHandle | None = None  # once a cancellation is held back
+        # The timer of the grace period. It is set once a cancellation is held back.
+        self._timer: asyncio.TimerHandle | None = None
         self._is_overdue = False
-        self._is_thrown = False  # at the next step, as there was no future to cancel
+        # True if the grace period has ended with no future to cancel. The next step then raises.
+        self._is_thrown = False
 
     def hold_back(self) -> bool:
         """Hold a cancellation back, if there is time left. Returns whether there is."""
@@ -41,7 +46,9 @@ class Cleanup:
         self._is_thrown = self._wait is None or not self._wait.cancel()
 
     def __await__(self) -> Generator[Any, None, None]:
-        before, token, outer = cancellations(), _running.set(self), stops.set(())
+        before = cancellations()
+        token = _running.set(self)
+        outer = stops.set(())
         try:
             yield from self._steps()
         except Exception as error:
@@ -51,13 +58,17 @@ class Cleanup:
         finally:
             if self._timer is not None:
                 self._timer.cancel()
-            with suppress(ValueError):  # the garbage collector closes a coroutine in any context
+            # A reset fails if the garbage collector closes the coroutine in another context.
+            with suppress(ValueError):
                 _running.reset(token)
                 stops.reset(outer)
         if self._timer is not None and cancellations() > before:
             raise asyncio.CancelledError
 
     def _steps(self) -> Generator[Any, None, None]:
+        """Drive the work as its task would, but let the task wait for a `_Wait` in place of each
+        future.
+        """
         thrown: BaseException | None = None
         while True:
             try:
@@ -67,22 +78,32 @@ class Cleanup:
             thrown = None
             wait = self._wait = _Wait(self, awaited) if asyncio.isfuture(awaited) else None
             try:
-                yield from (awaited,) if wait is None else wait
+                if wait is None:
+                    yield awaited
+                else:
+                    yield from wait
             except GeneratorExit:
                 self._work.close()
                 raise
-            except asyncio.CancelledError as error:  # it came while the task was ready to run
+            except asyncio.CancelledError as error:
+                # The cancellation came while the task was ready to run, so no `_Wait` could refuse
+                # it.
                 thrown = None if wait is None and self.hold_back() else error
             if self._is_thrown:
-                thrown, self._is_thrown = asyncio.CancelledError(), False
+                thrown = asyncio.CancelledError()
+                self._is_thrown = False
 
 
 class _Wait(asyncio.Future[None]):
-    """What the task waits for in place of `awaited`, and so what it cancels."""
+    """The future that the task waits for in place of `awaited`.
+
+    Cancelling a task cancels the future that it waits for, so this future can hold that back.
+    """
 
     def __init__(self, cleanup: Cleanup, awaited: asyncio.Future[Any]) -> None:
         super().__init__()
-        self._cleanup, self._awaited = cleanup, awaited
+        self._cleanup = cleanup
+        self._awaited = awaited
         take_over(awaited)
         awaited.add_done_callback(lambda _: self.set_result(None))
 

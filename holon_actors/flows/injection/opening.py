@@ -25,10 +25,10 @@ def _is_failure(error: BaseException) -> bool:
     return is_error or type(error) is SystemExit
 
 
-def _reject_async(made: Any) -> NoReturn:
-    if iscoroutine(made):
-        made.close()
-    raise TypeError(f"its function is sync, but returned {made!r}: declare it `async def`")
+def _reject_async(returned: Any) -> NoReturn:
+    if iscoroutine(returned):
+        returned.close()
+    raise TypeError(f"its function is sync, but returned {returned!r}: declare it `async def`")
 
 
 class Instance:
@@ -47,13 +47,13 @@ class Instance:
 
     def __enter__(self) -> Any:
         try:
-            made = self.resource.function(**self._arguments)
-            if iscoroutine(made) or isasyncgen(made):
-                _reject_async(made)
-            if not isgenerator(made):
-                return made
-            self._generator = made
-            for value in made:
+            returned = self.resource.function(**self._arguments)
+            if iscoroutine(returned) or isasyncgen(returned):
+                _reject_async(returned)
+            if not isgenerator(returned):
+                return returned
+            self._generator = returned
+            for value in returned:
                 return value
         except BaseException as error:
             if not _is_failure(error):
@@ -63,11 +63,11 @@ class Instance:
 
     async def __aenter__(self) -> Any:
         try:
-            made = self.resource.function(**self._arguments)
-            if not isasyncgen(made):
-                return await made if isawaitable(made) else made
-            self._generator = made
-            async for value in made:
+            returned = self.resource.function(**self._arguments)
+            if not isasyncgen(returned):
+                return await returned if isawaitable(returned) else returned
+            self._generator = returned
+            async for value in returned:
                 return value
         except BaseException as error:
             if not _is_failure(error):
@@ -82,11 +82,14 @@ class Instance:
         if generator is None:
             return
         try:
-            next(generator) if error is None else generator.throw(error)
+            if error is None:
+                next(generator)
+            else:
+                generator.throw(error)
             generator.close()
         except StopIteration:
             return
-        except BaseException as raised:  # noqa: BLE001  # raised again, unless it is `error`
+        except BaseException as raised:  # noqa: BLE001
             self._on_raised(raised, error, traceback)
         else:
             raise self._error(_SECOND_YIELD)
@@ -98,11 +101,14 @@ class Instance:
         if generator is None:
             return
         try:
-            await (anext(generator) if error is None else generator.athrow(error))
+            if error is None:
+                await anext(generator)
+            else:
+                await generator.athrow(error)
             await generator.aclose()
         except StopAsyncIteration:
             return
-        except BaseException as raised:  # noqa: BLE001  # as above
+        except BaseException as raised:  # noqa: BLE001
             self._on_raised(raised, error, traceback)
         else:
             raise self._error(_SECOND_YIELD)
@@ -110,14 +116,21 @@ class Instance:
     def _on_raised(
         self, raised: BaseException, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
+        """Raise what the generator has `raised` while closing, unless that is the block's own
+        `error`.
+        """
         # A generator turns a StopIteration that passes through it into a RuntimeError.
         is_stop = isinstance(error, StopIteration | StopAsyncIteration)
-        if error is not None and (raised is error or (is_stop and raised.__cause__ is error)):
-            BaseException.with_traceback(error, traceback)  # without the resource's frames
+        was_converted = is_stop and raised.__cause__ is error
+        if error is not None and (raised is error or was_converted):
+            # The original traceback is restored, which has no frames of the resource.
+            BaseException.with_traceback(error, traceback)
             return
         if not _is_failure(raised):
             raise raised
-        if error is not None and raised.__cause__ is error:  # it has translated the flow's error
+        if error is not None and raised.__cause__ is error:
+            # The resource has translated the flow's error with `raise ... from`, so the new one
+            # counts.
             add_note(raised, f"raised by resource {self.resource.name!r} of flow {self._flow!r}")
             raise raised
         raise self._error(f"it failed to close: {cause_of(raised)}") from raised

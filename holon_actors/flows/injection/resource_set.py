@@ -4,6 +4,8 @@ Each is opened once, however many threads and tasks ask for it, and closed where
 async resource in a task of its own, a sync one in the thread that asked or, for an engine, in a
 thread of its own, so that loading it does not block the event loop. A failure to open is not
 remembered: those who wait get the error, and the next call retries.
+
+Each instance has a *keeper*, which opens it, holds it and closes it in the right place.
 """
 
 from __future__ import annotations
@@ -25,9 +27,10 @@ if TYPE_CHECKING:
     from asyncio import AbstractEventLoop, Task
 
 
-_OPENING_S = 3.0  # for which closing waits for a thread that is still opening its resource
+# Closing waits this long for a thread that is still opening its resource.
+_OPENING_S = 3.0
 
-# Of the worker process or the direct call that runs in this context.
+# The resources of the worker process or of the direct call that runs in this context.
 outside_engines: ContextVar[ResourceSet | None] = ContextVar("holon_resources", default=None)
 
 
@@ -35,15 +38,17 @@ def current_resources() -> ResourceSet | None:
     """Return the resources of the running code, or None if it has to open its own."""
     execution = current_execution.get()
     if execution is not None:
-        found: ResourceSet = execution.host.resources
-        return found
-    own = outside_engines.get()
-    return None if own is None or own.is_closed else own
+        of_engine: ResourceSet = execution.host.resources
+        return of_engine
+    resources = outside_engines.get()
+    return None if resources is None or resources.is_closed else resources
 
 
-def override_of(wanted: Resource[Any]) -> Override | None:
+def override_of(resource: Resource[Any]) -> Override | None:
     """Return the override that is in force for a resource, or None."""
-    return next((each for each in reversed(OVERRIDES) if each.resource == wanted), None)
+    return next(
+        (override for override in reversed(OVERRIDES) if override.resource == resource), None
+    )
 
 
 class ResourceSet:
@@ -67,61 +72,70 @@ class ResourceSet:
         self._loop = loop
         self._threads = threads
         self._drive = drive
-        self._context = copy_context()  # so that no caller's context stays in a resource
+        # Resources open in this context, so that none of them keeps the context of its first
+        # caller.
+        self._context = copy_context()
         self._lock = threading.Lock()
-        self._keepers: dict[Hashable, _Keeper] = {}  # each after those that it needs
+        # A keeper comes after those of the resources that it needs, so they close in reverse order.
+        self._keepers: dict[Hashable, _Keeper] = {}
         self._loop_thread: threading.Thread | None = None
         self._users = 1
         self.is_closed = False
-        self.was_used = False  # also by a resource of scope "call"
+        # True once a call has opened its resources, even if they all have the scope "call".
+        self.was_used = False
 
     def __len__(self) -> int:
         return len(self._keepers)
 
     # --- opening ---
 
-    def get(self, wanted: Resource[Any], flow: str) -> Any:
+    def get(self, resource: Resource[Any], flow: str) -> Any:
         """Return the instance, and block until it is open. Raises `ResourceError`."""
-        if OVERRIDES and (override := override_of(wanted)) is not None:
+        if OVERRIDES and (override := override_of(resource)) is not None:
             return override.value_for(flow)
-        keeper = self._keepers.get(_key_of(wanted))
+        keeper = self._keepers.get(_key_of(resource))
         if keeper is not None and keeper.is_open:
             return keeper.value
-        if wanted.is_async:
+        if resource.is_async:
             running = _running_loop()
             if running is None and self._drive is not None:
-                return self._drive(self.get_async(wanted, flow))
+                return self._drive(self.get_async(resource, flow))
             if running is not None and (running is self._loop or self._drive is not None):
                 reason = "it is async, and a sync function cannot wait for it on the event loop"
                 raise ResourceError(
-                    flow, wanted.name, f"{reason}: let the calling flow need it too"
+                    flow, resource.name, f"{reason}: let the calling flow need it too"
                 )
-        arguments = {name: self.get(each, flow) for name, each in wanted.needs.items()}
-        keeper = self._keeper_of(Instance(wanted, arguments, flow), flow, None)
+        arguments = {
+            name: self.get(dependency, flow) for name, dependency in resource.needs.items()
+        }
+        keeper = self._keeper_of(Instance(resource, arguments, flow), flow, None)
         keeper.opened.result()
         return keeper.value_for(flow)
 
-    async def get_async(self, wanted: Resource[Any], flow: str) -> Any:
+    async def get_async(self, resource: Resource[Any], flow: str) -> Any:
         """Return the instance once it is open. Raises `ResourceError`."""
-        if OVERRIDES and (override := override_of(wanted)) is not None:
+        if OVERRIDES and (override := override_of(resource)) is not None:
             return override.value_for(flow)
-        keeper = self._keepers.get(_key_of(wanted))
+        keeper = self._keepers.get(_key_of(resource))
         if keeper is not None and keeper.is_open:
             return keeper.value
-        arguments = {name: await self.get_async(each, flow) for name, each in wanted.needs.items()}
-        keeper = self._keeper_of(Instance(wanted, arguments, flow), flow, _running_loop())
+        arguments = {
+            name: await self.get_async(dependency, flow)
+            for name, dependency in resource.needs.items()
+        }
+        keeper = self._keeper_of(Instance(resource, arguments, flow), flow, _running_loop())
         await _wait_for(keeper.opened)
         return keeper.value_for(flow)
 
     def open_all(self, needed: Iterable[Resource[Any]], flow: str) -> None:
         """Open those of these resources, and of the ones that they need, that outlast a call."""
-        for each in _lasting(needed):
-            self.get(each, flow)
+        for dependency in _lasting(needed):
+            self.get(dependency, flow)
 
     async def open_all_async(self, needed: Iterable[Resource[Any]], flow: str) -> None:
         """Like `open_all`."""
-        for each in _lasting(needed):
-            await self.get_async(each, flow)
+        for dependency in _lasting(needed):
+            await self.get_async(dependency, flow)
 
     def _keeper_of(self, instance: Instance, flow: str, loop: AbstractEventLoop | None) -> _Keeper:
         """Return the keeper of a resource. The first caller starts to open it."""
@@ -183,8 +197,9 @@ class ResourceSet:
         try:
             for keeper in keepers:
                 keeper.stop()
+                limit_s = None if keeper.opened.done() else _OPENING_S
                 with suppress(TimeoutError):
-                    async with asyncio.timeout(None if keeper.opened.done() else _OPENING_S):
+                    async with asyncio.timeout(limit_s):
                         await _wait_for(keeper.closed)
         except asyncio.CancelledError:
             for keeper in keepers:
@@ -199,14 +214,15 @@ class ResourceSet:
             if self._users > 0:
                 return []
             self.is_closed = True
-            keepers, self._keepers = self._keepers, {}
+            keepers = self._keepers
+            self._keepers = {}
         return list(reversed(keepers.values()))
 
     def _finish(self, keepers: list[_Keeper]) -> None:
         if keepers and self._loop_thread is not None and self._loop is not None:
             self._loop.call_soon_threadsafe(self._loop.stop)
             self._loop_thread.join()
-        errors = [each.close_error for each in keepers if each.close_error is not None]
+        errors = [keeper.close_error for keeper in keepers if keeper.close_error is not None]
         for other in errors[1:]:
             add_note(errors[0], f"also: {other}")
         if errors:
@@ -214,23 +230,27 @@ class ResourceSet:
 
 
 def _lasting(needed: Iterable[Resource[Any]]) -> Iterator[Resource[Any]]:
-    for each in needed:
-        if each.scope == "engine":
-            yield each
-        elif override_of(each) is None:
-            yield from _lasting(each.needs.values())
+    """Yield the resources with the scope "engine" among these, and among those that they need."""
+    for dependency in needed:
+        if dependency.scope == "engine":
+            yield dependency
+        elif override_of(dependency) is None:
+            yield from _lasting(dependency.needs.values())
 
 
-def _key_of(wanted: Resource[Any]) -> Hashable:
+def _key_of(resource: Resource[Any]) -> Hashable:
     """Return the key of an instance. One that is built on an override is another instance."""
-    tokens = tuple(_overrides_below(wanted)) if OVERRIDES else ()
-    return (wanted, tokens) if tokens else wanted
+    tokens = tuple(_overrides_below(resource)) if OVERRIDES else ()
+    return (resource, tokens) if tokens else resource
 
 
-def _overrides_below(wanted: Resource[Any]) -> Iterator[Hashable]:
-    for each in wanted.needs.values():
-        override = override_of(each)
-        yield from _overrides_below(each) if override is None else (override.token,)
+def _overrides_below(resource: Resource[Any]) -> Iterator[Hashable]:
+    for dependency in resource.needs.values():
+        override = override_of(dependency)
+        if override is None:
+            yield from _overrides_below(dependency)
+        else:
+            yield override.token
 
 
 def _running_loop() -> AbstractEventLoop | None:
@@ -255,10 +275,11 @@ class _Keeper:
 
     def __init__(self, instance: Instance) -> None:
         self._instance = instance
-        self.opened: Future[None] = Future()  # also after a failure
+        self.opened: Future[None] = Future()  # It is also done after a failure to open.
         self.closed: Future[None] = Future()
         for future in (self.opened, self.closed):
-            future.set_running_or_notify_cancel()  # so that no waiter can cancel it
+            # A running future cannot be cancelled by one of its waiters.
+            future.set_running_or_notify_cancel()
         self.is_open = False
         self.value: Any = None
         self._open_error: BaseException | None = None
@@ -291,10 +312,12 @@ class _Keeper:
             self._close()
 
     def _open(self) -> None:
-        self._context = copy_context()  # a generator may reset a variable that it has set
+        # Opening and closing share one context, because a generator may reset a variable that it
+        # has set.
+        self._context = copy_context()
         try:
             self.value = self._context.run(self._instance.__enter__)
-        except BaseException as error:  # noqa: BLE001  # raised by `value_for`
+        except BaseException as error:  # noqa: BLE001  # `value_for` raises it.
             self._on_opened(error)
         else:
             self._on_opened(None)
@@ -302,12 +325,13 @@ class _Keeper:
     def _close(self) -> None:
         try:
             self._context.run(self._instance.__exit__, None, None, None)
-        except BaseException as error:  # noqa: BLE001  # raised when all are closed
+        except BaseException as error:  # noqa: BLE001  # `_finish` raises it.
             self.close_error = error
         self.closed.set_result(None)
 
     def _on_opened(self, error: BaseException | None) -> None:
-        self._open_error, self.is_open = error, error is None
+        self._open_error = error
+        self.is_open = error is None
         if error is not None:
             self.closed.set_result(None)
         self.opened.set_result(None)
@@ -378,7 +402,7 @@ class _TaskKeeper(_Keeper):
 
         try:
             self.value = await self._instance.__aenter__()
-        except Exception as error:  # noqa: BLE001  # raised by `value_for`
+        except Exception as error:  # noqa: BLE001  # `value_for` raises it.
             self._on_opened(error)
             return
         self._on_opened(None)
@@ -390,12 +414,14 @@ class _TaskKeeper(_Keeper):
             assert self._task is not None
             if self._is_stopping:
                 self._task.uncancel()
-            else:  # by a task group of the resource, or as the loop ends
+            else:
+                # A task group of the resource has cancelled the task, or the event loop is ending.
                 cancelled = error
-        self._is_stopping, self.is_open = True, False
+        self._is_stopping = True
+        self.is_open = False
         try:
             await self._instance.__aexit__(None, cancelled, None)
-        except Exception as error:  # noqa: BLE001  # raised when all are closed
+        except Exception as error:  # noqa: BLE001  # `_finish` raises it.
             self.close_error = error
 
     def _on_ended(self, _task: object = None) -> None:

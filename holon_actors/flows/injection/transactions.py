@@ -1,4 +1,9 @@
-"""The body of a flow with `transaction=`: it stores its result in the transaction of a resource."""
+"""The body of a flow with `transaction=`, whose changes to a database take effect exactly once.
+
+As a step of a job, the flow writes its result, the *receipt*, through the same connection as its
+own changes. Both commit together when the resource closes. So after a crash, either the receipt is
+there and the step is done, or nothing has changed and the step can run again.
+"""
 
 from __future__ import annotations
 
@@ -18,12 +23,15 @@ from holon_actors.flows.resources import Resource, check_sync_needs
 from holon_actors.flows.running import current_step
 from holon_actors.storage.app_connections import AppConnection, adapt, run_now
 
-NO_RECEIPT = "none"  # as `StepInfo.receipt`: the engine knows that none is written
+# The value of `StepInfo.receipt` if the engine knows that the step writes no receipt.
+NO_RECEIPT = "none"
 
-_CONNECTION = "<transaction>"  # among the needs of the function, which has no such parameter
+# The key of the transaction among the function's needs. No real parameter can have this name.
+_CONNECTION = "<transaction>"
 
 _log = logging.getLogger("holon_actors.durable")
-_reported: WeakKeyDictionary[Any, set[str]] = WeakKeyDictionary()  # by the resources of an engine
+# The flows that were warned about, for each engine. The key is the engine's `ResourceSet`.
+_reported: WeakKeyDictionary[Any, set[str]] = WeakKeyDictionary()
 
 
 class OpenReceipt(Protocol):
@@ -52,12 +60,13 @@ class TransactionBody(FunctionBody):
 
     @cached_property
     def parameters(self) -> Parameters:
-        """Those of the function. No input can name the transaction."""
+        """The parameters of the function. No input can name the transaction."""
         return replace(self.contract.parameters, resources=frozenset(self.needs))
 
     def receiver_of_needs(self, label: str) -> Callable[..., Any]:
         """See `FunctionBody`."""
-        return partial(self._call_async if self.is_async else self._call, label)
+        call = self._call_async if self.is_async else self._call
+        return partial(call, label)
 
     def check_durable(self, name: str) -> None:
         """See `FunctionBody`."""
@@ -67,11 +76,11 @@ class TransactionBody(FunctionBody):
         )
 
     def _call(self, label: str, /, *args: Any, **kwargs: Any) -> Any:
-        given = kwargs.pop(_CONNECTION)
+        raw_connection = kwargs.pop(_CONNECTION)
         with _own_receipt(label) as receipt:
             if receipt is None:
                 return self.function(*args, **kwargs)
-            connection = run_now(self._checked(label, given, receipt))
+            connection = run_now(self._checked(label, raw_connection, receipt))
             try:
                 result = self.function(*args, **kwargs)
                 run_now(receipt.write(connection, result))
@@ -81,11 +90,11 @@ class TransactionBody(FunctionBody):
             return result
 
     async def _call_async(self, label: str, /, *args: Any, **kwargs: Any) -> Any:
-        given = kwargs.pop(_CONNECTION)
+        raw_connection = kwargs.pop(_CONNECTION)
         with _own_receipt(label) as receipt:
             if receipt is None:
                 return await self.function(*args, **kwargs)
-            connection = await self._checked(label, given, receipt)
+            connection = await self._checked(label, raw_connection, receipt)
             try:
                 result = await self.function(*args, **kwargs)
                 await receipt.write(connection, result)
@@ -94,9 +103,12 @@ class TransactionBody(FunctionBody):
                 raise
             return result
 
-    async def _checked(self, label: str, given: object, receipt: OpenReceipt) -> AppConnection:
+    async def _checked(
+        self, label: str, raw_connection: object, receipt: OpenReceipt
+    ) -> AppConnection:
         where = f"flow {label!r} with transaction={self.transaction.name}"
-        connection = await adapt(where, given, is_async=None if self.is_async else False)
+        is_async = None if self.is_async else False
+        connection = await adapt(where, raw_connection, is_async=is_async)
         await receipt.check(where, connection)
         return connection
 
@@ -107,9 +119,9 @@ class TransactionBody(FunctionBody):
 def with_transaction(body: object, transaction: object) -> TransactionBody:
     """Return the body for `flow(transaction=)`. Raises `ConfigError`."""
     if not isinstance(transaction, Resource) or transaction.scope != "call":
-        shown = transaction if isinstance(transaction, Resource) else type(transaction).__name__
+        described = transaction if isinstance(transaction, Resource) else type(transaction).__name__
         raise ConfigError(
-            f'flow(transaction={shown}): expected a function with @resource(scope="call") that'
+            f'flow(transaction={described}): expected a function with @resource(scope="call") that'
             " yields a connection in a transaction"
         )
     where = f"flow(transaction={transaction.name})"
@@ -132,9 +144,10 @@ def _own_receipt(label: str) -> Iterator[OpenReceipt | None]:
             _report_part_of_step(label)
         yield None
         return
+    receipt = None if step.receipt == NO_RECEIPT else step.receipt
     token = current_step.set(step._replace(receipt=None))
     try:
-        yield None if step.receipt == NO_RECEIPT else step.receipt
+        yield receipt
     finally:
         current_step.reset(token)
 
