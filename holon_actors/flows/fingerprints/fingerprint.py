@@ -52,7 +52,7 @@ from holon_actors.flows.resources import Resource
 from holon_actors.flows.stages import NO_SETTINGS
 from holon_actors.util.libraries import is_installed
 
-# For one flow.
+# These limits hold for the walk of one flow.
 _FILES_MAX = 200
 _STEPS_MAX = 50_000
 _DOTS_MAX = 8  # imports that refer to each other would make a name longer and longer
@@ -62,10 +62,10 @@ _LAZY_ANNOTATIONS = "__annotate_func__"  # a function that Python 3.14 adds to a
 
 def fingerprint_of(flow: AnyFlow) -> str:
     """Return 12 hexadecimal digits that are equal for equal code, in any process. Never raises."""
-    found: str | None = flow.__dict__.get("_fingerprint")
-    if found is None:
-        found = flow.__dict__["_fingerprint"] = digest("\n".join(_Walk(flow).run()))[:12]
-    return found
+    fingerprint: str | None = flow.__dict__.get("_fingerprint")
+    if fingerprint is None:
+        fingerprint = flow.__dict__["_fingerprint"] = digest("\n".join(_Walk(flow).run()))[:12]
+    return fingerprint
 
 
 def module_of(flow: AnyFlow) -> str:
@@ -84,13 +84,22 @@ def _namespaces(flow: AnyFlow) -> Iterable[dict[str, Any]]:
 
 
 class _Walk:
-    """Describes all that one flow uses, in an order that depends on the code alone."""
+    """Describes all that one flow uses, in an order that depends on the code alone.
+
+    The description is a list of lines. Each task in the queue `_pending` describes one object or
+    one global name, and queues the tasks for what that refers to. An object is referred to by its
+    number, so cycles end.
+    """
 
     def __init__(self, flow: AnyFlow) -> None:
         self._lines: list[str] = []
-        self._attempt = flow.body.per_attempt  # it has the flow's own settings, which do not count
+        # With `retries` or `timeout`, this inner flow has the flow's own settings, which do not
+        # count.
+        self._attempt = flow.body.per_attempt
         self._pending: deque[Callable[[], None]] = deque([partial(self._fields, flow.body, True)])
-        self._objects: dict[int, tuple[int, Any]] = {}  # by id: a number, and the object
+        # By id: the number of each object, and the object itself, which keeps its id from being
+        # reused.
+        self._objects: dict[int, tuple[int, Any]] = {}
         self._names: set[tuple[str, Dotted]] = set()
         self._files: set[str] = set()
         # The packages of the flow's functions are the user's if they use Holon, even if installed.
@@ -108,6 +117,7 @@ class _Walk:
         return self._lines
 
     def _is_own(self, path: object) -> bool:
+        """Return whether a file is the user's, so that its code counts and not only its names."""
         if not isinstance(path, str) or is_standard_or_holon(path):
             return False
         if len(self._files) >= _FILES_MAX and path not in self._files:
@@ -123,7 +133,8 @@ class _Walk:
             return hex(value)
         if isinstance(value, Enum):
             return f"{kind.__qualname__}.{value.name}"
-        if isinstance(value, tuple | frozenset) or (is_fixed and kind in (list, set, dict)):
+        is_fixed_container = is_fixed and kind in (list, set, dict)
+        if isinstance(value, tuple | frozenset) or is_fixed_container:
             items = value.items() if kind is dict else value
             if isinstance(value, set | frozenset):
                 items = sorted(items, key=lambda item: (type(item).__name__, repr(item)))
@@ -164,27 +175,29 @@ class _Walk:
                     self._fields(value, False)
 
     def _fields(self, value: Any, is_fixed: bool) -> None:
-        given = (
+        values = (
             getattr(value, field.name) for field in fields(value) if field.init and field.compare
         )
-        self._write(type(value).__name__, given, is_fixed)
+        self._write(type(value).__name__, values, is_fixed)
 
     def _class(self, cls: type) -> None:
         self._write(f"class {cls.__qualname__}")
         space = namespace_of(cls)
         path = space.get("__file__")
-        if not self._is_own(path) and (path or cls.__module__ != "__main__"):
+        is_from_notebook = not path and cls.__module__ == "__main__"
+        if not self._is_own(path) and not is_from_notebook:
             return
         source = source_at(path, space) if path else None
         if source and cls.__qualname__ in index_of(source.text).statements:
             self._global(source, (cls.__qualname__,))
         else:
-            members = (each for name, each in vars(cls).items() if name != _LAZY_ANNOTATIONS)
-            methods = (each for each in members if isinstance(each, FunctionType))
+            members = (member for name, member in vars(cls).items() if name != _LAZY_ANNOTATIONS)
+            methods = (member for member in members if isinstance(member, FunctionType))
             self._write("methods", (*cls.__bases__, *methods))
 
     def _function(self, function: FunctionType) -> None:
-        code, space = function.__code__, function.__globals__
+        code = function.__code__
+        space = function.__globals__
         path = space.get("__file__")
         if path is not None and not self._is_own(path):
             wrapped = vars(function).get("__wrapped__")
@@ -199,15 +212,21 @@ class _Walk:
         else:
             self._definition(source, index.definition(node))
         self._write("closure", _closure(function))
-        if node not in index.statements.get(code.co_name, ()):  # a loop or a call has set them
+        if node not in index.statements.get(code.co_name, ()):
+            # The function is no top-level statement, so a loop or a call may have chosen its
+            # defaults.
             keywords = sorted((function.__kwdefaults__ or {}).items())
             self._write("defaults", (function.__defaults__, *keywords))
 
     def _bytecode(self, source: Source, function: FunctionType) -> None:
-        code, space = function.__code__, function.__globals__
-        functions = (_function_of(each) for each in tuple(space.values()))
-        codes = (code, *(each.__code__ for each in functions if each is not None))
-        assigned = {name for each in codes for name in _operands(each, "STORE_GLOBAL")}
+        """Describe a function without a source by its bytecode and the globals that it reads."""
+        code = function.__code__
+        space = function.__globals__
+        # A global that any function of the module assigns is state, and its value does not count.
+        assigned = set(_operands(code, "STORE_GLOBAL"))
+        for other in map(_function_of, tuple(space.values())):
+            if other is not None:
+                assigned.update(_operands(other.__code__, "STORE_GLOBAL"))
         used = [name for name in _operands(code, "LOAD_GLOBAL") if not name.startswith("__")]
         if source.text:
             self._definition(source, Definition(code_digest(code), tuple((n,) for n in used)))
@@ -224,10 +243,12 @@ class _Walk:
                 self._pending.append(partial(self._global, source, use))
 
     def _global(self, source: Source, dotted: Dotted) -> None:
+        """Describe the statements and imports that give a global name its value."""
         if (source.path, dotted) in self._names or len(dotted) > _DOTS_MAX:
             return
         self._names.add((source.path, dotted))
-        index, name = index_of(source.text), dotted[0]
+        index = index_of(source.text)
+        name = dotted[0]
         for imported in index.imports.get(name, ()):
             self._import(source, Import(imported.level, imported.target + dotted[1:]))
         if name not in index.statements and name not in index.imports:
@@ -241,7 +262,9 @@ class _Walk:
             loaded = _function_of(source.namespace.get(name))
             is_here = loaded is not None and loaded.__globals__ is source.namespace
             if loaded is not None and is_here and index.function(loaded.__code__) is None:
-                self._lines.append(code_digest(loaded.__code__))  # of an older text of the file
+                # The function was loaded from an older text of the file, so its bytecode counts
+                # too.
+                self._lines.append(code_digest(loaded.__code__))
 
     def _import(self, source: Source, imported: Import) -> None:
         path, rest = _locate(source.path, imported)
@@ -250,7 +273,9 @@ class _Walk:
             return
         other = source_at(path)
         index = index_of(other.text)
-        for dotted in [rest] if rest else [(name,) for name in sorted(index.statements)]:
+        # An import of a whole module counts as a use of all its globals.
+        used = [rest] if rest else [(name,) for name in sorted(index.statements)]
+        for dotted in used:
             self._pending.append(partial(self._global, other, dotted))
 
 
@@ -262,12 +287,13 @@ def _function_of(value: Any) -> FunctionType | None:
 
 def _closure(function: FunctionType) -> list[Any]:
     """Return the values of a function's closure, except those that it assigns."""
-    code, values = function.__code__, list[Any]()
+    code = function.__code__
+    values: list[Any] = []
     if function.__closure__ is None:
         return values
     assigned = _operands(code, "STORE_DEREF")
     for name, cell in zip(code.co_freevars, function.__closure__, strict=True):
-        with suppress(ValueError):  # not assigned yet
+        with suppress(ValueError):  # The variable may not be assigned yet.
             if name not in assigned:
                 values.append(cell.cell_contents)
     return values
@@ -275,8 +301,13 @@ def _closure(function: FunctionType) -> list[Any]:
 
 @lru_cache(maxsize=4096)
 def _operands(code: CodeType, operation: str) -> tuple[str, ...]:
-    steps = (step for each in nested(code) for step in dis.get_instructions(each))
-    return tuple(sorted({step.argval for step in steps if step.opname == operation}))
+    """Return the names that an operation, such as "STORE_GLOBAL", uses anywhere in some code."""
+    names: set[str] = set()
+    for inner in nested(code):
+        names.update(
+            step.argval for step in dis.get_instructions(inner) if step.opname == operation
+        )
+    return tuple(sorted(names))
 
 
 @lru_cache(maxsize=1024)
@@ -284,18 +315,21 @@ def _uses_holon(path: str) -> bool:
     """Return whether an installed file, or a file at the top of its package, mentions Holon."""
     if not is_installed(path):
         return False
-    home, paths = _home_of(path), [path]
+    home = _home_of(path)
+    paths = [path]
     with suppress(OSError):
         paths += [home + name for name in os.listdir(home) if name.endswith(".py")]  # noqa: PTH208
-    return any(b"holon_actors" in source_at(each).text for each in paths)
+    return any(b"holon_actors" in source_at(file).text for file in paths)
 
 
 def _home_of(path: str) -> str:
     """Return the directory of the outermost package of a file, or the file if it is in none."""
     home = path
     while has_source(os.path.join(os.path.dirname(home), "__init__.py")):
-        if home == (home := os.path.dirname(home)):
+        parent = os.path.dirname(home)
+        if parent == home:
             break
+        home = parent
     return home if home == path else home + os.sep
 
 
@@ -303,7 +337,8 @@ def _locate(importer: str, imported: Import) -> tuple[str | None, Dotted]:
     """Return the file of the module that an import names, and the name within it. The module need
     not be loaded: a function may import it when it first runs.
     """
-    directory, target = os.path.dirname(importer), imported.target
+    directory = os.path.dirname(importer)
+    target = imported.target
     if imported.level:
         for _ in range(imported.level - 1):
             directory = os.path.dirname(directory)
@@ -314,19 +349,21 @@ def _locate(importer: str, imported: Import) -> tuple[str | None, Dotted]:
     roots = [os.path.dirname(_home_of(importer).rstrip(os.sep))]
     if isinstance(loaded, str):
         is_package = loaded.endswith(f"{os.sep}__init__.py")
-        roots.append(os.path.dirname(os.path.dirname(loaded) if is_package else loaded))
+        location = os.path.dirname(loaded) if is_package else loaded
+        roots.append(os.path.dirname(location))
     else:
         roots += sys.path
     for root in (*roots, directory):
         top = os.path.join(root, target[0])
         if os.path.isdir(top) or has_source(f"{top}.py"):
-            found = _descend(root, target)
-            if found[0] is not None and len(found[1]) < len(target):
-                return found
+            path, rest = _descend(root, target)
+            if path is not None and len(rest) < len(target):
+                return path, rest
     return None, ()
 
 
 def _descend(directory: str, target: Dotted) -> tuple[str | None, Dotted]:
+    """Follow a dotted name from a directory. Returns the module's file and the rest of the name."""
     package = os.path.join(directory, "__init__.py")
     if target:
         inner = os.path.join(directory, target[0])
@@ -334,4 +371,6 @@ def _descend(directory: str, target: Dotted) -> tuple[str | None, Dotted]:
             return f"{inner}.py", target[1:]
         if os.path.isdir(inner):
             return _descend(inner, target[1:])
-    return (package if has_source(package) else None), target
+    if has_source(package):
+        return package, target
+    return None, target

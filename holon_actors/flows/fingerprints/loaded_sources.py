@@ -20,7 +20,8 @@ from holon_actors.util.libraries import is_installed
 
 _HOLON = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)))) + os.sep
 _STANDARD = os.path.dirname(os.__file__) + os.sep
-_FILES_MAX = 500  # that are read at once, before they are needed
+# `keep_sources` reads at most this many files ahead of need.
+_FILES_MAX = 500
 
 
 class Source(NamedTuple):
@@ -29,12 +30,14 @@ class Source(NamedTuple):
     path: str
     text: bytes
     namespace: dict[str, Any]
-    spec: object  # another one after a reload
+    # The module's `__spec__`. A reload replaces it, and so shows that the text has to be read
+    # again.
+    spec: object
 
 
 # By path. Like `sys.modules`, which it describes, there is one in each process.
 _SOURCES: dict[str, Source] = {}
-_SCANNED: dict[str, Source] = {}  # those that define flows
+_SCANNED: dict[str, Source] = {}  # The files with flows, for which `keep_sources` has run.
 
 
 def keep_sources(function: Any) -> None:
@@ -46,12 +49,13 @@ def keep_sources(function: Any) -> None:
     if is_standard_or_holon(path):
         return
     _SCANNED[path] = source_at(path, space)
-    most = len(_SOURCES) + _FILES_MAX
-    for module in reversed(tuple(sys.modules.values())):  # the last ones are the likeliest
+    sources_max = len(_SOURCES) + _FILES_MAX
+    # The latest imports come first, because they are the most likely to be the user's.
+    for module in reversed(tuple(sys.modules.values())):
         other = _vars(module)
         path = other.get("__file__")
         is_own = isinstance(path, str) and not is_installed(path) and not is_standard_or_holon(path)
-        if is_own and len(_SOURCES) < most:
+        if is_own and len(_SOURCES) < sources_max:
             source_at(other["__file__"], other)
 
 
@@ -59,12 +63,13 @@ def source_at(path: str, namespace: dict[str, Any] | None = None) -> Source:
     """Return the text that a file had for a module, or else when it was first read. It is empty if
     the file is no readable Python source.
     """
-    known = _SOURCES.get(path)
-    if known is None or not (namespace is None or _is_of(known, namespace)):
+    source = _SOURCES.get(path)
+    is_outdated = namespace is not None and not _is_of(source, namespace)
+    if source is None or is_outdated:
         space = namespace or {}
-        known = Source(os.path.abspath(path), _read(path), space, space.get("__spec__"))
-        _SOURCES[path] = _SOURCES[known.path] = known
-    return known
+        source = Source(os.path.abspath(path), _read(path), space, space.get("__spec__"))
+        _SOURCES[path] = _SOURCES[source.path] = source
+    return source
 
 
 def has_source(path: str) -> bool:
@@ -75,8 +80,10 @@ def has_source(path: str) -> bool:
 def namespace_of(function: Any) -> dict[str, Any]:
     """Return the globals of the module that defines a callable, below any decorators."""
     for _ in range(20):
-        if isinstance(function, partial | MethodType):
-            function = function.func if isinstance(function, partial) else function.__func__
+        if isinstance(function, partial):
+            function = function.func
+        elif isinstance(function, MethodType):
+            function = function.__func__
         elif "__wrapped__" in _vars(function):
             function = _vars(function)["__wrapped__"]
         else:
@@ -95,7 +102,7 @@ def short_module_name(name: str, namespace: dict[str, Any] | None = None) -> str
         path = (namespace or _vars(sys.modules.get(name))).get("__file__")
         if isinstance(path, str):
             return os.path.splitext(os.path.basename(path))[0].replace(".", "_")
-    return str(name).rpartition(".")[2]
+    return str(name).rsplit(".", 1)[-1]
 
 
 def is_standard_or_holon(path: str) -> bool:
@@ -116,18 +123,20 @@ def _is_of(source: Source | None, namespace: dict[str, Any]) -> bool:
 def _vars(value: ModuleType | object) -> dict[str, Any]:
     """Return `vars(value)` without loading a lazy module or asking a proxy."""
     try:
-        found = object.__getattribute__(value, "__dict__")
+        attributes = object.__getattribute__(value, "__dict__")
     except (AttributeError, TypeError):
         return {}
-    return found if isinstance(found, dict) else {}
+    return attributes if isinstance(attributes, dict) else {}
 
 
 def _read(path: str) -> bytes:
+    # Reading a special file, such as /dev/stdin, could block or use up its content.
     is_special = os.path.exists(path) and not os.path.isfile(path)  # noqa: PTH110, PTH113
-    if is_special or path.endswith((".so", ".pyd", ".pyc")):  # such as /dev/stdin
+    if is_special or path.endswith((".so", ".pyd", ".pyc")):
         return b""
     try:
-        # As an import does: a worker that has restarted itself gets the text of its first process.
+        # The file is read as an import reads it, so a worker that has restarted itself gets the
+        # text that its first process had.
         return SourceFileLoader("", path).get_data(path)
     except OSError:
         return b""

@@ -26,7 +26,7 @@ _IGNORED_FIELDS = frozenset({"ctx", "is_lazy", "kind", "type_comment"})
 class Import(NamedTuple):
     """What an import binds a name to: a module, or something in it."""
 
-    level: int  # the dots of a relative import
+    level: int  # The number of leading dots of a relative import.
     target: Dotted
 
 
@@ -34,22 +34,26 @@ class Definition(NamedTuple):
     """A statement or a lambda."""
 
     digest: str
-    uses: tuple[Dotted | Import, ...]  # globals, and what it imports itself
+    uses: tuple[Dotted | Import, ...]  # The globals that it reads, and what it imports itself.
 
 
 class SourceIndex:
     """The definitions of one file. It is empty if the file is not valid Python."""
 
     def __init__(self, text: bytes) -> None:
-        self.statements: dict[str, list[ast.stmt]] = {}  # that bind or change a global
-        self.imports: dict[str, list[Import]] = {}  # by the name that they bind, or "*"
+        # For each global name, the top-level statements that bind or change it.
+        self.statements: dict[str, list[ast.stmt]] = {}
+        # The imports by the name that they bind. Those of `from x import *` are under "*".
+        self.imports: dict[str, list[Import]] = {}
         self._definitions: dict[ast.AST, Definition] = {}
-        with warnings.catch_warnings(action="ignore"):  # the import has shown them
+        # Importing the file has shown its warnings already.
+        with warnings.catch_warnings(action="ignore"):
             try:
                 self.tree = ast.parse(text)
                 self._code = compile(self.tree, "<source>", "exec", dont_inherit=True)
             except (SyntaxError, ValueError):
-                self.tree, self._code = ast.parse(""), compile("", "<source>", "exec")
+                self.tree = ast.parse("")
+                self._code = compile("", "<source>", "exec")
         for statement in self.tree.body:
             if not _is_main_guard(statement):
                 self._add(statement)
@@ -71,30 +75,39 @@ class SourceIndex:
 
     def function(self, code: CodeType) -> ast.AST | None:
         """Return the function of this file that compiles to `code`, or None if there is none."""
-        same = [each for each in self._codes.get(code.co_qualname, ()) if _is_same(each, code)]
+        same = [
+            candidate
+            for candidate in self._codes.get(code.co_qualname, ())
+            if _is_same(candidate, code)
+        ]
         if not same:
             return None
-        found = min(same, key=lambda each: abs(each.co_firstlineno - code.co_firstlineno))
-        nodes = self._functions.get((found.co_name, found.co_firstlineno), [])
-        if len(nodes) > 1:  # lambdas in one line; inner ones come later
-            nodes = [node for node in nodes if _contains(node.body, found)] or nodes
+        closest = min(
+            same, key=lambda candidate: abs(candidate.co_firstlineno - code.co_firstlineno)
+        )
+        nodes = self._functions.get((closest.co_name, closest.co_firstlineno), [])
+        if len(nodes) > 1:
+            # Several lambdas start in this line. The innermost one that has the code is the last.
+            nodes = [node for node in nodes if _contains(node.body, closest)] or nodes
         return nodes[-1] if nodes else None
 
     @cached_property
     def _codes(self) -> dict[str, list[CodeType]]:
-        found: dict[str, list[CodeType]] = {}
+        by_name: dict[str, list[CodeType]] = {}
         for code in nested(self._code):
-            found.setdefault(code.co_qualname, []).append(code)
-        return found
+            by_name.setdefault(code.co_qualname, []).append(code)
+        return by_name
 
     @cached_property
     def _functions(self) -> dict[tuple[str, int], list[Any]]:
-        found: dict[tuple[str, int], list[Any]] = {}
+        by_name: dict[tuple[str, int], list[Any]] = {}
         for node in ast.walk(self.tree):
             if isinstance(node, _FUNCTIONS):
                 first = [*getattr(node, "decorator_list", ()), node][0]
-                found.setdefault((getattr(node, "name", "<lambda>"), first.lineno), []).append(node)
-        return found
+                by_name.setdefault((getattr(node, "name", "<lambda>"), first.lineno), []).append(
+                    node
+                )
+        return by_name
 
 
 @lru_cache(maxsize=256)
@@ -130,22 +143,25 @@ def _is_same(one: CodeType, other: CodeType) -> bool:
 def _steps(code: CodeType) -> list[tuple[str, str]]:
     """Return the instructions without imports, which the loader of flow files rewrites."""
     steps: list[tuple[str, str]] = []
-    for each in nested(code):
+    for inner in nested(code):
         is_importing = False
-        for step in dis.get_instructions(each):
+        for step in dis.get_instructions(inner):
             if step.opname == "IMPORT_NAME":
-                del steps[-2:]  # its two constants
+                del steps[-2:]  # These have loaded the import's level and its list of names.
                 is_importing = True
             elif step.opname not in ("EXTENDED_ARG", "NOP"):
                 is_importing &= step.opname.startswith(("IMPORT_", "STORE_", "SWAP", "POP_TOP"))
                 is_plain = step.opcode not in dis.hasjrel and not isinstance(step.argval, CodeType)
                 if not is_importing:
-                    steps.append((step.opname, _text(step.argval) if is_plain else ""))
+                    operand = _text(step.argval) if is_plain else ""
+                    steps.append((step.opname, operand))
     return steps
 
 
 def _contains(node: ast.expr, code: CodeType) -> bool:
-    start, end = (node.lineno, node.col_offset), (node.end_lineno or 0, node.end_col_offset or 0)
+    """Return whether the instructions of some code come from within the text of a node."""
+    start = (node.lineno, node.col_offset)
+    end = (node.end_lineno or 0, node.end_col_offset or 0)
     places = [
         (line, column)
         for line, _, column, end_column in code.co_positions()
@@ -155,13 +171,14 @@ def _contains(node: ast.expr, code: CodeType) -> bool:
 
 
 def _text(value: Any) -> str:
+    """Return a text of a syntax tree or a constant that is the same in all versions of Python."""
     match value:
         case ast.Constant():
             return _text(value.value)
-        case ast.JoinedStr():  # versions differ in how they split the literal parts
+        case ast.JoinedStr():  # Versions of Python split the literal parts differently.
             parts = (
-                each.value if isinstance(each, ast.Constant) else f"\0{_text(each)}\0"
-                for each in value.values
+                part.value if isinstance(part, ast.Constant) else f"\0{_text(part)}\0"
+                for part in value.values
             )
             return f"f{''.join(map(str, parts))!a}"
         case ast.AST():
@@ -173,7 +190,7 @@ def _text(value: Any) -> str:
             )
             return f"{type(value).__name__}({','.join(fields)})"
         case list() | tuple():
-            return f"[{','.join(_text(each) for each in value if not _is_docstring(each))}]"
+            return f"[{','.join(_text(part) for part in value if not _is_docstring(part))}]"
         case frozenset():
             return f"{{{','.join(sorted(map(_text, value)))}}}"
         case CodeType():
@@ -227,7 +244,9 @@ def _imports(node: ast.AST) -> Iterator[tuple[str, Import]]:
     if isinstance(node, ast.Import):
         for alias in node.names:
             parts = tuple(alias.name.split("."))
-            yield alias.asname or parts[0], Import(0, parts if alias.asname else parts[:1])
+            # `import a.b` binds the package `a`, but `import a.b as c` binds the module itself.
+            target = parts if alias.asname else parts[:1]
+            yield alias.asname or parts[0], Import(0, target)
     elif isinstance(node, ast.ImportFrom):
         module = tuple(node.module.split(".")) if node.module else ()
         for alias in node.names:
@@ -241,15 +260,20 @@ def _uses(node: ast.AST, local: dict[str, Import | None]) -> Iterator[Dotted | I
     if dotted is not None:
         if dotted[0] not in local:
             yield dotted
-        elif (imported := local[dotted[0]]) is not None:
+            return
+        imported = local[dotted[0]]
+        if imported is not None:
             yield Import(imported.level, imported.target + dotted[1:])
         return
     inner = {**local, **_locals(node)} if isinstance(node, _FUNCTIONS + _COMPREHENSIONS) else local
     for name, field in sorted(ast.iter_fields(node)):
-        is_outside = isinstance(node, _FUNCTIONS) and name != "body"  # such as a default
-        for child in field if isinstance(field, list) else (field,):
+        # The defaults and decorators of a function are evaluated in the scope around it.
+        is_outside = isinstance(node, _FUNCTIONS) and name != "body"
+        scope = local if is_outside else inner
+        children = field if isinstance(field, list) else [field]
+        for child in children:
             if isinstance(child, ast.AST):
-                yield from _uses(child, local if is_outside else inner)
+                yield from _uses(child, scope)
 
 
 def _dotted(node: ast.AST) -> Dotted | None:
@@ -260,14 +284,15 @@ def _dotted(node: ast.AST) -> Dotted | None:
 
 
 def _locals(scope: ast.AST) -> dict[str, Import | None]:
-    found: dict[str, Import | None] = {}
+    """Return the local names of a scope, each with its import if an import binds it."""
+    names: dict[str, Import | None] = {}
     declared: list[str] = []
     for child in ast.iter_child_nodes(scope):
-        found.update(dict.fromkeys(_bound(child)))
+        names.update(dict.fromkeys(_bound(child)))
         for node in _in_scope(child):
-            found.update(_imports(node))
+            names.update(_imports(node))
             if isinstance(node, ast.arg):
-                found[node.arg] = None
+                names[node.arg] = None
             elif isinstance(node, ast.Global):
                 declared += node.names
-    return {name: imported for name, imported in found.items() if name not in declared}
+    return {name: imported for name, imported in names.items() if name not in declared}

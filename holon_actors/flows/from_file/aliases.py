@@ -40,14 +40,15 @@ _loading = _Loading()
 @contextmanager
 def neighbours_importable(file: Path) -> Iterator[None]:
     """Within the block, this thread can import the neighbours of `file` by their plain names."""
-    before = _loading.file, _loading.aliases
-    _loading.file, _loading.aliases = file, []
+    outer = _loading.file, _loading.aliases
+    _loading.file = file
+    _loading.aliases = []
     try:
         yield
     finally:
         for name in _loading.aliases:
             sys.modules.pop(name, None)
-        _loading.file, _loading.aliases = before
+        _loading.file, _loading.aliases = outer
 
 
 def spec_within_alias(name: str) -> ModuleSpec | None:
@@ -65,11 +66,11 @@ def spec_through_root(name: str, path: Sequence[str]) -> ModuleSpec | None:
     it, or None for other names. Otherwise the module would be loaded twice.
     """
     package, _, inner = name.rpartition(".")
-    own = getattr(sys.modules.get(package), "__name__", package)
-    if own != package:
-        tops = {each.partition(".")[0] for each in PLACES}
-        is_alias = own.partition(".")[0] in tops and package.endswith(f".{own}")
-        return ModuleSpec(name, _AliasLoader(f"{own}.{inner}")) if is_alias else None
+    real_name = getattr(sys.modules.get(package), "__name__", package)
+    if real_name != package:  # The package itself was imported by an alias.
+        tops = {noted_name.partition(".")[0] for noted_name in PLACES}
+        is_alias = real_name.partition(".")[0] in tops and package.endswith(f".{real_name}")
+        return ModuleSpec(name, _AliasLoader(f"{real_name}.{inner}")) if is_alias else None
     roots = set(import_roots().values()).intersection(path)
     if roots and any(str(place.parent) in roots for place in places_of(inner) or ()):
         return ModuleSpec(name, _AliasLoader(inner))
@@ -79,7 +80,8 @@ def spec_through_root(name: str, path: Sequence[str]) -> ModuleSpec | None:
 class AliasFinder:
     """Finds modules by their aliases, if no other finder knows the name."""
 
-    finds_aliases = True  # so that `naming` does not ask it
+    # `naming` skips finders with this attribute when it asks what an ordinary import would find.
+    finds_aliases = True
 
     @classmethod
     def install(cls) -> None:
@@ -103,6 +105,8 @@ class AliasFinder:
 
 
 class _AliasLoader(Loader):
+    """Imports the module of another name, and puts it into `sys.modules` under the alias."""
+
     def __init__(self, own_name: str) -> None:
         self._own_name = own_name
 
@@ -116,5 +120,8 @@ class _AliasLoader(Loader):
 def _path_of(name: str) -> Path:
     """Return the path that is coded in a name of version 0.1."""
     first, *escaped = name.removeprefix(f"{_PACKAGE}.").split("_")
-    raw = first.encode() + b"".join(bytes([int(e[:2], 16)]) + e[2:].encode() for e in escaped)
+    raw = first.encode()
+    for piece in escaped:
+        # Each underscore is followed by the two hexadecimal digits of one byte.
+        raw += bytes([int(piece[:2], 16)]) + piece[2:].encode()
     return Path(raw.decode(errors="surrogateescape"))

@@ -1,4 +1,9 @@
-"""Lets Python import the modules whose places are noted in `module_places`."""
+"""Lets Python import flow files and their neighbours, although they are not on `sys.path`.
+
+`naming` notes the *place*, a file or a directory, of each such module in `module_places.PLACES`.
+`PlaceFinder` looks names up there. Its loaders rewrite the imports in a module, so that they find
+the files beside it (see `neighbours`).
+"""
 
 from __future__ import annotations
 
@@ -46,7 +51,7 @@ class FlowFileLoader(NeighbourLoader):
     """Loads a file that the user named. Writes no bytecode, as the directory is the user's."""
 
     def exec_module(self, module: ModuleType) -> None:
-        """Run the file. It may import its neighbours by functions, too."""
+        """Run the file. Meanwhile `import_module` finds its neighbours too."""
         share_with_children()
         with neighbours_importable(Path(self.path)):
             super().exec_module(module)
@@ -79,8 +84,10 @@ class PlaceFinder:
         place = PLACES.get(name)
         if place is not None:
             return _spec_at(name, place, path)
-        if path is not None and PLACES and (alias := spec_through_root(name, path)):
-            return alias
+        if path is not None and PLACES:
+            alias = spec_through_root(name, path)
+            if alias is not None:
+                return alias
         if path is not None and name.partition(".")[0] in PLACES:
             return _spec_within(path, name)
         return spec_within_alias(name)
@@ -89,8 +96,12 @@ class PlaceFinder:
 def _spec_at(name: str, place: Place, path: Sequence[str] | None) -> ModuleSpec | None:
     ordinary = PathFinder.find_spec(name, path)
     where = Path(place.path)
-    others = set() if ordinary is None else _places_in(ordinary)
-    if others and place.path not in others and not replaces_installed(where, map(Path, others)):
+    ordinary_places = set() if ordinary is None else _places_in(ordinary)
+    if (
+        ordinary_places
+        and place.path not in ordinary_places
+        and not replaces_installed(where, map(Path, ordinary_places))
+    ):
         return None  # `sys.path` has changed, and the name now belongs to another module
     if where.is_dir():
         return _package_at(name, where)

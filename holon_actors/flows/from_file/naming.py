@@ -6,6 +6,9 @@
 2. Otherwise the name starts below the source root, or with the outermost package of the file, and
    for a file outside of packages with its directory: `/srv/north/main.py` is `north.main`. A number
    is added if this process already uses the first part for something else: `north_2.main`.
+
+In this module, `lowest` is the innermost directory from which a file can be imported, and `source`
+is its source root (see `source_roots`), if it has one.
 """
 
 from __future__ import annotations
@@ -75,7 +78,7 @@ def _relative_levels(path: Path) -> int:
     """Return how many directories the relative imports of a file go up, starting with its own."""
     try:
         return max(map(len, _RELATIVE.findall(path.read_bytes())), default=0)
-    except OSError:  # a directory, or not readable, as its import will report
+    except OSError:  # A directory has no imports, and importing an unreadable file reports that.
         return 0
 
 
@@ -85,13 +88,13 @@ def places_of(name: str) -> set[Path] | None:
     """
     module = sys.modules.get(name)
     if module is not None:
-        found = getattr(module, "__path__", None) or [getattr(module, "__file__", None)]
+        places = getattr(module, "__path__", None) or [getattr(module, "__file__", None)]
     else:
         spec = _ordinary_spec(name)
         if spec is None:
             return None
-        found = spec.submodule_search_locations or [spec.origin]
-    return {Path(place).resolve() for place in found if place}
+        places = spec.submodule_search_locations or [spec.origin]
+    return {Path(place).resolve() for place in places if place}
 
 
 def _ordinary_spec(name: str) -> ModuleSpec | None:
@@ -125,7 +128,9 @@ def _ordinary_name(path: Path, lowest: Path, source: Path | None) -> str | None:
         below = (base for base in names if base.is_relative_to(source))
         chosen = (base for base in below if base != here and base not in _APPENDED)
         return names.get(next(chosen, source))
-    return next((names[base] for base in sorted(names, key=_APPENDED.__contains__)), None)
+    # The entries that `append_root` has added to `sys.path` are tried last.
+    bases = sorted(names, key=lambda base: base in _APPENDED)
+    return names[bases[0]] if bases else None
 
 
 def _names(path: Path, lowest: Path) -> Iterator[tuple[Path, str]]:
@@ -140,15 +145,20 @@ def _names(path: Path, lowest: Path) -> Iterator[tuple[Path, str]]:
 def _finds(name: str, base: Path, path: Path) -> bool:
     """Return whether `import name` finds the module at `path`, by way of `base`."""
     top, dot, _ = name.partition(".")
-    if (base / top if dot else path) not in (places_of(top) or ()):
+    top_place = base / top if dot else path
+    if top_place not in (places_of(top) or ()):
         return False
-    # It may have been loaded from elsewhere, while `sys.path` was another one.
+    # A module of this name may have been loaded from another file, before `sys.path` changed.
     return name not in sys.modules or path in (places_of(name) or ())
 
 
 def _note_former_names(path: Path, lowest: Path, name: str) -> None:
-    """Keep classes readable that were stored when the current directory decided on the name."""
-    inner = len(path.relative_to(lowest).parts) - 1  # the parts below the outermost package
+    """Note the other names of the module's package, so that stored classes stay readable.
+
+    Earlier releases chose among these names by the current directory.
+    """
+    # This counts the parts of the name below the outermost package.
+    inner = len(path.relative_to(lowest).parts) - 1
     package = name.rsplit(".", inner)[0]
     for _, other in _names(path, lowest):
         if other != name:
@@ -159,25 +169,27 @@ def _own_name(path: Path, lowest: Path, source: Path | None) -> str:
     """Return a name that no other module has, and note the places of the packages in it."""
     base = source or lowest
     is_top_level = source is not None and _is_free(_stem(path) or path.name, path)
-    if base == path.parent and not is_top_level and (source is None or path.is_file()):
-        base = base.parent
+    gets_prefix = source is None or path.is_file()
+    if base == path.parent and not is_top_level and gets_prefix:
+        base = base.parent  # The name then starts with that of the file's directory.
     directories = [
         directory for directory in reversed(path.parents) if directory.is_relative_to(base)
     ]
     name = ""
     for place in (*directories[1:], path):
         part = (_stem(place) or place.name).replace(".", "_")
-        wanted = f"{name}.{part}" if name else part
-        name = _loaded_name(place) or _free_name(wanted, place)
+        preferred = f"{name}.{part}" if name else part
+        name = _loaded_name(place) or _free_name(preferred, place)
         PLACES.setdefault(name, Place(str(place), False))
     return name
 
 
-def _free_name(wanted: str, place: Path) -> str:
-    name, number = wanted, 1
+def _free_name(preferred: str, place: Path) -> str:
+    name = preferred
+    number = 1
     while not _is_free(name, place):
         number += 1
-        name = f"{wanted}_{number}"
+        name = f"{preferred}_{number}"
     return name
 
 
@@ -185,10 +197,10 @@ def _is_free(name: str, place: Path) -> bool:
     """Return whether `name` can be the name of the module at `place`."""
     if name in PLACES:
         return PLACES[name].path == str(place)
-    others = None if "." in name else places_of(name)
-    if others is None:
+    occupied = None if "." in name else places_of(name)
+    if occupied is None:
         return True
-    return bool(others) and name not in sys.modules and replaces_installed(place, others)
+    return bool(occupied) and name not in sys.modules and replaces_installed(place, occupied)
 
 
 def _stem(path: Path) -> str | None:

@@ -26,7 +26,7 @@ _ALWAYS_STANDARD = frozenset(sys.builtin_module_names) | frozenset(
     abc ast codecs collections contextlib contextvars copy dataclasses dis encodings enum functools
     importlib inspect io keyword linecache operator os re reprlib site stat token tokenize types
     typing warnings weakref
-    """.split()  # noqa: SIM905  # a list would take a page
+    """.split()  # noqa: SIM905  # A list literal would fill a page.
 )
 
 _IMPORTS = re.compile(r"^.*\bimport\b.*$", re.MULTILINE)
@@ -39,17 +39,17 @@ def with_neighbours(source: bytes, file: Path) -> ast.Module | None:
     text = source.decode(errors="replace").replace("\\\n", " ")
     words = re.findall(r"\w+", " ".join(_IMPORTS.findall(text)))
     near = _names_near(file).intersection(words) if words else None
-    if not near:  # the usual case, found out without parsing
+    if not near:  # Most files end here, without being parsed.
         return None
     try:
         tree = ast.parse(source, str(file))
-    except (SyntaxError, ValueError):  # the importer reports it
+    except (SyntaxError, ValueError):  # The ordinary import reports the error.
         return None
     names = {top: neighbour(file, top) for top in near.intersection(_imported(tree))}
-    found = {top: name for top, name in names.items() if name is not None}
-    if not found:
+    renamed = {top: name for top, name in names.items() if name is not None}
+    if not renamed:
         return None
-    _Renaming(found).visit(tree)
+    _Renaming(renamed).visit(tree)
     return ast.fix_missing_locations(tree)
 
 
@@ -61,11 +61,15 @@ def neighbour(file: Path, top: str) -> str | None:
     if top in _ALWAYS_STANDARD or top == __name__.partition(".")[0]:
         return None
     ordinary = places_of(top)
-    found = _neighbour_place(file, top, ordinary)
-    if found is None or (ordinary is not None and found in ordinary):
+    place = _neighbour_place(file, top, ordinary)
+    if place is None:
         return None
-    is_weak = found == file or (found.is_dir() and not (found / "__init__.py").is_file())
-    return None if is_weak and ordinary is not None else name_module(found)
+    if ordinary is not None:
+        # The file itself, or a directory without `__init__.py`, does not hide an installed module.
+        is_bare_directory = place.is_dir() and not (place / "__init__.py").is_file()
+        if place in ordinary or place == file or is_bare_directory:
+            return None
+    return name_module(place)
 
 
 def _neighbour_place(file: Path, top: str, ordinary: set[Path] | None) -> Path | None:
@@ -76,13 +80,16 @@ def _neighbour_place(file: Path, top: str, ordinary: set[Path] | None) -> Path |
     # a plain name only when they run as a script, so it does not hide what is installed.
     beside = _module_in(root_of(file), top)
     here = Path.cwd()
-    if beside is None and (ordinary is None or any(place.parent == here for place in ordinary)):
+    if beside is not None:
+        return beside
+    if ordinary is None or any(place.parent == here for place in ordinary):
         return _module_in(directory, top)
-    return beside
+    return None
 
 
 def _module_in(directory: Path, name: str) -> Path | None:
-    # A new finder, as those of `sys.path` may not have seen the latest files yet.
+    # The finder is a new one, because the cached finders of `sys.path` may not have seen the latest
+    # files.
     spec = FileFinder(str(directory), (SourceFileLoader, all_suffixes())).find_spec(name)
     if spec is None:
         return None
@@ -95,7 +102,7 @@ def _names_near(file: Path) -> set[str]:
         try:
             names.update(path.name.partition(".")[0] for path in directory.iterdir())
         except OSError:
-            pass  # not readable, and so without modules
+            pass  # An unreadable directory has no modules to import.
     return names
 
 
@@ -122,7 +129,8 @@ class _Renaming(ast.NodeTransformer):
 
     def visit_Import(self, node: ast.Import) -> list[ast.Import]:
         aliases = [new for alias in node.names for new in self._aliases(alias)]
-        fields: Any = dict(ast.iter_fields(node))  # from Python 3.15 on, also whether it is lazy
+        # All fields are copied: from Python 3.15 on, one of them says whether the import is lazy.
+        fields: Any = dict(ast.iter_fields(node))
         statements = (ast.Import(**(fields | {"names": [alias]})) for alias in aliases)
         return [ast.copy_location(statement, node) for statement in statements]
 
@@ -130,11 +138,11 @@ class _Renaming(ast.NodeTransformer):
         top, dot, _rest = alias.name.partition(".")
         if top not in self._names:
             return [alias]
-        whole = ast.alias(self._renamed(alias.name), alias.asname or top)
+        renamed = ast.alias(self._renamed(alias.name), alias.asname or top)
         if alias.asname or not dot:
-            return [whole]
+            return [renamed]
         # `import place.north` binds `place`, once both modules are loaded.
-        return [whole, ast.alias(self._names[top], top)]
+        return [renamed, ast.alias(self._names[top], top)]
 
     def _renamed(self, name: str) -> str:
         top, dot, rest = name.partition(".")

@@ -39,18 +39,18 @@ def source_root(path: Path, lowest: Path) -> Path | None:
     None if nothing indicates one.
     """
     above = [lowest, *lowest.parents]
-    project = next((each for each in above if _is_project(each)), None)
+    project = next((directory for directory in above if _is_project(directory)), None)
     declared = set() if project is None else set(_declared(project))
-    found = next((each for each in above if each in declared), None)
-    return found or _usual(above, project) or _imported_from(path, above)
+    declared_root = next((directory for directory in above if directory in declared), None)
+    return declared_root or _usual(above, project) or _imported_from(path, above)
 
 
-def replaces_installed(package: Path, others: Iterable[Path]) -> bool:
+def replaces_installed(package: Path, places: Iterable[Path]) -> bool:
     """Return whether a package in a source root takes its name from the modules at `others`, which
     it does if they are a copy that `pip install .` has made.
     """
     return (
-        all(other.parent.name in INSTALL_DIRECTORIES for other in others)
+        all(other.parent.name in INSTALL_DIRECTORIES for other in places)
         and (package / "__init__.py").is_file()
         and source_root(package, package.parent) == package.parent
     )
@@ -66,7 +66,7 @@ def _is_project(directory: Path) -> bool:
 def _declared(project: Path) -> Iterator[Path]:
     try:
         tools = tomllib.loads((project / "pyproject.toml").read_text("utf-8")).get("tool")
-    except (OSError, ValueError):  # build tools report that
+    except (OSError, ValueError):  # Reporting a broken file is left to the build tools.
         return
     for keys in _SETTINGS:
         yield from (project / value for value in _values(tools, keys))
@@ -74,9 +74,12 @@ def _declared(project: Path) -> Iterator[Path]:
 
 
 def _values(table: Any, keys: tuple[str, ...]) -> Iterator[str]:
+    """Yield the strings under a path of keys in TOML. A list on the way stands for all its
+    elements.
+    """
     if isinstance(table, list):
-        for each in table:
-            yield from _values(each, keys)
+        for element in table:
+            yield from _values(element, keys)
     elif keys and isinstance(table, dict):
         yield from _values(table.get(keys[0]), keys[1:])
     elif not keys and isinstance(table, str):
@@ -88,13 +91,12 @@ def _usual(above: list[Path], project: Path | None) -> Path | None:
     an entry of `sys.path` is the limit: `/usr/src` is not the source root of `/usr/src/app`.
     """
     entries = {Path(entry).resolve() for entry in sys.path}
-    limit = project or next((each for each in above[1:] if each in entries), None)
-    if limit is None or (project is None and above[0] in entries):
-        inside = above[:1]
-    else:
-        inside = above[: above.index(limit)]
-    reachable = takewhile(lambda each: each.name.isidentifier(), inside)
-    usual = [each for each in reachable if each.name in SOURCE_ROOTS]
+    limit = project or next((directory for directory in above[1:] if directory in entries), None)
+    is_on_path = project is None and above[0] in entries
+    depth = 1 if limit is None or is_on_path else above.index(limit)
+    inside = above[:depth]
+    reachable = takewhile(lambda directory: directory.name.isidentifier(), inside)
+    usual = [directory for directory in reachable if directory.name in SOURCE_ROOTS]
     if not usual or (usual[-1] / "__init__.py").is_file():
         return None
     python = usual[-1] / "python"
@@ -105,7 +107,7 @@ def _imported_from(path: Path, above: list[Path]) -> Path | None:
     """Return the parent of a package of the file, if the file imports from that package by name."""
     try:
         imports = _ABSOLUTE.findall(path.read_text("utf-8", "replace"))
-    except OSError:  # a directory, or not readable, as its import will report
+    except OSError:  # A directory has no imports, and importing an unreadable file reports that.
         return None
     for package in path.parents:
         if package.parent not in above or package.name in SOURCE_ROOTS:
@@ -119,6 +121,6 @@ def _imported_from(path: Path, above: list[Path]) -> Path | None:
 
 
 def _has_module(directory: Path, name: str) -> bool:
-    if (directory / directory.name).is_dir():  # a project that has the name of its package
+    if (directory / directory.name).is_dir():  # This is a project named like its package.
         return False
     return (directory / name).is_dir() or (directory / f"{name}.py").is_file()
