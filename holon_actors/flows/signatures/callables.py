@@ -50,7 +50,8 @@ def generator_kind(function: Callable[..., Any]) -> GeneratorKind:
     """Return which kind of generator a callable returns, or None if it is no generator function."""
     wrappers: list[Any] = []
     for layer in layers_of(function):
-        code = layer if not isfunction(call := type(layer).__call__) else call
+        call = type(layer).__call__
+        code = call if isfunction(call) else layer
         if isgeneratorfunction(code) or isasyncgenfunction(code):
             if any(map(_reads_result, wrappers)):
                 return None
@@ -76,7 +77,9 @@ def _reads_result(wrapper: Any) -> bool:
     function = getattr(wrapper, "__func__", function)
     try:
         source = getsource(function.__code__)
-        tree = ast.parse(f"if True:\n{source}" if source[0].isspace() else source)
+        if source[0].isspace():
+            source = f"if True:\n{source}"  # An indented definition parses only within a block.
+        tree = ast.parse(source)
         variables = {**getclosurevars(function).nonlocals, **getattr(wrapper, "__dict__", {})}
     except (AttributeError, OSError, TypeError, ValueError, SyntaxError):
         return False
@@ -92,18 +95,19 @@ def _reads_result(wrapper: Any) -> bool:
     if not any(map(is_its_call, nodes)):
         return False
     assigned = Counter(n.id for n in nodes if isinstance(n, ast.Name) and type(n.ctx) is ast.Store)
-    results = {
-        getattr(node.targets[0] if isinstance(node, ast.Assign) else node.target, "id", "")
-        for node in nodes
-        if isinstance(node, ast.Assign | ast.AnnAssign) and is_its_call(node.value)
-    }
-    returned = [node.value for node in nodes if isinstance(node, ast.Return)]
-    return not any(
-        is_its_call(each)
-        or isinstance(each, ast.GeneratorExp)
-        or (isinstance(each, ast.Name) and each.id in results and assigned[each.id] == 1)
-        for each in returned
-    )
+    # The variables that are assigned the result of the call.
+    results = set()
+    for node in nodes:
+        if isinstance(node, ast.Assign | ast.AnnAssign) and is_its_call(node.value):
+            target = node.targets[0] if isinstance(node, ast.Assign) else node.target
+            results.add(getattr(target, "id", ""))
+
+    def passes_on(returned: ast.expr | None) -> bool:
+        if isinstance(returned, ast.Name):
+            return returned.id in results and assigned[returned.id] == 1
+        return is_its_call(returned) or isinstance(returned, ast.GeneratorExp)
+
+    return not any(passes_on(node.value) for node in nodes if isinstance(node, ast.Return))
 
 
 def _own_nodes(node: ast.AST) -> Iterator[ast.AST]:

@@ -43,7 +43,8 @@ class Contract:
     def __init__(self, function: Callable[..., Any]) -> None:
         self.function = function
         inner = getattr(without_partials(function), "body", None)
-        self._inner_body = inner if isinstance(inner, Body) else None  # of a flow in a `partial`
+        # The function may be a `partial` of a flow. This is the body of that flow.
+        self._inner_body = inner if isinstance(inner, Body) else None
         self._name = getattr(function, "__name__", type(function).__name__)
         self._hints: Mapping[str, Any] | None = None
 
@@ -88,7 +89,7 @@ class Contract:
     def needs(self) -> dict[str, Resource[Any]]:
         """The resources to pass to the function, by parameter. Raises `ConfigError`."""
         if self._inner_body is not None:
-            return {}  # that flow gets them by itself
+            return {}  # The flow within the `partial` gets its resources by itself.
         if self._resources and not self.is_async and not self.is_async_generator:
             check_sync_needs(f"function {self._name!r}", self._resources)
         return self._resources
@@ -96,9 +97,11 @@ class Contract:
     @property
     def inputs_before_resources(self) -> int | None:
         """The position of the first parameter with a resource, or None if all are keyword-only."""
-        seen = (self._declared or _ONE_VALUE).parameters.values()
-        positional = [p.name for p in seen if p.kind < Parameter.VAR_POSITIONAL]
-        return next((at for at, name in enumerate(positional) if name in self._resources), None)
+        parameters = (self._declared or _ONE_VALUE).parameters.values()
+        positional = [p.name for p in parameters if p.kind < Parameter.VAR_POSITIONAL]
+        return next(
+            (index for index, name in enumerate(positional) if name in self._resources), None
+        )
 
     # --- inputs: the parameters that take no resource ---
 
@@ -116,20 +119,22 @@ class Contract:
     @cached_property
     def parameters(self) -> Parameters:
         """The parameters, as the input rule needs them."""
-        function, found = self.function, parameters_of(self._inputs, self._resources)
+        function = self.function
+        declared = parameters_of(self._inputs, self._resources)
         # From Python 3.14 on, a `partial` counts as a routine.
         is_python = isfunction(function) or ismethod(function) or isinstance(function, partial)
         is_built_in = isroutine(function) and not is_python
-        takes_one = (found.positional or found.takes_rest) and len(found.required) <= 1
-        return AS_IT_IS if is_built_in and takes_one else found
+        takes_positional = declared.positional or declared.takes_rest
+        takes_one = takes_positional and len(declared.required) <= 1
+        return AS_IT_IS if is_built_in and takes_one else declared
 
     @cached_property
     def defaults(self) -> Mapping[str, Any]:
         """The defaults by parameter, for schemas and digests. A call leaves them to the function,
         as a factory makes a new one each time.
         """
-        seen = self._inputs.parameters.values()
-        return MappingProxyType({p.name: p.default for p in seen if p.default is not p.empty})
+        parameters = self._inputs.parameters.values()
+        return MappingProxyType({p.name: p.default for p in parameters if p.default is not p.empty})
 
     @cached_property
     def field_defaults(self) -> Mapping[str, Any]:
@@ -151,7 +156,9 @@ class Contract:
                     " must be defined before the function"
                 )
         annotated = annotations_of(annotated_in(self.function)).keys() - self._resources.keys()
-        if annotated <= hints.keys():  # else one may name a class that is not defined yet
+        # The hints are cached only once all are resolved. A missing one may name a class that is
+        # defined later.
+        if annotated <= hints.keys():
             self._hints = hints
         return hints
 
@@ -163,17 +170,20 @@ class Contract:
         except Exception:  # noqa: BLE001  # an annotation is any expression
             resolved = {}
 
-        def shown(name: str, annotation: Any) -> Any:
+        def annotation_to_show(name: str, annotation: Any) -> Any:
             if isinstance(annotation, ForwardRef):
                 annotation = annotation.__forward_arg__
             if not isinstance(annotation, str) or name not in resolved:
                 return annotation
             return None if resolved[name] is type(None) else resolved[name]
 
-        seen = self._inputs
+        signature = self._inputs
         return Signature(
-            [p.replace(annotation=shown(p.name, p.annotation)) for p in seen.parameters.values()],
-            return_annotation=shown("return", seen.return_annotation),
+            [
+                p.replace(annotation=annotation_to_show(p.name, p.annotation))
+                for p in signature.parameters.values()
+            ],
+            return_annotation=annotation_to_show("return", signature.return_annotation),
             __validate_parameters__=False,
         )
 
@@ -183,8 +193,10 @@ def read_parameters(function: Callable[..., Any]) -> Parameters:
     return Contract(function).parameters
 
 
-def _without(seen: Signature, names: Collection[str]) -> Signature:
+def _without(signature: Signature, names: Collection[str]) -> Signature:
     if not names:
-        return seen
-    kept = [p for p in seen.parameters.values() if p.name not in names]
-    return Signature(kept, return_annotation=seen.return_annotation, __validate_parameters__=False)
+        return signature
+    remaining = [p for p in signature.parameters.values() if p.name not in names]
+    return Signature(
+        remaining, return_annotation=signature.return_annotation, __validate_parameters__=False
+    )

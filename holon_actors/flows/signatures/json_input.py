@@ -32,9 +32,9 @@ _EXACT = frozenset({"decimal", "bytes"})
 class UnknownKey:
     """A key of the input that no field takes."""
 
-    path: str  # such as "$.lines[0].quantitty"
-    meant: str | None  # the field that was probably meant
-    kept: bool = False  # a `TypedDict` passes it on to the flow
+    path: str  # For example "$.lines[0].quantitty".
+    meant: str | None  # The field that was probably meant.
+    kept: bool = False  # True if a `TypedDict` passes the key on to the flow.
 
     def __str__(self) -> str:
         hint = f"; did you mean {self.meant!r}?" if self.meant else ""
@@ -42,7 +42,8 @@ class UnknownKey:
         return f"the input's {self.path} {effect}, because no field has this name{hint}"
 
 
-@dataclass(slots=True)  # not frozen, as one is made for each call, and that takes longer
+# This class is not frozen, because each call makes one, and a frozen one takes longer to make.
+@dataclass(slots=True)
 class FittedInput:
     """A JSON value as the flow needs it."""
 
@@ -51,25 +52,27 @@ class FittedInput:
 
 
 class InputTypes:
-    """The types of a flow's input.
+    """The types of a flow's input, as one core schema. With `by_name`, those of a `NamedInput`.
 
-    Only if `exact` is true, the values for `fit` may have `JsonFloat` and marked texts in them.
+    `exact` is True if the input has a `Decimal` or bytes. Only then may the values for `fit`
+    contain a `JsonFloat` or a marked text.
     """
 
     def __init__(self, flow: Flow[Any, Any], *, by_name: bool = False) -> None:
         body = entry_of(flow).body
-        if by_name and isinstance(body, FunctionBody):  # the values of a `NamedInput`
+        if by_name and isinstance(body, FunctionBody):
             self.schema = _schema_of_parameters(body.parameters, body.contract.hints)
         else:
             self.schema = _schema_of_input(flow)
-        kinds = {each["type"] for each in schemas_in(self.schema)}
+        kinds = {schema["type"] for schema in schemas_in(self.schema)}
         self.exact = not kinds.isdisjoint(_EXACT)
+        # Without such types and without records, `fit` would change and find nothing.
         self._matters = self.exact or not kinds.isdisjoint(RECORDS)
 
     def field_names(self) -> set[str]:
         """Return the keys that any class or function in the input declares."""
-        records = (each for each in schemas_in(self.schema) if each["type"] in RECORDS)
-        return {key for each in records for key in record_of(each, {}).fields}
+        records = (schema for schema in schemas_in(self.schema) if schema["type"] in RECORDS)
+        return {key for schema in records for key in record_of(schema, {}).fields}
 
     def fit(self, value: Any) -> FittedInput:
         """Return a JSON value as input of the flow, with the keys that no field takes. Those
@@ -79,23 +82,25 @@ class InputTypes:
             return FittedInput(value)
         fitting = Fitting(exact=self.exact)
         try:
-            found = fitting.fit(self.schema, value)
-            if found is MISFIT:
+            fitted = fitting.fit(self.schema, value)
+            if fitted is MISFIT:
                 return FittedInput(without_marks(value))
-        except RecursionError:  # pydantic rejects typed values that are nested as deeply
+        except RecursionError:  # pydantic will reject a typed value that is nested this deeply.
             return FittedInput(value)
-        keys = (_unknown_key(*each) for each in fitting.unknown)
-        return FittedInput(found, tuple(key for key in keys if key.meant or not key.kept))
+        keys = (_unknown_key(*entry) for entry in fitting.unknown)
+        return FittedInput(fitted, tuple(key for key in keys if key.meant or not key.kept))
 
 
-def _unknown_key(path: Path, key: str, free: tuple[str, ...], kept: bool) -> UnknownKey:
-    at = f".{key}"
+def _unknown_key(path: Path, key: str, unused_fields: tuple[str, ...], is_kept: bool) -> UnknownKey:
+    text = f".{key}"
     while path:
         path, step = path
-        at = (f"[{step}]" if isinstance(step, int) else f".{step}") + at
-    names = {_simple(name): name for name in free}
+        step_text = f"[{step}]" if isinstance(step, int) else f".{step}"
+        text = step_text + text
+    names = {_simple(name): name for name in unused_fields}
     close = get_close_matches(_simple(key), names, n=1)
-    return UnknownKey(f"${at}", names[close[0]] if close else None, kept)
+    meant = names[close[0]] if close else None
+    return UnknownKey(f"${text}", meant, is_kept)
 
 
 def _simple(name: str) -> str:
@@ -124,13 +129,13 @@ def _schema_of_parameters(parameters: Parameters, hints: Mapping[str, Any]) -> M
     schemas = {name: _schema_of(hints.get(name, Any)) for name in parameters.names}
     rest = [] if parameters.rest is None else [_schema_of(hints.get(parameters.rest, Any))]
     in_order = [schemas[name] for name in parameters.positional] + rest
-    others = Any if parameters.keywords is None else hints.get(parameters.keywords, Any)
+    keyword_hint = Any if parameters.keywords is None else hints.get(parameters.keywords, Any)
     fields = {name: {"schema": schema, "required": False} for name, schema in schemas.items()}
     by_name = {
         "type": "typed-dict",
         "fields": fields,
         "extra_behavior": "allow",  # the input rule rejects names that are no parameters
-        "extras_schema": _schema_of(others),
+        "extras_schema": _schema_of(keyword_hint),
     }
     by_position: dict[str, Any] = {"type": "tuple", "items_schema": in_order}
     if rest:

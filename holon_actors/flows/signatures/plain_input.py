@@ -28,29 +28,32 @@ if TYPE_CHECKING:
     from holon_actors.flows.flow import Flow
 
 
-_TO_ALL_PARTS = frozenset({"fallback", "parallel", "race", "when"})  # each gets the whole input
-_BY_VALUE = frozenset({"loop"})  # its parts get one value, which it takes from the input
+# These combinators pass the whole input to each of their parts.
+_TO_ALL_PARTS = frozenset({"fallback", "parallel", "race", "when"})
+# These combinators take one value from the input, and pass only that to their parts.
+_BY_VALUE = frozenset({"loop"})
 
 
-def plain_input(flow: Flow[Any, Any], given: Any) -> Any:
+def plain_input(flow: Flow[Any, Any], value: Any) -> Any:
     """Return an input as a plain value where one can express the call. Otherwise `Args` becomes
     `CallArguments`, and `NO_INPUT` stays. No type is checked.
 
     Raises:
         FlowInputError: the arguments do not match the parameters.
     """
-    if given is NO_INPUT:
-        return given if any(_has_other_default(body) for _, body in _receivers(flow)) else None
-    if type(given) is not Args:
-        return given
+    if value is NO_INPUT:
+        return value if any(_has_other_default(body) for _, body in _receivers(flow)) else None
+    if type(value) is not Args:
+        return value
     receivers = [(label, body.parameters) for label, body in _receivers(flow)]
     if not receivers:
-        return single(given, flow.label) if given.args or given.kwargs else None
-    calls = [(*receiver, bind_input(*receiver, given)) for receiver in receivers]
-    for form in _forms_of(given, receivers[0][1]):
-        if all(_binds_as(form, *each) for each in calls):
+        return single(value, flow.label) if value.args or value.kwargs else None
+    calls = [(*receiver, bind_input(*receiver, value)) for receiver in receivers]
+    _, first_parameters = receivers[0]
+    for form in _forms_of(value, first_parameters):
+        if all(_binds_as(form, *call) for call in calls):
             return form
-    return CallArguments(given.args, given.kwargs)
+    return CallArguments(value.args, value.kwargs)
 
 
 def _receivers(flow: Flow[Any, Any]) -> Iterator[tuple[str, FunctionBody]]:
@@ -82,17 +85,26 @@ def _forms_of(call: Args, parameters: Parameters) -> Iterator[Any]:
     if not values:
         yield None
     if len(call.args) == 1 or parameters.shape == "one":
-        yield from (each for each in values[:1] if type(each) not in (*CALLS, NamedInput))
-    yield named if call.kwargs else list(call.args)
+        yield from (value for value in values[:1] if type(value) not in (*CALLS, NamedInput))
+    if call.kwargs:
+        yield named
+    else:
+        yield list(call.args)
 
 
 def _binds_as(form: Any, label: str, parameters: Parameters, call: CallArguments) -> bool:
+    """Return whether the plain input `form` gives a function the very arguments of `call`."""
     try:
         bound = bind_input(label, parameters, form)
     except FlowInputError:
         return False
-    if not parameters.positional_only.isdisjoint(call.kwargs):  # which go to `**kwargs`
+    # A keyword with the name of a positional-only parameter goes to `**kwargs`. No plain input can
+    # express that.
+    if not parameters.positional_only.isdisjoint(call.kwargs):
         return False
-    (named, rest), (wanted, more) = by_parameter(parameters, bound), by_parameter(parameters, call)
-    is_same = named.keys() == wanted.keys() and all(named[n] is wanted[n] for n in wanted)
-    return is_same and len(rest) == len(more) and all(map(is_, rest, more))
+    named, rest = by_parameter(parameters, bound)
+    expected_named, expected_rest = by_parameter(parameters, call)
+    if named.keys() != expected_named.keys() or len(rest) != len(expected_rest):
+        return False
+    has_same_named = all(named[name] is expected_named[name] for name in named)
+    return has_same_named and all(map(is_, rest, expected_rest))

@@ -1,4 +1,8 @@
-"""The declared type of a flow's result, from the type hints of the functions that can return it."""
+"""Derives the declared type of a flow's result, by which servers encode it.
+
+For a function, that is its return hint. For a composition, `_hint_of` follows the structure: a
+`map` returns a list of its part's results, a `fallback` the result of either part, and so on.
+"""
 
 from __future__ import annotations
 
@@ -26,11 +30,11 @@ _LISTS = (list, set, frozenset, Sequence, Collection, Iterable)
 
 def result_encoder(flow: Flow[Any, Any]) -> ResultEncoder:
     """Return the encoder of a flow's results, or of its items if it is a generator."""
-    made: ResultEncoder | None = flow.__dict__.get("_result_encoder")
-    if made is None:
-        made = ResultEncoder(result_hint(flow), has_responses=_has_responses(flow))
-        flow.__dict__["_result_encoder"] = made
-    return made
+    encoder: ResultEncoder | None = flow.__dict__.get("_result_encoder")
+    if encoder is None:
+        encoder = ResultEncoder(result_hint(flow), has_responses=_has_responses(flow))
+        flow.__dict__["_result_encoder"] = encoder
+    return encoder
 
 
 def result_hint(flow: Flow[Any, Any]) -> Any:
@@ -70,42 +74,44 @@ def _has_responses(flow: Flow[Any, Any]) -> bool:
     return any(_has_responses(part.flow) for part in body.parts)
 
 
-def _hint_of(flow: Flow[Any, Any], given: Any) -> Any:
-    """Return the type of the result for an input of the type `given`."""
+def _hint_of(flow: Flow[Any, Any], input_hint: Any) -> Any:
+    """Return the type of a flow's result. Some flows return their input, of type `input_hint`."""
     body = (flow.body.one_call or flow).body
     parts = [part.flow for part in body.parts]
     if body is identity.body or isinstance(body, TapBody | ValidateBody | FilterBody | SleepBody):
-        return given
+        return input_hint
     match body:
         case FunctionBody():
             return body.contract.result_hint
         case PipeBody():
             for stage in parts:
-                given = _hint_of(stage, given)
-            return given
+                input_hint = _hint_of(stage, input_hint)
+            return input_hint
         case MapBody():
-            item = get_args(given)[0] if get_origin(given) in _LISTS and get_args(given) else Any
+            is_list = get_origin(input_hint) in _LISTS
+            arguments = get_args(input_hint) if is_list else ()
+            item = arguments[0] if arguments else Any
             return list[_hint_of(body.flow, item)]  # type: ignore[misc]
         case ParallelBody() | SplitBody():
-            return _of_branches(body, given)
+            return _of_branches(body, input_hint)
         case WhenBody() | RaceBody() | FallbackBody():
             choices = parts[1:] if isinstance(body, WhenBody) else parts
-            return _any_of(_hint_of(part, given) for part in choices)
+            return _any_of(_hint_of(part, input_hint) for part in choices)
         case HandledBody():
-            return _any_of([_hint_of(body.flow, given), _hint_of(body.handler, Any)])
+            return _any_of([_hint_of(body.flow, input_hint), _hint_of(body.handler, Any)])
         case MaybeBody():
-            return _any_of([_hint_of(body.flow, given), None])
+            return _any_of([_hint_of(body.flow, input_hint), None])
         case ResultBody():
-            value = _hint_of(body.flow, given)
+            value = _hint_of(body.flow, input_hint)
             return Any if value is Any else _any_of([Ok[value], Any])  # type: ignore[valid-type]
-    return Any if body.outcome is None else _hint_of(parts[body.outcome], given)
+    return Any if body.outcome is None else _hint_of(parts[body.outcome], input_hint)
 
 
-def _of_branches(body: ParallelBody | SplitBody, given: Any) -> Any:
+def _of_branches(body: ParallelBody | SplitBody, input_hint: Any) -> Any:
     from typing_extensions import TypedDict  # noqa: PLC0415  # comes with pydantic
 
-    is_parallel = isinstance(body, ParallelBody)
-    hints = [_hint_of(branch, given if is_parallel else Any) for branch in body.branches]
+    branch_input = input_hint if isinstance(body, ParallelBody) else Any
+    hints = [_hint_of(branch, branch_input) for branch in body.branches]
     names = getattr(body, "names", None)
     if names is None:
         return tuple[*hints]  # type: ignore[valid-type]
@@ -115,6 +121,6 @@ def _of_branches(body: ParallelBody | SplitBody, given: Any) -> Any:
 
 def _any_of(hints: Iterable[Any]) -> Any:
     try:
-        return Union[tuple(hints)]  # noqa: UP007  # of any number of members
-    except TypeError:  # a hint that is no type
+        return Union[tuple(hints)]  # noqa: UP007  # `|` cannot take a variable number of members.
+    except TypeError:  # One of the hints is not a type.
         return Any

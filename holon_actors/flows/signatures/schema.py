@@ -4,6 +4,10 @@ Inputs are coerced only where they enter the program (an engine, a request, the 
 direct call is plain Python. pydantic is imported for the first hint, so flows without hints never
 need it. Coercion is lax: "5" becomes 5 for an `int`. A parameter whose hint cannot be resolved, or
 that pydantic cannot check, accepts any value; the others are checked.
+
+A *check* is a function that returns a value validated and coerced, or raises. A *coercer* is the
+check of a flow's whole input. It is built once from the checks of the parameters, and kept in the
+flow's `__dict__`.
 """
 
 from __future__ import annotations
@@ -51,13 +55,17 @@ _NO_KEYWORDS: dict[str, Any] = {}
 _ITEM_FLOW = "_secret_item_flow"
 
 
+# --- validating an input ---
+
+
 class ExternalInput:
     """Marks the input of an HTTP or gRPC client, or of a broker's record, for `coerce_input`. It
     loses the keys that its `TypedDict` does not declare, so a client cannot add any.
     """
 
     __slots__ = ("value",)
-    __match_args__ = ("value",)  # `with_lists` looks into it
+    # `with_lists` finds the iterators in an object through this attribute.
+    __match_args__ = ("value",)
 
     def __init__(self, value: Any) -> None:
         self.value = value
@@ -99,7 +107,8 @@ def coerce_input(flow: Flow[Any, Any], value: Any) -> Any:
         if name not in flow.__dict__:
             flow.__dict__[name] = _whole(flow, _call_coercer(flow, external))
         return flow.__dict__[name](value)
-    coerce = flow.__dict__.get("_coerce_external" if external else "_coerce")
+    name = "_coerce_external" if external else "_coerce"
+    coerce = flow.__dict__.get(name)
     return (coerce or prepare_input(flow, external=external))(value)
 
 
@@ -108,7 +117,8 @@ def prepare_input(flow: Flow[Any, Any], *, external: bool = False) -> Check:
     long that servers do it before they take calls.
     """
     coerce = _whole(flow, _coercer(flow, external))
-    flow.__dict__["_coerce_external" if external else "_coerce"] = coerce
+    name = "_coerce_external" if external else "_coerce"
+    flow.__dict__[name] = coerce
     return coerce
 
 
@@ -118,17 +128,21 @@ def _call_coercer(flow: Flow[Any, Any], external: bool) -> Check:
     of_arguments = cache(partial(_coercer, flow, external, named=True))
 
     def coerce(value: Any) -> Any:
-        if type(value) is CallArguments:  # of a peer or a store, and not bound by this flow
+        if type(value) is CallArguments:
+            # These arguments come from a peer or a store, and this flow has not bound them yet.
             value = Args(*value.args, **value.kwargs)
         value = plain_input(flow, value)
         if value is NO_INPUT:
             return value  # defaults are not validated
-        return (of_arguments if type(value) in (CallArguments, NamedInput) else of_value)()(value)
+        if type(value) in (CallArguments, NamedInput):
+            return of_arguments()(value)
+        return of_value()(value)
 
     return coerce
 
 
 def _whole(flow: Flow[Any, Any], check: Check) -> Check:
+    """Return `check`. For a `result` that takes invalid input, it returns the error as a value."""
     if not (isinstance(flow.body, ResultBody) and flow.body.takes_invalid_input):
         return check
 
@@ -142,6 +156,7 @@ def _whole(flow: Flow[Any, Any], check: Check) -> Check:
 
 
 def _coercer(flow: Flow[Any, Any], external: bool, named: bool = False) -> Check:
+    """Return the check of a flow's input. With `named`, that input is a set of arguments."""
     entry = entry_of(flow)
     if isinstance(entry.body, MapBody | FilterBody):
         item = entry.body.parts[0].flow
@@ -151,7 +166,8 @@ def _coercer(flow: Flow[Any, Any], external: bool, named: bool = False) -> Check
         return _agreed([_coercer(branch, external, named) for branch in entry.body.branches])
     if not isinstance(entry.body, FunctionBody):
         return _as_it_is
-    name, parameters = entry.label, entry.body.parameters
+    name = entry.label
+    parameters = entry.body.parameters
     checks = {
         key: check_of(hint, keep_undeclared=not external)
         for key, hint in entry.body.contract.hints.items()
@@ -167,9 +183,14 @@ def _coercer(flow: Flow[Any, Any], external: bool, named: bool = False) -> Check
 
 
 def _none(name: str, parameters: Parameters) -> Check:
+    """Return the check for a function without inputs. It rejects a dict that names a setting."""
+
     def coerce(value: Any) -> Any:
-        if type(value) is dict and (named := sorted(parameters.settings & value.keys())):
-            raise FlowInputError(name, named[0], UNSETTABLE + _SET_WITH_ARGS.format(name=named[0]))
+        if type(value) is dict:
+            named = sorted(parameters.settings & value.keys())
+            if named:
+                reason = UNSETTABLE + _SET_WITH_ARGS.format(name=named[0])
+                raise FlowInputError(name, named[0], reason)
         return value
 
     return coerce
@@ -190,46 +211,51 @@ def _each(check: Check, check_call: Check, reads_ahead: bool) -> Check:
         valid: list[Any] = []
         try:
             for item in items:
-                valid.append(check_call(item) if type(item) in CALLS else check(item))  # noqa: PERF401  the handler needs the number
+                check_item = check_call if type(item) in CALLS else check
+                valid.append(check_item(item))
         except FlowInputError as error:
             raise _of_item(error, len(valid)) from error.__cause__
         return valid
 
     def check_whole(item: Any) -> Any:
-        return check_call(with_whole_group(item))  # a check may wrap the group, and so hide it
+        # The group is read first, because a check may wrap it, and `map` would then not recognize
+        # it.
+        return check_call(with_whole_group(item))
 
     def coerce(value: Any) -> Any:
         if type(value) is list or hasattr(value, "__length_hint__"):
             return checked(value)
         if isinstance(value, Collection):
-            valid = checked(items := list(value))
+            items = list(value)
+            valid = checked(items)
             return value if all(map(is_, valid, items)) else valid
         if not isinstance(value, Iterable):
-            return value  # the combinator rejects it
-        lazy = _CheckedItems(value, check_whole if reads_ahead else check_call)
+            return value  # The combinator rejects an input that is not iterable.
+        check_item = check_whole if reads_ahead else check_call
+        lazy = _CheckedItems(value, check_item)
         return iter(lazy) if isinstance(value, Iterator) else lazy
 
     return coerce
 
 
 class _CheckedItems:
-    """Can be read as often as its source."""
+    """Checks the items of an iterable while they are read, as often as that can be read."""
 
     def __init__(self, source: Iterable[Any], check: Check) -> None:
         self._source = source
         self._check = check
 
     def __iter__(self) -> Iterator[Any]:
-        for at, item in enumerate(self._source):
+        for index, item in enumerate(self._source):
             try:
                 valid = self._check(item)
             except FlowInputError as error:
-                raise _of_item(error, at) from error.__cause__
+                raise _of_item(error, index) from error.__cause__
             yield valid
 
 
-def _of_item(error: FlowInputError, at: int) -> FlowInputError:
-    reason = f"{error.reason}, in item {at} of the input"
+def _of_item(error: FlowInputError, index: int) -> FlowInputError:
+    reason = f"{error.reason}, in item {index} of the input"
     return FlowInputError(error.flow, error.parameter, reason, kind=error.kind)
 
 
@@ -243,14 +269,15 @@ def _agreed(branches: list[Check]) -> Check:
 
     def coerce(value: Any) -> Any:
         again: Callable[[], Any] = partial(_as_it_is, value)
-        given = again
+        next_input = again
         readers = readers_of(value, "parallel") if has_iterator(value) else None
         if readers is not None:
-            # A check may read it. Among other values, it has to be the same for all to agree.
-            given = readers.next if isinstance(value, Iterator) else cache(readers.next)
+            # A check may read an iterator, so each gets a stand-in. If the iterator is only a part
+            # of the input, all checks get the same one, or their results could not be equal.
+            next_input = readers.next if isinstance(value, Iterator) else cache(readers.next)
             again = readers.last
-        first, *others = [check(given()) for check in checks]
-        return first if all(_same(first, other) for other in others) else again()
+        first, *other_results = [check(next_input()) for check in checks]
+        return first if all(_same(first, other) for other in other_results) else again()
 
     return coerce
 
@@ -275,6 +302,7 @@ def _equal(one: Any, other: Any) -> bool:
 
 
 def _one(name: str, parameter: str, checks: Mapping[str, Check]) -> Check:
+    """Return the check for a function with one parameter, which takes the input as it is."""
     check = checks.get(parameter)
     if check is None:
         return _as_it_is
@@ -289,6 +317,7 @@ def _one(name: str, parameter: str, checks: Mapping[str, Check]) -> Check:
 
 
 def _many(name: str, parameters: Parameters, checks: Mapping[str, Check]) -> Check:
+    """Return the check that binds an input to several parameters, and validates each argument."""
     in_order = tuple(checks.get(key, _as_it_is) for key in parameters.positional)
     of_rest = _check_of(checks, parameters.rest)
     of_keyword = {key: checks.get(key, _as_it_is) for key in parameters.names}
@@ -301,10 +330,13 @@ def _many(name: str, parameters: Parameters, checks: Mapping[str, Check]) -> Che
     errors_in = partial(_errors_in, name, of_keyword)
 
     def coerce(value: Any) -> Any:
+        # The first two cases are the common inputs, which need no call of `bind_input`.
         if type(value) in (list, tuple) and least <= len(value) <= most:
-            args, kwargs = value, _NO_KEYWORDS
+            args = value
+            kwargs = _NO_KEYWORDS
         elif type(value) is dict and by_name and parameters.required <= value.keys() <= by_name:
-            args, kwargs = (), value
+            args = ()
+            kwargs = value
         else:
             try:
                 bound = bind_input(name, parameters, value)
@@ -312,20 +344,24 @@ def _many(name: str, parameters: Parameters, checks: Mapping[str, Check]) -> Che
                 if error.kind == "missing":
                     error.others += errors_in(value.items())
                 raise
-            args, kwargs = bound.args, bound.kwargs
-        at: int | str = 0  # read by the handler
-        fitting, named = [], {}
+            args = bound.args
+            kwargs = bound.kwargs
+        position_or_name: int | str = 0  # The handler below names the parameter by this.
+        valid_args = []
+        named = {}
         try:
-            for at, item in enumerate(args):
-                fitting.append((in_order[at] if at < len(in_order) else of_rest)(item))
-            for at, item in kwargs.items():
-                named[at] = of_keyword.get(at, of_others)(item)
+            for position_or_name, item in enumerate(args):
+                check = in_order[position_or_name] if position_or_name < len(in_order) else of_rest
+                valid_args.append(check(item))
+            for position_or_name, item in kwargs.items():
+                named[position_or_name] = of_keyword.get(position_or_name, of_others)(item)
         except ValueError as error:
-            first = invalid_input(name, _parameter_at(parameters, at), error)
-            given = [*zip(parameters.positional, args, strict=False), *kwargs.items()]
-            first.others = errors_in(given[len(fitting) + len(named) + 1 :])
+            first = invalid_input(name, _parameter_at(parameters, position_or_name), error)
+            arguments = [*zip(parameters.positional, args, strict=False), *kwargs.items()]
+            passed_count = len(valid_args) + len(named)
+            first.others = errors_in(arguments[passed_count + 1 :])
             raise first from error
-        return CallArguments(tuple(fitting), named)
+        return CallArguments(tuple(valid_args), named)
 
     return coerce
 
@@ -334,26 +370,28 @@ def _errors_in(
     name: str, checks: Mapping[str, Check], values: Iterable[tuple[str, Any]]
 ) -> tuple[FlowInputError, ...]:
     """Return the errors of values by parameter, so that a caller can correct all at once."""
-    found = []
+    errors = []
     for parameter, value in values:
         try:
             checks.get(parameter, _as_it_is)(value)
         except ValueError as error:
-            found.append(invalid_input(name, parameter, error))
-            found[-1].__cause__ = error
-    return tuple(found)
+            errors.append(invalid_input(name, parameter, error))
+            errors[-1].__cause__ = error
+    return tuple(errors)
 
 
 def _check_of(checks: Mapping[str, Check], variadic: str | None) -> Check:
     return _as_it_is if variadic is None else checks.get(variadic, _as_it_is)
 
 
-def _parameter_at(parameters: Parameters, at: int | str) -> str:
+def _parameter_at(parameters: Parameters, position_or_name: int | str) -> str:
     """Return the name of the parameter at a position or under a keyword."""
-    if isinstance(at, str):
-        return at
-    known = len(parameters.positional)
-    return parameters.positional[at] if at < known else f"*{parameters.rest}[{at - known}]"
+    if isinstance(position_or_name, str):
+        return position_or_name
+    positional_count = len(parameters.positional)
+    if position_or_name < positional_count:
+        return parameters.positional[position_or_name]
+    return f"*{parameters.rest}[{position_or_name - positional_count}]"
 
 
 def invalid_input(name: str, parameter: str, error: ValueError) -> FlowInputError:
@@ -363,12 +401,15 @@ def invalid_input(name: str, parameter: str, error: ValueError) -> FlowInputErro
         return FlowInputError(name, parameter, str(error))
     first = details(include_url=False)[0]
     where = "".join(f"[{step!r}]" for step in first["loc"])
-    reason = f"{where}{' ' * bool(where)}{first['msg']}"
+    reason = f"{where} {first['msg']}" if where else first["msg"]
     if type(first["input"]) is str and first["input"] == MASK:
         return FlowInputError(name, parameter, reason)
-    given = repr(first["input"])
-    shown = given if len(given) <= 80 else f"{given[:77]}..."
-    return FlowInputError(name, parameter, f"{reason}, got {shown}")
+    text = repr(first["input"])
+    excerpt = text if len(text) <= 80 else f"{text[:77]}..."
+    return FlowInputError(name, parameter, f"{reason}, got {excerpt}")
+
+
+# --- JSON Schemas ---
 
 
 def input_schema(flow: Flow[Any, Any], *, batch_items: bool = True) -> dict[str, Any]:
@@ -392,18 +433,18 @@ def input_schema(flow: Flow[Any, Any], *, batch_items: bool = True) -> dict[str,
 
 def _common_schema(branches: list[dict[str, Any]]) -> dict[str, Any]:
     """Return the schema that all branches with hints share, or that of any input if they differ."""
-    first, *others = [schema for schema in branches if schema] or [{}]
-    return first if all(schema == first for schema in others) else {}
+    first, *other_schemas = [schema for schema in branches if schema] or [{}]
+    return first if all(schema == first for schema in other_schemas) else {}
 
 
 def _object_schema(body: FunctionBody, hints: Mapping[str, Any]) -> dict[str, Any]:
     properties: dict[str, Any] = {}
-    seen = body.contract.signature.parameters.values()
-    for parameter in seen:
+    parameters = body.contract.signature.parameters.values()
+    for parameter in parameters:
         if parameter.kind in (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD):
             continue
         properties[parameter.name] = schema_of(hints.get(parameter.name, Any))
-    required = [p.name for p in seen if p.name in body.parameters.required]
+    required = [p.name for p in parameters if p.name in body.parameters.required]
     return {
         "type": "object",
         "properties": properties,
@@ -413,8 +454,10 @@ def _object_schema(body: FunctionBody, hints: Mapping[str, Any]) -> dict[str, An
 
 
 def output_schema(flow: Flow[Any, Any], *, numbered: bool = False) -> dict[str, Any]:
-    """Return the JSON Schema of the result. The one that gRPC has `numbered` is that of
-    `NumberedSchema`, and a `batch` returns anything in it.
+    """Return the JSON Schema of the result.
+
+    With `numbered`, it is the schema from which gRPC numbers its fields (see `NumberedSchema`). In
+    that schema, a `batch` returns any value.
     """
     body = outcome_of(flow, batch_items=not numbered).body
     if isinstance(body, FunctionBody):
@@ -435,10 +478,15 @@ def item_schema(flow: Flow[Any, Any]) -> dict[str, Any]:
 
 
 def _branches_schema(body: ParallelBody, numbered: bool) -> dict[str, Any]:
-    each = [output_schema(branch, numbered=numbered) for branch in body.branches]
+    schemas = [output_schema(branch, numbered=numbered) for branch in body.branches]
     if body.names is None:
-        return {"type": "array", "prefixItems": each, "minItems": len(each), "maxItems": len(each)}
-    properties = dict(zip(body.names, each, strict=True))
+        return {
+            "type": "array",
+            "prefixItems": schemas,
+            "minItems": len(schemas),
+            "maxItems": len(schemas),
+        }
+    properties = dict(zip(body.names, schemas, strict=True))
     return {"type": "object", "properties": properties, "required": list(body.names)}
 
 
@@ -467,7 +515,7 @@ def schema_of(hint: Any, **options: Any) -> dict[str, Any]:
         return {}
 
 
-# Masks the secrets in an input that a flow has not validated, so that it can be shown.
+# --- masking the secrets in an input that has not been validated, so that it can be shown ---
 
 
 def takes_secrets(flow: Flow[Any, Any]) -> bool:
@@ -486,13 +534,17 @@ def masked_input(flow: Flow[Any, Any], value: Any) -> Any:
     if value is NO_INPUT:
         return None
     if type(value) is CallArguments:
-        return value  # validation has made it, or Python code that has the secrets' own classes
+        # Validation or Python code has made these arguments, so their secrets are objects that mask
+        # themselves.
+        return value
     secrets = _secrets_of(flow, by_name=type(value) is NamedInput)
     return value if secrets is None else secrets.masked(value)
 
 
 def _masked_call(flow: Flow[Any, Any], call: Args) -> Any:
-    """Arguments that do not match the parameters are all masked: any may be meant for a secret."""
+    """Mask the secrets in `Args`. If they do not match the parameters, any of them may be a secret,
+    so all are masked.
+    """
     secrets = _secrets_of(flow, by_name=True)
     if secrets is None:
         return call
@@ -504,21 +556,23 @@ def _masked_call(flow: Flow[Any, Any], call: Args) -> Any:
     return MASK if rest else secrets.masked(named)
 
 
-def note_item_flow(whole: Flow[Any, Any], item_flow: Flow[Any, Any]) -> Flow[Any, Any]:
-    """Record that a flow validates and runs another one on each of its `value.inputs`."""
+def note_item_flow(outer: Flow[Any, Any], item_flow: Flow[Any, Any]) -> Flow[Any, Any]:
+    """Record that `outer` runs `item_flow` on each item of its input's `inputs`, which may have
+    secrets.
+    """
     if takes_secrets(item_flow):
-        whole.__dict__[_ITEM_FLOW] = item_flow
-    return whole
+        outer.__dict__[_ITEM_FLOW] = item_flow
+    return outer
 
 
-def masked_items(whole: Flow[Any, Any], inputs: Sequence[Any]) -> Sequence[Any]:
+def masked_items(outer: Flow[Any, Any], inputs: Sequence[Any]) -> Sequence[Any]:
     """Return the inputs of a flow of `note_item_flow` without their secrets."""
-    item_flow = whole.__dict__.get(_ITEM_FLOW)
-    return inputs if item_flow is None else [masked_input(item_flow, each) for each in inputs]
+    item_flow = outer.__dict__.get(_ITEM_FLOW)
+    return inputs if item_flow is None else [masked_input(item_flow, value) for value in inputs]
 
 
 def _secrets_of(flow: Flow[Any, Any], *, by_name: bool) -> SecretType | None:
-    known: dict[bool, SecretType | None] = flow.__dict__.setdefault("_secret_types", {})
-    if by_name not in known:
-        known[by_name] = secret_type(InputTypes(flow, by_name=by_name).schema)
-    return known[by_name]
+    cached: dict[bool, SecretType | None] = flow.__dict__.setdefault("_secret_types", {})
+    if by_name not in cached:
+        cached[by_name] = secret_type(InputTypes(flow, by_name=by_name).schema)
+    return cached[by_name]

@@ -1,5 +1,8 @@
-"""The input and output of a composition, read from the type hints of its functions without running
-them.
+"""Finds the input and the output of a composition without running it, and describes them as text.
+
+The *entry* of a flow is the innermost part that receives its whole input, such as the first stage
+of a pipe. The *outcome* is the innermost part whose result is that of the whole. Their type hints
+are the types of the composition.
 """
 
 from __future__ import annotations
@@ -18,15 +21,16 @@ if TYPE_CHECKING:
 
 # Matches a quoted text, which is kept, a dotted name, or the mark of a type variable.
 _NAMES = re.compile(r"""('[^']*'|"[^"]*")|(?:(?:[^\W\d]\w*|<locals>)\.)+([^\W\d]\w*)|~""")
-_ADDRESS = re.compile(r" at 0x[0-9a-fA-F]+")  # differs between processes
+_ADDRESS = re.compile(r" at 0x[0-9a-fA-F]+")  # An address differs between processes.
 _FORWARD_REF = re.compile(r"""ForwardRef\((['"])(.*?)\1(?:, \w+=[^,()]*)*\)""")
 
 _REPR_LIMIT = 100
 
 
-# Signatures as text for people: types without the names of their modules.
+# --- signatures as text for people ---
 #
-# Module names do not help the reader, least of all those that stand for a file (see `from_file`).
+# Types are shown without the names of their modules. These do not help the reader, least of all
+# those that stand for a file (see `from_file`).
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,9 +47,9 @@ def signature_text(signature: Signature) -> str:
     """Return the text of a signature: `(days: list[package.module.Day])` becomes `(days:
     list[Day])`.
     """
-    shown = [_parameter(parameter) for parameter in signature.parameters.values()]
+    parameters = [_parameter(parameter) for parameter in signature.parameters.values()]
     returns = _annotation(signature.return_annotation)
-    return str(Signature(shown, return_annotation=returns))
+    return str(Signature(parameters, return_annotation=returns))
 
 
 def _parameter(parameter: Parameter) -> Parameter:
@@ -66,7 +70,15 @@ def _annotation(annotation: Any) -> Any:
         annotation = annotation.__origin__
     text = annotation if isinstance(annotation, str) else formatannotation(annotation)
     text = _FORWARD_REF.sub(r"\2", text)
-    return _Shown(_NAMES.sub(lambda found: found[1] or found[2] or "", text))
+    return _Shown(_NAMES.sub(_without_module, text))
+
+
+def _without_module(match: re.Match[str]) -> str:
+    quoted, last_name = match.groups()
+    return quoted or last_name or ""
+
+
+# --- entry and outcome ---
 
 
 def entry_of(flow: Flow[Any, Any], *, batch_items: bool = True) -> Flow[Any, Any]:
@@ -75,14 +87,18 @@ def entry_of(flow: Flow[Any, Any], *, batch_items: bool = True) -> Flow[Any, Any
     """
     while flow.body.entry is not None:
         flow = flow.body.parts[flow.body.entry].flow
-    return (flow.body.one_call if batch_items else None) or flow
+    if batch_items:
+        return flow.body.one_call or flow
+    return flow
 
 
 def outcome_of(flow: Flow[Any, Any], *, batch_items: bool = True) -> Flow[Any, Any]:
     """Return the innermost flow whose result is the result of the whole."""
     while flow.body.outcome is not None:
         flow = flow.body.parts[flow.body.outcome].flow
-    return (flow.body.one_call if batch_items else None) or flow
+    if batch_items:
+        return flow.body.one_call or flow
+    return flow
 
 
 def entry_chain(flow: Flow[Any, Any]) -> Iterator[Flow[Any, Any]]:
@@ -103,7 +119,8 @@ def outcome_chain(flow: Flow[Any, Any]) -> Iterator[Flow[Any, Any]]:
 
 def signature_of(flow: Flow[Any, Any]) -> Signature:
     """Return a signature with the parameters of the entry and the return type of the outcome."""
-    first, last = entry_of(flow).body, outcome_of(flow).body
+    first = entry_of(flow).body
+    last = outcome_of(flow).body
     parameters = [Parameter("value", Parameter.POSITIONAL_ONLY)]
     if isinstance(first, FunctionBody):
         parameters = list(first.contract.signature.parameters.values())
@@ -125,8 +142,10 @@ def _outline(flow: Flow[Any, Any]) -> str:
     parts = flow.body.parts
     if not parts:
         return flow.label
-    shown = ", ".join(_outline(part.flow) for part in parts[:8])
-    return f"{flow.label}({shown}{', ...' if len(parts) > 8 else ''})"
+    outlines = [_outline(part.flow) for part in parts[:8]]
+    if len(parts) > 8:
+        outlines.append("...")
+    return f"{flow.label}({', '.join(outlines)})"
 
 
 def is_generator(flow: Flow[Any, Any]) -> bool:

@@ -22,7 +22,8 @@ if TYPE_CHECKING:
     from holon_actors.flows.flow import Flow
 
 
-PADDING = ("", "=")  # what follows the first `=` of base64
+# Padded base64 looks like a pair: "aGk=" has the name "aGk". These are the values that it can have.
+PADDING = ("", "=")
 
 
 def read_named_texts(flow: Flow[Any, Any], texts: Mapping[str, str]) -> FittedInput:
@@ -39,9 +40,11 @@ def read_named_texts(flow: Flow[Any, Any], texts: Mapping[str, str]) -> FittedIn
     is_alone = _is_alone(flow, texts.keys())
     values = {name: _value_of(text, exact=types.exact) for name, text in texts.items()}
     scalars = {name for name, value in values.items() if isinstance(value, int | float)}
+    # A number or a boolean that the flow rejects is tried again as the string that was typed.
     while True:
+        candidate = next(iter(values.values())) if is_alone else values
         try:
-            fitted = types.fit(next(iter(values.values())) if is_alone else values)
+            fitted = types.fit(candidate)
         except ContentError as error:
             raise FlowInputError(flow.label, None, str(error)) from error
         rejected = _rejected_names(flow, fitted.value) if scalars else None
@@ -59,7 +62,7 @@ def _value_of(text: str, *, exact: bool) -> Any:
     try:
         json.loads(text, parse_constant=_reject_constant)
         value = exact_value(text)
-        plain = without_marks(value)  # also rejects a number that is too large
+        plain = without_marks(value)  # This also rejects a number that is too large.
     except (ValueError, RecursionError):
         return text
     return value if exact else plain
@@ -70,22 +73,23 @@ def _reject_constant(name: str) -> Any:
 
 
 def _is_alone(flow: Flow[Any, Any], names: Collection[str]) -> bool:
-    """Return whether the value of the only name is the input itself, and no object of all values.
+    """Return whether the only value is the input itself, and not an entry of a dict of values.
 
     Raises `FlowInputError` for an unknown name.
     """
     parameters = parameters_of(flow.signature)
-    known, takes_others = set(parameters.names), parameters.takes_any_keyword
+    valid_names = set(parameters.names)
+    takes_others = parameters.takes_any_keyword
     if parameters.shape != "many":
-        known = set(parameters.inputs)
-        if set(names) == known:
+        valid_names = set(parameters.inputs)
+        if set(names) == valid_names:
             return True
         fields, takes_others = _fields_of(flow.input_schema())
-        known = fields or known
-    unknown = [name for name in names if name not in known and not takes_others]
+        valid_names = fields or valid_names
+    unknown = [name for name in names if name not in valid_names and not takes_others]
     if unknown:
         reason = (
-            f"no such parameter: the flow takes {', '.join(sorted(known)) or 'no input'};"
+            f"no such parameter: the flow takes {', '.join(sorted(valid_names)) or 'no input'};"
             " to pass text that contains =, write it as a JSON string"
         )
         raise FlowInputError(flow.label, unknown[0], reason)
@@ -98,8 +102,9 @@ def _fields_of(schema: Mapping[str, Any]) -> tuple[set[str], bool]:
     Both are empty if it describes no object.
     """
     definitions = schema.get("$defs", {})
-    for each in (schema, *schema.get("anyOf", ())):
-        part = definitions.get(each.get("$ref", "").rpartition("/")[2], each)
+    for choice in (schema, *schema.get("anyOf", ())):
+        reference = choice.get("$ref", "").rsplit("/", 1)[-1]
+        part = definitions.get(reference, choice)
         if part.get("type") == "object":
             return set(part.get("properties", ())), bool(part.get("additionalProperties"))
     return set(), False
@@ -113,8 +118,11 @@ def _rejected_names(flow: Flow[Any, Any], value: Any) -> set[str] | None:
         coerce_input(flow, value)
     except FlowInputError as error:
         details: Any = getattr(error.__cause__, "errors", None)
-        steps = [] if details is None else [step for each in details() for step in each["loc"]]
-        return {str(name) for name in (error.parameter, *steps)}
-    except Exception:  # noqa: BLE001  # of a user's validator; the run will report it
+        names = {str(error.parameter)}
+        if details is not None:
+            for detail in details():
+                names.update(map(str, detail["loc"]))
+        return names
+    except Exception:  # noqa: BLE001  # The user's validator has failed, which the run will report.
         return set()
     return None
