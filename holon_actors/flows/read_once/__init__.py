@@ -10,4 +10,8 @@ place of an input. Read the modules in this order:
 - `stand_ins` is the base of `iterators`, which replays items from a buffer (measured by `sizes`),
   and of `files`, which gives each reader a position of its own.
 - `containers` puts stand-ins into the containers around the inputs.
+
+For example, `flows.retry(f)` gets `{"rows": generator}`. `readers_of` finds the generator, and
+makes a source for it, with a buffer. Before each attempt, `Readers.next` puts a new stand-in under
+"rows", which first replays the buffered items and then reads on. `Readers.finish` cleans up.
 """

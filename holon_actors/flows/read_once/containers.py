@@ -70,8 +70,9 @@ def copy_of(container: Any) -> Any:
 class Substitution:
     """Replaces the inputs of one value, for one reader.
 
-    `stand_ins` has the replacement for each input, and `containers` those that lead to the inputs,
-    both by id. `earlier` has the `originals` of the substitutions that were made in place.
+    `stand_ins` has the replacement for each input, and `containers` the containers that lead to the
+    inputs, both by id. A container may still hold the stand-in of an earlier reader. `earlier`, the
+    `originals` of the earlier substitutions, leads from that stand-in back to its input.
     """
 
     def __init__(
@@ -86,8 +87,10 @@ class Substitution:
         self._containers = containers
         self._earlier = earlier
         self._in_place = in_place
-        self.originals: dict[int, tuple[Any, Any]] = {}  # by id: a replacement and its original
-        self.filled: list[tuple[Any, Any, list[Any]]] = []  # original, result and replaced keys
+        # By the id of each replacement: that replacement and its original.
+        self.originals: dict[int, tuple[Any, Any]] = {}
+        # For each mutable container: the original, the filled one, and the keys that were replaced.
+        self.filled: list[tuple[Any, Any, list[Any]]] = []
 
     def apply(self, part: Any) -> Any:
         """Return a part with stand-ins in it. An input that occurs twice gets one stand-in."""
@@ -101,6 +104,7 @@ class Substitution:
         return replacement
 
     def _fill(self, original: Any) -> Any:
+        """Return a container with stand-ins in it: the container itself, a copy, or a new tuple."""
         cls: Any = type(original)
         is_immutable = issubclass(cls, tuple | frozenset) or cls in DICT_VIEWS
         result = original if self._in_place or is_immutable else copy_of(original)
@@ -181,6 +185,7 @@ class BranchCopy:
                 self._in_original[key] = self._in_copy[key] = new
 
     def _is_own(self, entries: dict[Any, Any], key: Any) -> bool:
+        """Return whether the entry under `key` is one of this branch's stand-ins."""
         return id(entries.get(key, _ABSENT)) in self._stand_ins
 
     def _check_only_stand_ins_moved(self, before: dict[Any, Any], now: dict[Any, Any]) -> None:

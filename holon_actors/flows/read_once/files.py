@@ -51,7 +51,8 @@ class SharedFile(SharedInput):
     def switch_to(self, position: _Position | None) -> None:
         """Give the real position to a view, or with None to the file's own user."""
         if self.owner is not None and self.owner.offset is not None:
-            with suppress(OSError):  # the file's own user is iterating over its text
+            # `tell` fails while the file's own user iterates over its text.
+            with suppress(OSError):
                 self.owner.offset = self.target.tell()
         self.owner = position
         if position is not None and position.offset is None:
@@ -81,9 +82,11 @@ class FileView(StandIn):
         self._position = _Position(offset)
         self._is_output = offset is None
         # The next reader has the file. If this view's thread goes on, it moves the file back.
+        # A view is retired once the next reader has the file. If this view's thread still reads
+        # after that, each of its calls puts the file back to where it found it.
         self._is_retired = False
         self._descriptor: int | None = None
-        self._descriptor_offset = 0  # where this view has left its descriptor
+        self._descriptor_offset = 0  # The offset at which this view has left its descriptor.
 
     def __getattr__(self, name: str) -> Any:
         attribute = getattr(self._shared.target, name)
@@ -96,7 +99,7 @@ class FileView(StandIn):
         return partial(self._call, attribute) if callable(attribute) else attribute
 
     def __reduce_ex__(self, protocol: Any) -> Any:
-        self.tell()  # moves the real file to this position
+        self.tell()  # This moves the real file to this view's position.
         return copy, (self._shared.target,)
 
     def __iter__(self) -> Iterator[Any]:
@@ -134,14 +137,15 @@ class FileView(StandIn):
             if self._descriptor is None:
                 self._append_if_at_end()
                 offset = self.tell()
-                self._call(rewind, file, offset)  # which also writes what the file has buffered
+                # Rewinding also writes out what the file has buffered.
+                self._call(rewind, file, offset)
                 if self._position.offset is not None:
                     self._open_descriptor(offset)
             return int(file.fileno()) if self._descriptor is None else self._descriptor
 
     def _open_descriptor(self, offset: int) -> None:
         file = self._shared.target
-        file.fileno()  # fails for a file in memory, and moves a spooled one to the disk
+        file.fileno()  # This fails for a file in memory, and moves a spooled file to the disk.
         raw_file = _raw_file(file)
         if raw_file is None:
             return
@@ -201,7 +205,7 @@ class FileView(StandIn):
 
     def _hand_back(self) -> None:
         """Leave the file at this view's position, for the file's own user."""
-        with self._shared.lock, suppress(ValueError):  # the file is closed
+        with self._shared.lock, suppress(ValueError):  # A closed file raises.
             self.tell()
             self._shared.switch_to(None)
 
@@ -212,8 +216,9 @@ class FileView(StandIn):
         if self._descriptor is not None:
             import fcntl  # noqa: PLC0415  # Windows has none, and never gets here
 
-            with suppress(OSError):  # the reader has closed it
-                fcntl.flock(self._descriptor, fcntl.LOCK_UN)  # or the next one would wait for it
+            with suppress(OSError):  # The reader may have closed the descriptor.
+                # The next reader would otherwise wait for a lock that this one has taken.
+                fcntl.flock(self._descriptor, fcntl.LOCK_UN)
 
 
 class _BytesOfText:
@@ -246,10 +251,11 @@ class _BytesOfText:
 
     def _call(self, method: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
         file = self._text._shared.target
-        file.seek(file.tell())  # the text file has decoded more than it has returned
+        # The text file has read ahead. This moves its buffer back to the position of the text.
+        file.seek(file.tell())
         result = method(*args, **kwargs)
         if not self._buffer.tell():
-            file.seek(0)  # its decoder expects a byte order mark again
+            file.seek(0)  # This makes the decoder expect a byte order mark again.
         return result
 
 
@@ -266,8 +272,9 @@ def byte_offset(position: int) -> int:
 def rewind(file: Any, position: int) -> None:
     """Move a file to a position. Its descriptor moves too, which a subprocess may read from."""
     if _raw_file(file) is not None:
-        with suppress(OSError):  # a file of the kernel has no end
-            file.seek(0, os.SEEK_END)  # or the next `seek` may move only within the buffer
+        with suppress(OSError):  # A file of the kernel, as in /proc, may have no end.
+            # Without this, the next `seek` may move only within the buffer, and not the descriptor.
+            file.seek(0, os.SEEK_END)
     file.seek(position)
 
 

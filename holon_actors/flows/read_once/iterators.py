@@ -58,7 +58,7 @@ class _Entry(NamedTuple):
     outcome: Any  # an item, or what the iterator has raised
     is_raised: bool
     size: int
-    line_num: int | None  # that of a CSV reader, before it read this entry
+    line_num: int | None  # The `line_num` that a CSV reader had before it read this entry.
 
 
 class Buffer(SharedInput):
@@ -68,14 +68,17 @@ class Buffer(SharedInput):
         super().__init__(unwrapped(items))
         self.label = label
         self.for_branches = for_branches
-        self.steps = self.target  # or what its `__iter__` has returned
+        # What `next` is called on: the target, or what its `__iter__` has returned.
+        self.steps = self.target
         self.is_cursor = hasattr(self.target.__class__, "fetchall")
         self.entries: deque[_Entry] = deque()
-        self.count = 0  # of all entries so far, with those that were dropped
+        self.count = 0  # The number of entries so far, including those that were dropped.
+        # While this is True, old entries are dropped. `LazyReader.unread_items` turns it off.
         self.is_limited = True
-        self.is_taken = False  # a stand-in uses the iterator directly
+        self.is_taken = False  # True once a stand-in uses the iterator directly.
+        # The text of the error for a stand-in that cannot go on.
         self.why_lost = _USED_UP
-        self.error: BaseException | None = None  # the latest that the iterator has raised
+        self.error: BaseException | None = None  # The latest error that the iterator has raised.
         self.lock = RLock()
         self.async_lock: Any = None
         is_sized = hasattr(type(self.target), "__len__")
@@ -107,6 +110,7 @@ class Buffer(SharedInput):
     def keep(self, outcome: Any, *, is_raised: bool = False) -> None:
         """Append an entry, and drop the oldest ones that are beyond the limits."""
         entries = self.entries
+        # The same mutable object twice in a row may have been refilled, so its old content is lost.
         if entries and entries[-1].outcome is outcome and type(outcome).__hash__ is None:
             self._drop_entries()
             self.why_lost = _REFILLED
@@ -167,11 +171,13 @@ def unwrapped(items: Any) -> Any:
 
 
 def _may_be_read(part: Any) -> bool:
+    """Return whether an earlier reader may have advanced an iterator or a file within an item."""
     if type(part) is GeneratorType:
         return is_started(part)
     if kind_of(type(part)) == "file":
         return position_of(part) != 0
     if type(part) in IN_MEMORY:
+        # `__reduce__` ends with the iterator's position, unless the iterator is exhausted.
         return bool(part.__reduce__()[2:] != (0,))
     return kind_of(type(part)) == "iterator"
 
@@ -223,7 +229,8 @@ class _Reader(StandIn):
         return self._shared.entries[-self._behind()]
 
     def _peek_behind(self, peek: Any, *args: Any, **kwargs: Any) -> Any:
-        if self._shared.target.__class__.__name__ != "peekable":  # that of more-itertools
+        # Only the `peekable` of more-itertools is known to peek at exactly one item.
+        if self._shared.target.__class__.__name__ != "peekable":
             self._check_is_ahead()
         entry = self._next_entry()
         return peek(*args, **kwargs) if entry.is_raised else entry.outcome
@@ -252,7 +259,8 @@ class _Reader(StandIn):
 
     def close(self) -> None:
         if self._shared.is_cursor:
-            self._shared.target.close()  # at once, as the reader's next statement may need its lock
+            # A cursor closes at once, because the reader's next statement may need its lock.
+            self._shared.target.close()
         else:
             super().close()
 
@@ -265,6 +273,7 @@ class _Reader(StandIn):
             raise FlowInputError(self._shared.label, None, self._shared.why_lost)
 
     def _check_is_ahead(self) -> None:
+        """Raise `FlowInputError` unless this reader has read all that the others have."""
         self._check_is_kept()
         if self._behind():
             raise FlowInputError(self._shared.label, None, self._shared.why_lost)
@@ -288,10 +297,13 @@ class _Reader(StandIn):
         return self
 
     def _replay(self) -> Any:
+        """Return the next item from the buffer, or raise the error that is in its place."""
         entry = self._next_entry()
         self._position += 1
         if entry.is_raised:
-            raise copy(entry.outcome) if isinstance(entry.outcome, _ENDS) else entry.outcome
+            if isinstance(entry.outcome, _ENDS):
+                raise copy(entry.outcome)
+            raise entry.outcome
         if not is_plain(entry.outcome) and any(map(_may_be_read, search(entry.outcome).inputs)):
             raise FlowInputError(self._shared.label, None, _WITHIN_ITEM)
         return entry.outcome
@@ -304,7 +316,7 @@ class _Reader(StandIn):
     def _keep_error(self, error: BaseException) -> None:
         buffer = self._shared
         if isinstance(error, _ENDS):
-            error = copy(error)  # without its traceback, which would keep this stand-in alive
+            error = copy(error)  # The copy has no traceback, which would keep this stand-in alive.
         elif isinstance(error, Exception):
             buffer.error = error
         else:

@@ -32,8 +32,9 @@ def readers_of(value: Any, label: str, flow: Flow[Any, Any] | None = None) -> Re
     the first of them.
     """
     if type(value) is Readers:
-        return value  # see `Readers.peek`
-    if type(value) in SCALARS or is_plain(value, () if flow is None else (flow,)):
+        return value  # The caller has made the readers already: see `Readers.peek`.
+    flows = () if flow is None else (flow,)
+    if type(value) in SCALARS or is_plain(value, flows):
         return None
     overlap = 0 if flow is None else summary_of(flow).abandons
     readers = Readers(value, label, overlap=overlap)
@@ -80,7 +81,11 @@ def have_common_input(values: Sequence[Any]) -> bool:
 
 
 class Readers:
-    """The readers of one value. `overlap` is the `abandons` of their flow's summary."""
+    """Makes the input of each reader of one value.
+
+    `overlap` says which thread of an earlier reader may still be reading: 0 for none, or else
+    `OWN_THREAD` or `STAGE_THREAD`. It comes from `Summary.abandons`.
+    """
 
     def __init__(
         self, value: Any, label: str, *, overlap: int = 0, are_branches: bool = False
@@ -90,7 +95,8 @@ class Readers:
         self._overlap = overlap
         self._are_branches = are_branches
         self._latest: Substitution | None = None
-        self._originals: dict[int, tuple[Any, Any]] = {}  # of all that was put into containers
+        # The `Substitution.originals` of all substitutions that were made in place.
+        self._originals: dict[int, tuple[Any, Any]] = {}
         self._peeked: list[Any] = []
         self._is_finished = False
         self._branches_started = 0
@@ -111,7 +117,10 @@ class Readers:
         return self._substitute(lambda source: source.next())
 
     def peek(self) -> Any:
-        """Return what `next` will return. Then pass this object to the combinator as its input."""
+        """Return what `next` will return, without using it up.
+
+        A combinator that is then called with this object as its input goes on with these readers.
+        """
         self._peeked.append(self.next())
         return self._peeked[-1]
 
@@ -177,6 +186,7 @@ class Readers:
         return reader_input, branch
 
     def _substitute(self, stand_in_of: Callable[[Source], Any]) -> Any:
+        """Return the value with `stand_in_of(source)` in place of each input."""
         # The thread of a stage may look into its container late, so the next readers get copies.
         is_watched = self._overlap == STAGE_THREAD and self._latest is not None
         in_place = not (self._are_branches or is_watched)
@@ -230,5 +240,5 @@ class Branch:
                 self.write_back()
             try:
                 resume = partial(work.send, (yield awaited))
-            except BaseException as error:  # noqa: BLE001  # such as a cancellation
+            except BaseException as error:  # noqa: BLE001  # A cancellation is passed on too.
                 resume = partial(work.throw, error)

@@ -41,11 +41,16 @@ DICT_VIEWS: dict[type, Any] = {
 _MODULES_OF_ITERATORS = ("posix", "fileinput", "codecs", "encodings.", "pandas.")
 _MODULES_OF_HOLDERS = {"argparse", "concurrent", "contextlib", "subprocess", "types", "urllib"}
 _NOT_ENTERED = {*sys.stdlib_module_names, "holon_actors", "holon_transports"} - _MODULES_OF_HOLDERS
-_UPLOAD = ("holon_actors.typed_values.files", "UploadFile")  # named, as few programs import it
+# The class is named and not imported, because few programs use it.
+_UPLOAD = ("holon_actors.typed_values.files", "UploadFile")
+# A list or a dict may be unpacked into arguments. This many of its values are checked as such.
 _ARGUMENTS_MAX = 20
-_LARGE = 2_000  # values; a search always looks at so many, whatever `_Tables` knows
-_COST_OF_LEVEL = 20  # values
-_CHECKPOINT = 5_000_000  # values
+
+# The *cost* of a search is the number of values that it looks at, plus a fixed cost for each level.
+# Up to `_LARGE`, a search looks at everything. Beyond that it may skip what `_Tables` knows.
+_LARGE = 2_000
+_COST_OF_LEVEL = 20
+_CHECKPOINT = 5_000_000
 
 
 def _kind_of(cls: Any) -> str | None:
@@ -109,7 +114,7 @@ def is_input(value: Any) -> bool:
         return bool(value.seekable() or not value.writable())
     except (OSError, AttributeError):
         return issubclass(type(value), Iterator)
-    except Exception:  # noqa: BLE001  # such as that of a proxy without its file
+    except Exception:  # noqa: BLE001  # A proxy without its file may raise anything.
         return False
 
 
@@ -158,7 +163,7 @@ def parts_of(value: Any) -> Collection[Any]:
     if kind == "object":
         return _inputs_of_object(value)
     if cls in DICT_VIEWS:
-        return gc.get_referents(value)  # the dict, which a view has no attribute for
+        return gc.get_referents(value)  # A view has no attribute for its dict.
     return dict.values(value) if issubclass(cls, dict) else value
 
 
@@ -248,18 +253,22 @@ class Findings(NamedTuple):
 def search(value: Any) -> Findings:
     """Return the inputs in a value, each of them once."""
     findings = Findings([], {})
-    seen: dict[int, Any] = {}
+    visited: dict[int, Any] = {}
     level = [value]
     cost = 0
     while level:
         cost += len(level) + _COST_OF_LEVEL
         next_level: list[Any] = []
         for cls in filter(kind_of, set(map(type, level))):
-            new = {id(part): part for part in level if type(part) is cls and id(part) not in seen}
-            seen.update(new)
+            new = {
+                id(part): part for part in level if type(part) is cls and id(part) not in visited
+            }
+            visited.update(new)
             if kind_of(cls) in INPUT_KINDS:
                 findings.inputs.extend(filter(is_input, new.values()))
                 continue
+            # A container that is known to be a large constant is searched only as far as it has
+            # grown.
             for key in _tables.constants.keys() & new.keys():
                 parts = _tables.parts_to_search(new[key], _LARGE - cost - len(next_level))
                 next_level += parts
@@ -297,7 +306,8 @@ class _Tables:
         parts: Any = parts_of(container)
         added = len(parts) - self._lengths.get(id(container), 0)
         self._lengths[id(container)] = len(parts)
-        is_changed_set = added and isinstance(parts, set | frozenset)
+        # A set has no order, so its new parts cannot be told from the old ones.
+        is_changed_set = added != 0 and isinstance(parts, set | frozenset)
         if len(parts) <= allowance or is_changed_set:
             return list(parts)
         return list(islice(reversed(parts), added)) if added > 0 else []

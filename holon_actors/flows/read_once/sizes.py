@@ -20,7 +20,7 @@ from holon_actors.flows.read_once.holders import is_holder
 from holon_actors.flows.read_once.search import attributes_of, kind_of, parts_of
 
 OBJECT_BYTES = 64 * 2**10
-_HEADER_BYTES = 40  # of a string or a number, which are not data
+_HEADER_BYTES = 40  # The overhead of a string or a number, which does not count as data.
 _SMALL_BYTES = 1_000  # a smaller value counts again in each item that has it
 
 
@@ -28,8 +28,8 @@ class ItemSizes:
     """Measures items. A part that several of them share, such as a table, counts only once."""
 
     def __init__(self) -> None:
-        self._counted: dict[int, Any] = {}  # the parts of earlier items, by id
-        self._latest: dict[int, Any] = {}  # those of the latest item
+        self._counted: dict[int, Any] = {}  # The parts of all items that were measured, by id.
+        self._latest: dict[int, Any] = {}  # The parts of the latest item, by id.
 
     def measure(self, item: Any) -> int:
         """Return the bytes that an item adds to the earlier ones."""
@@ -81,7 +81,7 @@ def _category_of(cls: Any) -> str | None:
     if is_simple(cls) or issubclass(cls, (type, bytearray, re.Match, os.DirEntry)):
         return "simple"
     if issubclass(cls, Sequence | Mapping) and not hasattr(cls, "nbytes"):
-        return "row"  # such as that of a database driver
+        return "row"  # Database drivers have such classes for their rows.
     return "record" if kind == "object" and is_holder(cls) else None
 
 
@@ -98,7 +98,7 @@ def _reported_size(value: Any) -> int:
             return int(value.nbytes)
         if hasattr(cls, "getbands"):  # Pillow, whose images may also hold a file
             return max(int(value.width * value.height * len(value.getbands())), OBJECT_BYTES)
-    except Exception:  # noqa: BLE001  # the object has such a name for another purpose
+    except Exception:  # noqa: BLE001  # The object may use such a name for another purpose.
         return OBJECT_BYTES
     return max(getsizeof(value, 0), OBJECT_BYTES)
 

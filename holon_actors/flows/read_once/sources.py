@@ -1,4 +1,8 @@
-"""Decides what each reader gets in place of one input: the input itself, a copy or a stand-in."""
+"""Decides what each reader gets in place of one input: the input itself, a copy or a stand-in.
+
+Each input has one *source*, which holds what its readers share: the start of an iterator over a
+list, the buffer of any other iterator, or the starting position of a file.
+"""
 
 from __future__ import annotations
 
@@ -57,7 +61,7 @@ class Source:
     """Does for one input what the methods of `Readers` do for a whole value."""
 
     original: Any
-    _latest: Any = None  # what the latest reader has got
+    _latest: Any = None  # What the latest reader has received.
 
     def next(self) -> Any:
         """Return the input of another reader."""
@@ -125,7 +129,7 @@ class IteratorSource(Source):
 
 
 class _FileSource(Source):
-    """`original` is the file or its upload. `start` is None for an output."""
+    """A file that can seek. `original` is the file or its upload. `start` is None for an output."""
 
     def __init__(
         self, original: Any, file: Any, start: int | None, *, overlaps: bool, are_branches: bool
@@ -153,16 +157,19 @@ class _FileSource(Source):
     def last(self, *, keeps_rewind: bool) -> Any:
         assert self._start is not None
         self._retire_latest()
-        self._shared.is_close_requested = False  # the last reader decides that
+        # Only the last reader decides whether the file is closed.
+        self._shared.is_close_requested = False
         position = position_of(self._file) if keeps_rewind else None
         if position is None or byte_offset(position) >= byte_offset(self._start):
             position = self._start
         self._rewind(position)
         # Only a view takes the lock that keeps an earlier reader's thread from interfering.
         needs_view = self._overlaps and not is_view(self._file)
-        given = self._with_file(self._shared.new_view(position)) if needs_view else self.original
+        reader_input = (
+            self._with_file(self._shared.new_view(position)) if needs_view else self.original
+        )
         self.release()
-        return given
+        return reader_input
 
     def finish(self) -> Any:
         if self._latest is not None:
@@ -178,7 +185,8 @@ class _FileSource(Source):
             return view
         upload = copy_of(self.original)
         upload.file = view
-        view._upload = self.original  # which deletes its temporary file when it is collected
+        # The view keeps the upload alive, because collecting that would delete the temporary file.
+        view._upload = self.original
         return upload
 
     def _retire_latest(self) -> None:
@@ -188,6 +196,7 @@ class _FileSource(Source):
 
     def _rewind(self, position: int | None) -> None:
         assert position is not None
-        with self._shared.lock, suppress(ValueError):  # the reader of a closed file gets this error
+        # A closed file cannot be rewound. Its next reader gets that error when it reads.
+        with self._shared.lock, suppress(ValueError):
             self._shared.switch_to(None)
             rewind(self._file, position)

@@ -17,7 +17,7 @@ class SharedInput:
 
     def __init__(self, target: Any) -> None:
         self.target = target
-        self.users: set[int] = set()  # their ids, so that this keeps none of them alive
+        self.users: set[int] = set()  # Only ids are stored, so that the set keeps no user alive.
         self.is_close_requested = False
 
     def release(self, user: object) -> None:
@@ -35,7 +35,7 @@ class SharedInput:
 class StandIn:
     """Takes the place of an input for one reader. Its own attributes start with an underscore."""
 
-    _kind: ClassVar[str]  # see `search.kind_of`
+    _kind: ClassVar[str]  # The result of `search.kind_of` for this class.
 
     def __init__(self, shared: SharedInput) -> None:
         self._shared: Any = shared
