@@ -25,15 +25,12 @@ Clock = Callable[[], float]  # returns the seconds since 1970
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
-# That of the store, in the steps and entities of an engine.
+# The store's clock. It is set while a step or an entity runs on a durable engine.
 store_clock: ContextVar[Clock | None] = ContextVar("holon_store_clock", default=None)
-# That of a durable function, which has the same times in every replay.
+# The clock of a durable function, which tells the same times in every replay.
 function_clock: ContextVar[Clock | None] = ContextVar("holon_function_clock", default=None)
 
 _test_clock: Clock | None = None
-
-
-# `flows.now()`: the current time, by the clock that is right for the running code.
 
 
 def now() -> datetime:
@@ -45,7 +42,8 @@ def now() -> datetime:
     Elsewhere it is that of the open `TestEngine`, or of the system.
     """
     step = current_step.get()
-    clock = function_clock.get() if step is not None and step.key is None else None
+    is_in_durable_function = step is not None and step.key is None
+    clock = function_clock.get() if is_in_durable_function else None
     clock = clock or store_clock.get() or _test_clock
     if clock is None:
         offset_s = 0.0 if step is None else step.clock_offset_s
@@ -61,7 +59,7 @@ def whole_milliseconds(seconds: float) -> datetime:
 
 
 def use_test_clock(clock: Clock | None) -> None:
-    """Let all threads use the clock of a test in place of the system's, or end that."""
+    """Let all threads use a test's clock in place of the system's. None restores the system's."""
     global _test_clock  # noqa: PLW0603
     _test_clock = clock
 
@@ -98,7 +96,8 @@ class SystemClock:
         time.sleep(seconds)
 
     def random(self) -> float:
-        # 53 bits, the precision of a float. The random module is slow to import.
+        # A float has a precision of 53 bits. The `random` module is not used, as it is slow to
+        # import.
         return (int.from_bytes(os.urandom(7), "big") >> 3) / (1 << 53)
 
 

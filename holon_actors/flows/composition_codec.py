@@ -41,10 +41,10 @@ Node = dict[str, Any]
 Find = Callable[[str, str | None], AnyFlow]
 
 
-# The arguments of each combinator as data, and the call that makes the combinator from them.
+# --- combinators as data ---
 #
-# `COMBINATORS` is all that a peer can have called. Each entry uses the public function, with its
-# checks.
+# `COMBINATORS` has, for each kind, how its arguments become data and how it is built again. A peer
+# can cause no other call. Each entry uses the public function, so its checks apply.
 
 
 def _details(body: Any) -> dict[str, Any]:
@@ -61,7 +61,8 @@ class Combinator(NamedTuple):
 
 def _retry_arguments(body: RetryBody) -> dict[str, Any]:
     policy = body.policy
-    retry_on: Any = body.retry_on  # a function stays as it is, and so is not sent
+    # A function stays as it is, so that `_code_in` finds it and refuses to send the flow.
+    retry_on: Any = body.retry_on
     if isinstance(retry_on, type | tuple):
         classes = retry_on if isinstance(retry_on, tuple) else (retry_on,)
         retry_on = [_class_name(cls) for cls in classes]
@@ -77,15 +78,16 @@ def _retry_arguments(body: RetryBody) -> dict[str, Any]:
 
 def _retry(flow: Any, /, *, retry_on: list[str], **options: Any) -> Any:
     require("retry(retry_on)", retry_on, isinstance(retry_on, list), "a list of names")
-    known = _error_classes()
+    classes_by_name = _error_classes()
     for name in retry_on:
-        if name not in known:
+        if name not in classes_by_name:
             raise ConfigError(
                 f"retry(retry_on={name!s:.200}): the worker has no such exception class;"
                 " define or import it in the module of the flows"
             )
-    classes = tuple(cls for name in retry_on for cls in known[name])
-    return c.retry(flow, retry_on=classes[0] if len(classes) == 1 else classes, **options)
+    classes = tuple(cls for name in retry_on for cls in classes_by_name[name])
+    one_or_all = classes[0] if len(classes) == 1 else classes
+    return c.retry(flow, retry_on=one_or_all, **options)
 
 
 def _class_name(cls: type) -> str:
@@ -94,15 +96,16 @@ def _class_name(cls: type) -> str:
 
 def _error_classes() -> dict[str, list[type[Exception]]]:
     """Return the exception classes that exist already, by name: a peer must not cause an import."""
-    found: dict[str, list[type[Exception]]] = {}
-    pending, seen = [Exception], set()
+    by_name: dict[str, list[type[Exception]]] = {}
+    pending = [Exception]
+    visited = set()
     while pending:
         cls = pending.pop()
-        if id(cls) not in seen:
-            seen.add(id(cls))
-            found.setdefault(_class_name(cls), []).append(cls)
+        if id(cls) not in visited:
+            visited.add(id(cls))
+            by_name.setdefault(_class_name(cls), []).append(cls)
             pending.extend(type.__subclasses__(cls))
-    return found
+    return by_name
 
 
 def _parallel(*branches: Any, names: Any) -> Any:
@@ -113,13 +116,20 @@ def _parallel(*branches: Any, names: Any) -> Any:
     return c.parallel(**dict(zip(names, branches, strict=True)))
 
 
+def _parallel_arguments(body: Any) -> dict[str, Any]:
+    names = None if body.names is None else list(body.names)
+    return {"names": names}
+
+
 def _memoize(flow: Any, /, *, ttl: float | None, max_size: int | None) -> Any:
     return c.memoize(flow, ttl=ttl, max_size=max_size)
 
 
 def _sleep(*, seconds: float | None, until: float | None) -> Any:
     require("sleep(until)", until, (seconds is None) != (until is None), "either it or seconds")
-    return c.sleep(seconds or 0 if until is None else datetime.fromtimestamp(until, UTC))
+    if until is None:
+        return c.sleep(seconds or 0)
+    return c.sleep(datetime.fromtimestamp(until, UTC))
 
 
 COMBINATORS: dict[str, Combinator] = {
@@ -137,9 +147,7 @@ COMBINATORS: dict[str, Combinator] = {
     "memoize": Combinator(_memoize),
     "merge": Combinator(c.merge),
     "on_error": Combinator(lambda flow, handler, /: handled(flow, handler)),
-    "parallel": Combinator(
-        _parallel, lambda body: {"names": None if body.names is None else list(body.names)}
-    ),
+    "parallel": Combinator(_parallel, _parallel_arguments),
     "pipe": Combinator(c.pipe),
     "race": Combinator(lambda *branches: c.race(branches)),
     "rate_limit": Combinator(lambda flow, /, *, rate: c.rate_limit(flow, rate)),
@@ -158,14 +166,18 @@ COMBINATORS: dict[str, Combinator] = {
 }
 
 
+# --- writing and building a tree ---
+
+
 @dataclass(frozen=True, eq=False, slots=True)
 class Composition:
     """A flow without a name, in the form in which it is sent."""
 
     tree: dict[str, Any]
-    leaves: tuple[AnyFlow, ...]  # that a worker must serve, by `meta.name` and `meta.version`
-    text: str  # such as "result(retry(f))"
-    at_most_once: bool  # true if it is for any stage
+    # The flows that a worker must serve. It finds them by `meta.name` and `meta.version`.
+    leaves: tuple[AnyFlow, ...]
+    text: str  # A description for people, such as "result(retry(f))".
+    at_most_once: bool  # True if any stage must not run twice.
 
 
 def composition_of(flow: AnyFlow) -> Composition | None:
@@ -180,11 +192,13 @@ def composition_of(flow: AnyFlow) -> Composition | None:
     writer.add(flow, flow.label, 1)
     _check_size(writer.nodes)
     text = writer.texts[-1]
+    if "(" not in text:
+        text = f"pipe({text})"
     return Composition(
-        {"format": FORMAT, "nodes": writer.nodes},
-        tuple(writer.leaves.values()),
-        text if "(" in text else f"pipe({text})",
-        _is_at_most_once(flow),
+        tree={"format": FORMAT, "nodes": writer.nodes},
+        leaves=tuple(writer.leaves.values()),
+        text=text,
+        at_most_once=_is_at_most_once(flow),
     )
 
 
@@ -199,23 +213,28 @@ def build(tree: Any, find: Find) -> AnyFlow:
     """
     nodes = _checked_nodes(tree)
     served = {
-        at: find(node["name"], node.get("version"))
-        for at, node in enumerate(nodes)
+        index: find(node["name"], node.get("version"))
+        for index, node in enumerate(nodes)
         if node["kind"] == "flow"
     }
     wrappers = [f for f in dict.fromkeys(served.values()) if f.body.parts and not f._is_function]
-    made: list[AnyFlow] = []
-    for at, node in enumerate(nodes):
-        # A worker may serve `f.retry(3)` under the name of `f`. It must not be retried twice.
-        flow = served.get(at) or next((w for w in wrappers if _describes(nodes, at, w)), None)
-        made.append(_with_settings(flow or _combined(node, made), node.get("settings", {})))
-    whole = made[-1]
-    if isinstance(whole.body, ResultBody) and not _has_name(whole):  # one bad item fails alone
-        body = replace(whole.body, takes_invalid_input=True)
-        whole = type(whole)(body, whole.given_meta, whole.settings)
-    if _is_at_most_once(whole) and not whole.meta.at_most_once:
-        return whole.with_meta(at_most_once=True)
-    return whole
+    built: list[AnyFlow] = []
+    for index, node in enumerate(nodes):
+        flow = served.get(index)
+        if flow is None:
+            # A worker may serve `f.retry(3)` under the name of `f`. If a node describes that very
+            # wrapper, the served flow takes its place, so that `f` is not retried twice.
+            matching = (wrapper for wrapper in wrappers if _describes(nodes, index, wrapper))
+            flow = next(matching, None)
+        built.append(_with_settings(flow or _combined(node, built), node.get("settings", {})))
+    root = built[-1]
+    if isinstance(root.body, ResultBody) and not _has_name(root):
+        # An invalid input becomes an `Err` too, so that one bad item of a map fails alone.
+        body = replace(root.body, takes_invalid_input=True)
+        root = type(root)(body, root.given_meta, root.settings)
+    if _is_at_most_once(root) and not root.meta.at_most_once:
+        return root.with_meta(at_most_once=True)
+    return root
 
 
 def _is_at_most_once(flow: AnyFlow) -> bool:
@@ -225,12 +244,12 @@ def _is_at_most_once(flow: AnyFlow) -> bool:
 class _Writer:
     """Collects the nodes of one composition."""
 
-    def __init__(self, whole: AnyFlow) -> None:
+    def __init__(self, root: AnyFlow) -> None:
         self.nodes: list[Node] = []
-        self.texts: list[str] = []  # of the nodes
+        self.texts: list[str] = []  # The description of each node, for `Composition.text`.
         self.leaves: dict[tuple[str, str | None], AnyFlow] = {}
         self._numbers: dict[AnyFlow, int] = {}
-        self._module_names = _module_names(whole)
+        self._module_names = _module_names(root)
 
     def add(self, flow: AnyFlow, path: str, depth: int) -> int:
         """Add a flow after its parts, and return the number of its node."""
@@ -241,12 +260,18 @@ class _Writer:
             node, text = self._leaf(named) if named else self._combinator(flow, path, depth)
             settings = _own_isolation(flow) if named else _settings_of(flow)
             self._numbers[flow] = len(self.nodes)
-            self.nodes.append({**node, "settings": settings} if settings else node)
-            self.texts.append(text if len(text) <= _TEXT_MAX else f"{text[: _TEXT_MAX - 4]}...)")
+            if settings:
+                node = {**node, "settings": settings}
+            if len(text) > _TEXT_MAX:
+                text = f"{text[: _TEXT_MAX - 4]}...)"
+            self.nodes.append(node)
+            self.texts.append(text)
         return self._numbers[flow]
 
     def _named(self, flow: AnyFlow, path: str) -> AnyFlow | None:
-        """Return the flow under the name by which workers serve it, or None if it is sent."""
+        """Return the flow under the name by which workers serve it, or None for a combinator that
+        can be sent as data. Raises `ConfigError` for a flow that is neither.
+        """
         if _has_name(flow):
             return flow
         if flow in self._module_names:
@@ -260,10 +285,10 @@ class _Writer:
         return None
 
     def _leaf(self, flow: AnyFlow) -> tuple[Node, str]:
-        name, version = flow.meta.name, flow.meta.version
-        if self.leaves.setdefault(
-            (name, version), flow
-        ).body is not flow.body and not _same_function(flow, self.leaves[name, version]):
+        name = flow.meta.name
+        version = flow.meta.version
+        first_of_name = self.leaves.setdefault((name, version), flow)
+        if first_of_name.body is not flow.body and not _same_function(flow, first_of_name):
             raise ConfigError(
                 f"the composition has two different flows named {name!r}, and a worker finds a"
                 " flow by its name: give one of them another name with flow(..., name=...)"
@@ -300,13 +325,15 @@ def _kind_of(flow: AnyFlow) -> str:
 
 
 def _has_name(flow: AnyFlow) -> bool:
+    """Return whether a flow has a name by which a worker could serve it."""
     flow = attempt_of(flow)
-    body, name = flow.body, flow.meta.name
+    body = flow.body
+    name = flow.meta.name
     if isinstance(body, FunctionBody) and body is not identity.body:
         is_local = flow.is_implicit and "<locals>" in getattr(body.function, "__qualname__", "")
         return not is_local and name not in ("<lambda>", type(body.function).__name__)
     if body.kind == "on_error" and name == body.parts[0].flow.meta.name:
-        return _has_name(body.parts[0].flow)  # it has taken over the name
+        return _has_name(body.parts[0].flow)  # `on_error` only repeats the name of its flow.
     return name != _kind_of(flow) or flow._is_named_as_kind
 
 
@@ -326,35 +353,38 @@ def _function_text(function: Any) -> str:
     code = getattr(function, "__code__", None)
     if code is None or isinstance(function, Flow):
         return f"a {type(function).__name__} object"
-    what = "the lambda" if code.co_name == "<lambda>" else f"the function {code.co_qualname}"
-    return f"{what} at {code.co_filename}, line {code.co_firstlineno},"
+    subject = "the lambda" if code.co_name == "<lambda>" else f"the function {code.co_qualname}"
+    return f"{subject} at {code.co_filename}, line {code.co_firstlineno},"
 
 
-def _module_names(whole: AnyFlow) -> dict[AnyFlow, str]:
+def _module_names(root: AnyFlow) -> dict[AnyFlow, str]:
     """Return the stages that go by their names in a module, as `holon worker FILE` serves them.
 
     These are the ones that cannot be sent, and those that have replaced one of their own functions,
     as a combinator does that is used as a decorator.
     """
-    stages = dict.fromkeys(stages_of(whole))
+    stages = dict.fromkeys(stages_of(root))
     spaces = (namespace_of(stage.body.wrapped_function) for stage in stages)
-    return {
-        value: name
-        for space in {id(space): space for space in spaces}.values()
-        for name, value in tuple(space.items())
-        if issubclass(type(value), Flow) and value in stages and not name.startswith("_")
-        if any(leaf.meta.name == name or not _has_name(leaf) for leaf in _ends_of(value))
-    }
+    names = {}
+    for space in {id(space): space for space in spaces}.values():
+        for name, value in tuple(space.items()):
+            is_stage = issubclass(type(value), Flow) and value in stages
+            if not is_stage or name.startswith("_"):
+                continue
+            if any(leaf.meta.name == name or not _has_name(leaf) for leaf in _ends_of(value)):
+                names[value] = name
+    return names
 
 
 def _ends_of(flow: AnyFlow) -> Iterator[AnyFlow]:
     """Yield the outermost stages that have a name or hold code."""
-    pending, seen = [flow], set()
+    pending = [flow]
+    visited = set()
     while pending:
         stage = pending.pop()
-        if stage in seen:
+        if stage in visited:
             continue
-        seen.add(stage)
+        visited.add(stage)
         if _has_name(stage) or _code_in(stage):
             yield stage
         else:
@@ -362,7 +392,9 @@ def _ends_of(flow: AnyFlow) -> Iterator[AnyFlow]:
 
 
 def _settings_of(flow: AnyFlow) -> dict[str, Any]:
-    meta, (isolation, limit) = flow.given_meta, flow.settings
+    """Return the settings that the user has given to a flow, without those at their default."""
+    meta = flow.given_meta
+    isolation, limit = flow.settings
     if meta is None:
         return {}
     settings = {
@@ -385,6 +417,9 @@ def _own_isolation(leaf: AnyFlow) -> dict[str, Any]:
     return {} if attempt_of(original).settings.isolation == isolation else {"isolation": isolation}
 
 
+# --- reading a peer's tree ---
+
+
 def _checked_nodes(tree: Any) -> list[Node]:
     if not isinstance(tree, dict) or type(tree.get("format")) is not int:
         raise _invalid("it has no format number")
@@ -395,27 +430,29 @@ def _checked_nodes(tree: Any) -> list[Node]:
         raise _invalid("it has no nodes")
     if len(nodes) > STAGES_MAX:
         raise _too_large()
-    for at, node in enumerate(nodes):
-        if not _is_node(node, at):
-            raise _invalid(f"node {at} is malformed")
+    for index, node in enumerate(nodes):
+        if not _is_node(node, index):
+            raise _invalid(f"node {index} is malformed")
         if node["kind"] != "flow" and node["kind"] not in COMBINATORS:
             raise _invalid(f"this release has no combinator {node['kind'][:40]!r}")
     _check_size(nodes)
     return nodes
 
 
-def _is_node(node: Any, at: int) -> bool:
+def _is_node(node: Any, index: int) -> bool:
     match node:
         case {"kind": "flow", "name": str(), "version": str() | None}:
-            known = {"kind", "name", "version", "settings"}
+            allowed_keys = {"kind", "name", "version", "settings"}
         case {"kind": str(kind), "parts": list(parts), "arguments": dict()} if kind != "flow":
-            known = {"kind", "parts", "arguments", "settings"}
-            if not all(type(part) is int and 0 <= part < at for part in parts):
+            allowed_keys = {"kind", "parts", "arguments", "settings"}
+            if not all(type(part) is int and 0 <= part < index for part in parts):
                 return False
         case _:
             return False
     settings = node.get("settings", {})
-    return node.keys() <= known and isinstance(settings, dict) and settings.keys() <= _SETTINGS
+    return (
+        node.keys() <= allowed_keys and isinstance(settings, dict) and settings.keys() <= _SETTINGS
+    )
 
 
 def _check_size(nodes: list[Node]) -> None:
@@ -427,12 +464,14 @@ def _check_size(nodes: list[Node]) -> None:
         sizes.append(1 + sum(sizes[part] for part in parts))
         if depths[-1] > DEPTH_MAX or sizes[-1] > STAGES_MAX:
             raise _too_large()
-    if sum(sizes) > DEPTH_MAX * sizes[-1]:  # only nodes that the whole does not use can cause this
+    # Each used node counts once for each level above it, so only unused nodes can exceed this
+    # bound.
+    if sum(sizes) > DEPTH_MAX * sizes[-1]:
         raise _invalid("it has nodes that are not used")
 
 
-def _combined(node: Node, made: list[AnyFlow]) -> AnyFlow:
-    parts = [made[part] for part in node["parts"]]
+def _combined(node: Node, built: list[AnyFlow]) -> AnyFlow:
+    parts = [built[part] for part in node["parts"]]
     try:
         flow: AnyFlow = COMBINATORS[node["kind"]].make(*parts, **node["arguments"])
     except ConfigError:
@@ -443,7 +482,8 @@ def _combined(node: Node, made: list[AnyFlow]) -> AnyFlow:
 
 
 def _with_settings(flow: AnyFlow, settings: dict[str, Any]) -> AnyFlow:
-    present = _settings_of(attempt_of(flow) if _has_name(flow) else flow)
+    with_own_settings = attempt_of(flow) if _has_name(flow) else flow
+    present = _settings_of(with_own_settings)
     changes = {
         name: value for name, value in settings.items() if not _equal(present.get(name), value)
     }
@@ -452,25 +492,25 @@ def _with_settings(flow: AnyFlow, settings: dict[str, Any]) -> AnyFlow:
     return flow.with_meta(**changes) if changes else flow
 
 
-def _describes(nodes: list[Node], at: int, flow: AnyFlow) -> bool:
+def _describes(nodes: list[Node], index: int, flow: AnyFlow) -> bool:
     """Return whether a node has the structure and the arguments of a flow."""
-    node, parts = nodes[at], flow.body.parts
+    node = nodes[index]
+    parts = flow.body.parts
     if node["kind"] == "flow":
         return bool(node["name"] == flow.meta.name and node["version"] == flow.meta.version)
-    return (
-        node["kind"] == _kind_of(flow)
-        and len(node["parts"]) == len(parts)
-        and _equal(node["arguments"], COMBINATORS[node["kind"]].arguments(flow.body))
-        and all(
-            _describes(nodes, n, part.flow) for n, part in zip(node["parts"], parts, strict=True)
-        )
-    )
+    if node["kind"] != _kind_of(flow) or len(node["parts"]) != len(parts):
+        return False
+    arguments = COMBINATORS[node["kind"]].arguments(flow.body)
+    if not _equal(node["arguments"], arguments):
+        return False
+    pairs = zip(node["parts"], parts, strict=True)
+    return all(_describes(nodes, part_index, part.flow) for part_index, part in pairs)
 
 
 def _equal(one: Any, other: Any) -> bool:
     try:
         return bool(one == other)
-    except (TypeError, ValueError):  # arrays and tables
+    except (TypeError, ValueError):  # The comparison of arrays or tables has no truth value.
         return False
 
 

@@ -1,4 +1,9 @@
-"""`flow`: makes a flow of a function."""
+"""`flow`, the decorator that makes a flow of a function.
+
+Most of this module is overloads, by which a type checker knows whether the flow is async and what
+its input is. `_make` does the work, from the inside out: the function with its metadata, then the
+layers for `timeout` and `retries`, and last `on_error`.
+"""
 
 # A coroutine function also matches the overload for plain ones; mypy takes the first that matches.
 # mypy: disable-error-code="overload-overlap, overload-cannot-match"
@@ -181,9 +186,9 @@ def to_flow(value: Any) -> Any:
     """
     if isinstance(value, Flow):
         return value
-    made = _make(value, {})
-    made.__dict__["is_implicit"] = True
-    return made
+    implicit = _make(value, {})
+    implicit.__dict__["is_implicit"] = True
+    return implicit
 
 
 def changed_meta(meta: FlowMeta, changes: dict[str, Any]) -> FlowMeta:
@@ -203,16 +208,16 @@ _OF_ATTEMPTS = ("retries", "retry_on", "timeout")
 
 
 def _check_options(options: dict[str, Any]) -> None:
-    known = (*_FACTS, *_OF_ATTEMPTS, "on_error", "transaction")
+    valid_names = (*_FACTS, *_OF_ATTEMPTS, "on_error", "transaction")
     for name in options:
-        if name not in known:
+        if name not in valid_names:
             raise ConfigError(
-                f"flow({name}=...): no such option; valid options: {', '.join(known)}"
+                f"flow({name}=...): no such option; valid options: {', '.join(valid_names)}"
             )
 
 
 def _completed(options: dict[str, Any]) -> dict[str, Any]:
-    """Add what `idempotent` declares about running a flow again, where it is given."""
+    """Return the options with the `at_most_once` that an explicit `idempotent` implies."""
     if "idempotent" in options and "at_most_once" not in options:
         return {**options, "at_most_once": options["idempotent"] is False}
     return options
@@ -222,17 +227,22 @@ def _make(function: Any, options: dict[str, Any]) -> Any:
     facts = _completed({name: value for name, value in options.items() if value is not None})
     on_error = facts.pop("on_error", None)
     attempts = {name: facts.pop(name) for name in _OF_ATTEMPTS if name in facts}
-    if attempts or (facts and isinstance(function, Flow) and function.body.per_attempt is not None):
+    if attempts or (facts and _has_attempts(function)):
         from holon_actors.flows.combinators.attempts import with_attempts  # noqa: PLC0415
 
-        made = with_attempts(function, attempts, lambda each: _with_facts(each, facts))
+        result = with_attempts(function, attempts, lambda attempt: _with_facts(attempt, facts))
     else:
-        made = _with_facts(function, facts)
+        result = _with_facts(function, facts)
     if on_error is None:
-        return made
+        return result
     from holon_actors.flows.combinators.failure import handled  # noqa: PLC0415
 
-    return handled(made, to_flow(on_error))
+    return handled(result, to_flow(on_error))
+
+
+def _has_attempts(function: Any) -> bool:
+    """Return whether a value is a flow with the option `retries` or `timeout`."""
+    return isinstance(function, Flow) and function.body.per_attempt is not None
 
 
 def _with_facts(function: Any, options: dict[str, Any]) -> Any:
@@ -240,22 +250,23 @@ def _with_facts(function: Any, options: dict[str, Any]) -> Any:
     facts = dict(options)
     transaction = facts.pop("transaction", None)
     if isinstance(function, Flow):
-        made = function.with_meta(**facts) if facts else function
+        result = function.with_meta(**facts) if facts else function
     elif callable(function):
         keep_sources(function)
-        made = build(FunctionBody(function), _meta_of(function, facts))
+        result = build(FunctionBody(function), _meta_of(function, facts))
     else:
         kind = type(function).__name__
         raise NotAFlow(f"expected a flow, a function or another callable; got {kind} {function!r}")
     if transaction is not None:
         from holon_actors.flows.injection.transactions import with_transaction  # noqa: PLC0415
 
-        made = build(with_transaction(made.body, transaction), made.meta, made.settings)
-    return made
+        result = build(with_transaction(result.body, transaction), result.meta, result.settings)
+    return result
 
 
 def _meta_of(function: Callable[..., Any], facts: dict[str, Any]) -> FlowMeta:
-    own = getattr(function, "__name__", None) or type(function).__name__
+    name = getattr(function, "__name__", None) or type(function).__name__
     doc = getattr(function, "__doc__", None) if hasattr(function, "__name__") else None
-    defaults = {"name": own, "description": cleandoc(doc).split("\n\n")[0] if doc else ""}
+    first_paragraph = cleandoc(doc).split("\n\n")[0] if doc else ""
+    defaults = {"name": name, "description": first_paragraph}
     return FlowMeta(**{**defaults, **facts})

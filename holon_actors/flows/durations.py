@@ -1,4 +1,7 @@
-"""The durations and rates that flows accept, such as "7d" and "10/s"."""
+"""Parses the durations and rates in the options of flows, such as "7d" and "10/s".
+
+`typed_values.units` knows the units. This module adds rates, and the bounds that flows need.
+"""
 
 from __future__ import annotations
 
@@ -15,11 +18,8 @@ _RATE = re.compile(r"\s*(\d+)\s*/\s*(\S.*?)\s*")
 Duration = float | str | timedelta
 
 
-# Rates such as "10/s".
-
-
 class Rate(NamedTuple):
-    """So many starts are allowed in so many seconds, also in one burst."""
+    """A limit of `starts` within `seconds`. All of these starts may come in one burst."""
 
     starts: int
     seconds: float
@@ -37,11 +37,13 @@ class Rate(NamedTuple):
 
 def parse_rate(rate: str) -> Rate:
     """Return the rate that a string stands for. Raises `ConfigError`."""
-    found = _RATE.fullmatch(str(rate))
-    if found is None or not int(found[1]):
+    match = _RATE.fullmatch(str(rate))
+    starts, period = match.groups() if match else ("0", "")
+    if int(starts) == 0:
         raise ConfigError(f'rate_limit({rate!r}): expected a string such as "10/s" or "3/10s"')
-    period = f"1{found[2]}" if starts_with_unit(found[2]) else found[2]
-    return Rate(int(found[1]), parse_duration(period, "rate_limit"))
+    if starts_with_unit(period):
+        period = f"1{period}"
+    return Rate(int(starts), parse_duration(period, "rate_limit"))
 
 
 def is_rate(value: object) -> bool:
@@ -66,5 +68,6 @@ def seconds_of(setting: str, duration: Duration, *, zero: bool = False) -> float
     else:
         seconds = duration.total_seconds()
     bound = "of at least 0" if zero else "above 0"
-    require(setting, duration, seconds >= 0 if zero else seconds > 0, f"a duration {bound}")
+    is_valid = seconds >= 0 if zero else seconds > 0
+    require(setting, duration, is_valid, f"a duration {bound}")
     return seconds

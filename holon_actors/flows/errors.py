@@ -25,9 +25,11 @@ class FlowInputError(HolonError, TypeError, ValueError):
     `kind` is "missing" if the input has named values but none for `parameter`, else "invalid".
     """
 
-    kind = "invalid"  # also for an error from a release without `kind`
-    by_validate = False  # raised by `flows.validate`, whose reason is meant for the caller
-    others: tuple[FlowInputError, ...] = ()  # of further parameters
+    # An error that an earlier release has sent or stored has no `kind`, and gets this default.
+    kind = "invalid"
+    # True if `flows.validate` has raised the error. Its reason is then meant for the caller.
+    by_validate = False
+    others: tuple[FlowInputError, ...] = ()
 
     def __init__(
         self, flow: str, parameter: str | None, reason: str, *, kind: str = "invalid"
@@ -79,7 +81,8 @@ class ResourceError(HolonError, RuntimeError):
         self.flow = flow
         self.resource = resource
         self.reason = reason
-        of_flow = f"flow {flow!r}, " if flow else ""  # else it is one for all flows of an engine
+        # A resource that an engine opens for all its flows has no flow to name.
+        of_flow = f"flow {flow!r}, " if flow else ""
         super().__init__(f"{of_flow}resource {resource!r}: {reason}")
 
 
@@ -103,7 +106,9 @@ def set_failure_path(error: BaseException, path: str | None) -> None:
 
 
 def mark_in_flow(error: BaseException) -> None:
-    """Note that `error` comes from a running flow, and says nothing about the call of that flow."""
+    """Note that a running flow has raised `error`, so that Holon does not take it for a refusal of
+    the call itself.
+    """
     if isinstance(error, HolonError) and not isinstance(error, Rejected):
         vars(error)["in_flow"] = True  # a frozen class rejects `setattr`
 
@@ -122,7 +127,11 @@ def mark_as_late(error: BaseException | None) -> None:
 
 
 class Rounds:
-    """A block that runs a flow again and again. Once it `has_run`, a failed check is a late one."""
+    """Surrounds a loop that runs a flow again and again.
+
+    The loop sets `has_run` after its first round. From then on, a `FlowInputError` that leaves the
+    block is marked as late (see `mark_as_late`).
+    """
 
     def __init__(self, *, has_run: bool = False) -> None:
         self.has_run = has_run

@@ -48,7 +48,7 @@ if TYPE_CHECKING:
     from holon_actors.flows.graph import FlowGraph
     from holon_actors.flows.results import Err, Ok
 
-In = TypeVar("In", contravariant=True)  # noqa: PLC0105  the names of the docs
+In = TypeVar("In", contravariant=True)  # noqa: PLC0105  # The manual uses these names.
 Out = TypeVar("Out", covariant=True)  # noqa: PLC0105
 P = ParamSpec("P")
 Next = TypeVar("Next")
@@ -80,17 +80,19 @@ class Flow(fluent.Fluent, Generic[In, Out]):
     """
 
     body: Body
-    is_async: bool  # a call returns an awaitable; known from the structure, without running
-    _direct: Callable[..., Any] | None  # the function, if the flow is a single function
-    label: str  # the name in paths and graphs
-    given_meta: FlowMeta | None  # None if derived from the parts
-    settings: Settings  # those that the user has given to this flow itself
-    is_implicit = False  # a combinator has made it of a plain function
-    _is_named_as_kind = False  # the user has given it the name of its combinator, such as "pipe"
+    # True if a call returns an awaitable. It is known from the structure, without running.
+    is_async: bool
+    _direct: Callable[..., Any] | None  # The function, if the flow is a single function.
+    label: str  # The flow's name in paths and graphs.
+    given_meta: FlowMeta | None  # None if the metadata is derived from the parts.
+    settings: Settings  # The isolation and limit that the user has given to this flow itself.
+    is_implicit = False  # True if a combinator has made this flow of a plain function.
+    _is_named_as_kind = False  # True if the user has named it like its combinator, such as "pipe".
 
     def __init__(
         self, body: Body, meta: FlowMeta | None = None, settings: Settings | None = None
     ) -> None:
+        # `__setattr__` rejects every assignment, so the attributes go straight into the dict.
         facts = self.__dict__
         if meta is not None and meta.durable and isinstance(body, FunctionBody):
             body.check_durable(meta.name)
@@ -100,14 +102,19 @@ class Flow(fluent.Fluent, Generic[In, Out]):
         facts["body"] = body
         facts["given_meta"] = meta
         facts["is_async"] = body.is_async
-        facts["label"] = (meta.name if meta is not None else body.kind).replace("/", "_")
+        name = body.kind if meta is None else meta.name
+        facts["label"] = name.replace("/", "_")
         facts["_direct"] = body.callable_as(self.label) if isinstance(body, FunctionBody) else None
-        for part in () if active_probe.get() is None else body.parts:
-            vars(part.flow.body)["_is_used"] = True  # a job warns of waits that are not
+        if active_probe.get() is not None:
+            # A job warns about waits that were never awaited. A wait in a composition counts as
+            # used.
+            for part in body.parts:
+                vars(part.flow.body)["_is_used"] = True
         if body.wrapped_function is not None:
             facts.update(_function_attributes(body.wrapped_function))
         if body.is_async:
-            facts.setdefault("__name__", self.label)  # `inspect` requires it of a function
+            # `inspect` takes an async flow for a coroutine function only if it has a name.
+            facts.setdefault("__name__", self.label)
         if meta is not None and meta.durable and body.parts:
             from holon_actors.flows.signatures.result_type import check_job_result  # noqa: PLC0415
 
@@ -150,9 +157,10 @@ class Flow(fluent.Fluent, Generic[In, Out]):
             from holon_actors.flows.signatures.plain_input import plain_input  # noqa: PLC0415
 
             value = plain_input(self, value)
-        if active_probe.get() is None:
+        probe = active_probe.get()
+        if probe is None:
             return self._root(value)
-        if isinstance(probe := active_probe.get(), Recorder):
+        if isinstance(probe, Recorder):
             return probe.call(self, value)
         return self._traced_root(value)
 
@@ -213,16 +221,19 @@ class Flow(fluent.Fluent, Generic[In, Out]):
         if self.body.per_attempt is not None:
             from holon_actors.flows.combinators.attempts import with_attempts  # noqa: PLC0415
 
-            return cast("Self", with_attempts(self, {}, lambda each: each.with_meta(**changes)))
-        meta, (isolation, limit) = changed_meta(self.meta, changes), self.settings
+            return cast(
+                "Self", with_attempts(self, {}, lambda attempt: attempt.with_meta(**changes))
+            )
+        meta = changed_meta(self.meta, changes)
+        isolation, limit = self.settings
         if "isolation" in changes:
             isolation = meta.isolation
         if "max_concurrency" in changes or "global_concurrency" in changes:
             limit = Limit.of_flow(meta)
-        made = type(self)(self.body, meta, Settings(isolation, limit))
+        changed = type(self)(self.body, meta, Settings(isolation, limit))
         if meta.name == self.body.kind and ("name" in changes or self._is_named_as_kind):
-            made.__dict__["_is_named_as_kind"] = True
-        return made
+            changed.__dict__["_is_named_as_kind"] = True
+        return changed
 
     if TYPE_CHECKING:
 
@@ -455,9 +466,13 @@ AnyFlow = Flow[Any, Any]
 def build(body: Body, meta: FlowMeta | None = None, settings: Settings | None = None) -> Any:
     """Return a flow with this body, in the matching class."""
     attempt = body.per_attempt
-    if isinstance(body if attempt is None else attempt.body, FunctionBody):
-        return (AsyncFunction if body.is_async else SyncFunction)(body, meta, settings)
-    return (AsyncFlow if body.is_async else SyncFlow)(body, meta, settings)
+    inner = body if attempt is None else attempt.body
+    cls: type[AnyFlow]
+    if isinstance(inner, FunctionBody):
+        cls = AsyncFunction if body.is_async else SyncFunction
+    else:
+        cls = AsyncFlow if body.is_async else SyncFlow
+    return cls(body, meta, settings)
 
 
 def goes_by_kind(flow: AnyFlow) -> bool:
@@ -467,7 +482,7 @@ def goes_by_kind(flow: AnyFlow) -> bool:
 
 def _function_attributes(function: Callable[..., Any]) -> dict[str, Any]:
     """Return the attributes of a function that help(), doctest and inspect read."""
-    # None, if the function has no docstring: that of the class would be wrong here.
+    # A function without a docstring gets None, or the flow would show the docstring of its class.
     attributes: dict[str, Any] = {"__wrapped__": function, "__doc__": None}
     for name in ("__name__", "__qualname__", "__module__", "__doc__"):
         value = getattr(function, name, None)

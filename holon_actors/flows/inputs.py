@@ -85,7 +85,8 @@ class CallArguments:
     """
 
     __slots__ = ("args", "kwargs")
-    __match_args__ = ("args", "kwargs")  # `with_lists` looks into these
+    # `with_lists` finds the iterators in an object through this attribute.
+    __match_args__ = ("args", "kwargs")
 
     def __init__(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
         self.args = args
@@ -122,30 +123,33 @@ def single(value: Any, flow: str) -> Any:
     raise FlowInputError(flow, None, reason + "".join(f", {name}=..." for name in value.kwargs))
 
 
-def without_flow(given: Any) -> Any:
+def without_flow(supplied: Any) -> Any:
     """Return the plain input that resembles a call, where the flow is not known: for digests, and
     to show it. Any other input is returned as it is.
     """
-    if type(given) not in CALLS:
-        return given
-    if given is NO_INPUT or not (given.args or given.kwargs):
+    if type(supplied) not in CALLS:
+        return supplied
+    if supplied is NO_INPUT or not (supplied.args or supplied.kwargs):
         return None
-    if given.args and given.kwargs:
-        return {"args": list(given.args), "kwargs": given.kwargs}
-    return given.args[0] if len(given.args) == 1 else list(given.args) or given.kwargs
+    if supplied.args and supplied.kwargs:
+        return {"args": list(supplied.args), "kwargs": supplied.kwargs}
+    if len(supplied.args) == 1:
+        return supplied.args[0]
+    return list(supplied.args) or supplied.kwargs
 
 
 @dataclass(frozen=True)
 class Parameters:
     """The properties of a signature that the input rule needs."""
 
-    positional: tuple[str, ...]  # in order
+    positional: tuple[str, ...]  # The names are in the order of the signature.
     required: frozenset[str]
     positional_only: frozenset[str] = frozenset()
     keyword_only: frozenset[str] = frozenset()
     rest: str | None = None  # the name of *args
     keywords: str | None = None  # the name of **kwargs
-    resources: frozenset[str] = frozenset()  # the parameters that are left out, as no input
+    # The parameters that receive a resource. They are no inputs, and are in no other field.
+    resources: frozenset[str] = frozenset()
 
     @property
     def takes_rest(self) -> bool:
@@ -160,8 +164,8 @@ class Parameters:
     @cached_property
     def inputs(self) -> tuple[str, ...]:
         """The names of the parameters that count as inputs, without settings."""
-        wanted = sorted(self.keyword_only & self.required)
-        return (*self.positional, *wanted)
+        required_keywords = sorted(self.keyword_only & self.required)
+        return (*self.positional, *required_keywords)
 
     @cached_property
     def settings(self) -> frozenset[str]:
@@ -193,21 +197,22 @@ class Parameters:
         return frozenset(self.positional) | self.keyword_only
 
 
+# The parameters of a callable that receives its input unchanged, such as a built-in function.
 AS_IT_IS = Parameters(("value",), frozenset({"value"}), frozenset({"value"}))
 
 
-def parameters_of(seen: Signature, resources: Collection[str] = ()) -> Parameters:
+def parameters_of(signature: Signature, resources: Collection[str] = ()) -> Parameters:
     """Return the parameters in a signature, as the input rule needs them."""
-    found = seen.parameters.values()
+    parameters = signature.parameters.values()
     kinds: dict[str, list[str]] = {}
-    for parameter in found:
+    for parameter in parameters:
         kinds.setdefault(parameter.kind.name, []).append(parameter.name)
     ordered = [*kinds.get("POSITIONAL_ONLY", ()), *kinds.get("POSITIONAL_OR_KEYWORD", ())]
     keyword_only = frozenset(kinds.get("KEYWORD_ONLY", ()))
     named = frozenset(ordered) | keyword_only
     return Parameters(
         positional=tuple(ordered),
-        required=frozenset(p.name for p in found if p.name in named and p.default is p.empty),
+        required=frozenset(p.name for p in parameters if p.name in named and p.default is p.empty),
         positional_only=frozenset(kinds.get("POSITIONAL_ONLY", ())),
         keyword_only=keyword_only,
         rest=next(iter(kinds.get("VAR_POSITIONAL", ())), None),
@@ -257,17 +262,17 @@ def _bind_call(name: str, parameters: Parameters, call: Args) -> CallArguments:
         names = f" ({', '.join(parameters.positional)})" if capacity else ""
         reason = f"takes at most {capacity} positional arguments{names}, got {len(call.args)}"
         raise FlowInputError(name, None, reason)
-    given = set(parameters.positional[: len(call.args)])
+    supplied = set(parameters.positional[: len(call.args)])
     for key in call.kwargs:
         if key in parameters.positional_only:
             if not parameters.takes_any_keyword:
                 raise FlowInputError(name, key, "is positional-only, but was passed by name")
-        elif key in given:
+        elif key in supplied:
             raise FlowInputError(name, key, "was passed both by position and by name")
         else:
             _check_name(name, parameters, key)
-            given.add(key)
-    _check_complete(name, parameters, given)
+            supplied.add(key)
+    _check_complete(name, parameters, supplied)
     return CallArguments(call.args, call.kwargs)
 
 
@@ -281,8 +286,9 @@ def _bind_many(name: str, parameters: Parameters, value: Any) -> CallArguments:
         raise FlowInputError(name, None, f"expected a dict of parameters, got {kind}")
     missing = _missing(parameters, parameters.positional[:1])
     if missing:
-        kind, wanted = type(value).__name__, ", ".join(parameters.inputs)
-        reason = f"missing: the input is a single {kind}; pass a list or dict with {wanted}"
+        kind = type(value).__name__
+        listed = ", ".join(parameters.inputs)
+        reason = f"missing: the input is a single {kind}; pass a list or dict with {listed}"
         raise FlowInputError(name, missing[0], reason)
     return CallArguments((value,), {})
 
@@ -300,9 +306,10 @@ def _bind_positionals(name: str, parameters: Parameters, values: tuple[Any, ...]
 
 
 def _bind_keywords(name: str, parameters: Parameters, values: Mapping[Any, Any]) -> CallArguments:
-    known = parameters.names
-    if not parameters.positional_only and parameters.required <= values.keys() <= known:
-        return CallArguments((), values if type(values) is dict else dict(values))
+    valid_names = parameters.names
+    if not parameters.positional_only and parameters.required <= values.keys() <= valid_names:
+        keywords = values if type(values) is dict else dict(values)
+        return CallArguments((), keywords)
     for key in values:
         if not isinstance(key, str):
             raise FlowInputError(name, None, f"keyword names must be strings, got {key!r}")
@@ -312,18 +319,22 @@ def _bind_keywords(name: str, parameters: Parameters, values: Mapping[Any, Any])
 
 
 def _check_name(name: str, parameters: Parameters, key: str) -> None:
-    known = parameters.names
-    if key in parameters.resources or (key not in known and not parameters.takes_any_keyword):
-        wanted = ", ".join(sorted(known)) or "none"
-        raise FlowInputError(name, key, f"no such parameter; valid parameters: {wanted}")
+    valid_names = parameters.names
+    is_accepted = key in valid_names or parameters.takes_any_keyword
+    if key in parameters.resources or not is_accepted:
+        listed = ", ".join(sorted(valid_names)) or "none"
+        raise FlowInputError(name, key, f"no such parameter; valid parameters: {listed}")
 
 
-def _check_complete(name: str, parameters: Parameters, given: Collection[str]) -> None:
-    missing = _missing(parameters, given)
+def _check_complete(name: str, parameters: Parameters, supplied: Collection[str]) -> None:
+    missing = _missing(parameters, supplied)
     if missing:
-        error, *others = (FlowInputError(name, each, _MISSING, kind="missing") for each in missing)
-        error.others = tuple(others)
-        raise error
+        errors = [
+            FlowInputError(name, parameter, _MISSING, kind="missing") for parameter in missing
+        ]
+        first = errors[0]
+        first.others = tuple(errors[1:])
+        raise first
 
 
 def _place(name: str, parameters: Parameters, values: Mapping[str, Any]) -> CallArguments:
@@ -346,6 +357,6 @@ def _place(name: str, parameters: Parameters, values: Mapping[str, Any]) -> Call
     return CallArguments(tuple(positional), rest)
 
 
-def _missing(parameters: Parameters, given: Any) -> list[str]:
+def _missing(parameters: Parameters, supplied: Any) -> list[str]:
     """Return the names of required parameters that are not in `given`, in order."""
-    return [n for n in parameters.inputs if n in parameters.required and n not in given]
+    return [n for n in parameters.inputs if n in parameters.required and n not in supplied]

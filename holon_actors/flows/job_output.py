@@ -1,4 +1,8 @@
-"""What the code of a job reports while it runs: its progress, and its output."""
+"""`emit` and `set_progress`: what the code of a job reports while it runs.
+
+Flows know no store. So the durable engine puts an `OutputSink` into a context variable around each
+attempt, and these functions pass their value to it. Without a sink they do nothing.
+"""
 
 from __future__ import annotations
 
@@ -18,9 +22,11 @@ class OutputSink(Protocol):
         """See `flows.set_progress`."""
 
 
-# It counts only together with `current_step`, which a server or an engine within a step resets.
+# A sink is used only while `current_step` is set too. A server or an engine that runs within a step
+# resets that variable, so that its own flows do not write to the step's output.
 current_sink: ContextVar[OutputSink | None] = ContextVar("holon_output_sink", default=None)
-# The running calls of `retry`: an id of each, and a number that grows with its attempts.
+# The calls of `retry` around the running code, outermost first. Each has an id, and a number that
+# grows with its attempts.
 Retries = tuple[tuple[str, int], ...]
 current_retries: ContextVar[Retries] = ContextVar("holon_retries", default=())
 

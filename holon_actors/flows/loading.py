@@ -63,10 +63,10 @@ _BY_PREFIX = {
 _IMPORTERS = ("importlib", "holon_actors.flows.from_file")
 
 
-# Explains why a file has no flows: it is not Python, or they are skipped when it is loaded.
+# --- why a file has no flows ---
 #
-# These are guesses for error messages. They are made after a file could not be used, so that no
-# file is rejected for its name.
+# A file may not be Python, or its flows may be skipped when it is loaded. These functions only
+# guess that for an error message, after loading has failed, so no file is rejected for its name.
 
 
 def other_kind(path: Path) -> str | None:
@@ -82,13 +82,12 @@ def other_kind(path: Path) -> str | None:
 
 def guarded_flows(source: str) -> list[str]:
     """Return the names of the flows that a file defines only when it runs as the main program."""
-    return [
-        name
-        for statement in ast.parse(source).body
-        if isinstance(statement, ast.If) and _is_guard(statement.test)
-        for inner in statement.body
-        for name in _flows_defined_by(inner)
-    ]
+    names: list[str] = []
+    for statement in ast.parse(source).body:
+        if isinstance(statement, ast.If) and _is_guard(statement.test):
+            for inner in statement.body:
+                names += _flows_defined_by(inner)
+    return names
 
 
 def _json_kind(data: bytes) -> str | None:
@@ -102,9 +101,12 @@ def _json_kind(data: bytes) -> str | None:
 
 
 def _is_guard(test: ast.expr) -> bool:
-    return isinstance(test, ast.Compare) and {"__name__", "__main__"} == {
-        getattr(side, "id", getattr(side, "value", None)) for side in (test.left, *test.comparators)
-    }
+    """Return whether a test compares `__name__` with `"__main__"`, in either order."""
+    if not isinstance(test, ast.Compare):
+        return False
+    sides = (test.left, *test.comparators)
+    operands = {getattr(side, "id", getattr(side, "value", None)) for side in sides}
+    return operands == {"__name__", "__main__"}
 
 
 def _flows_defined_by(statement: ast.stmt) -> Iterator[str]:
@@ -120,6 +122,9 @@ def _flows_defined_by(statement: ast.stmt) -> Iterator[str]:
 def _names_flow(expression: ast.expr) -> bool:
     names = {getattr(n, "id", getattr(n, "attr", None)) for n in ast.walk(expression)}
     return not names.isdisjoint({"flow", "flows"})
+
+
+# --- loading ---
 
 
 def load_flow(where: str) -> Flow[Any, Any]:
@@ -170,12 +175,12 @@ def load_flow(where: str) -> Flow[Any, Any]:
     module = _load(source)
     if name is not None:
         return _named(source, module, name)
-    found = _flows_of(module)
-    if not found:
+    flows = _flows_of(module)
+    if not flows:
         raise _why_none(source, module)
-    if len(set(found.values())) > 1:  # several names may be bound to one flow
-        raise AmbiguousFlow(source, tuple(found))
-    return next(iter(found.values()))
+    if len(set(flows.values())) > 1:  # several names may be bound to one flow
+        raise AmbiguousFlow(source, tuple(flows))
+    return next(iter(flows.values()))
 
 
 def load_flows(where: str) -> dict[str, Flow[Any, Any]]:
@@ -189,10 +194,10 @@ def load_flows(where: str) -> dict[str, Flow[Any, Any]]:
     if name is not None:
         return {name: _named(source, _load(source), name)}
     module = _load(source)
-    found = _flows_of(module)
-    if not found:
+    flows = _flows_of(module)
+    if not flows:
         raise _why_none(source, module)
-    return found
+    return flows
 
 
 def load_function(where: str) -> Callable[..., Any]:
@@ -208,13 +213,14 @@ def load_function(where: str) -> Callable[..., Any]:
     }
     if name in functions:
         return functions[name]
-    own = [
+    defined_here = [
         key
         for key, value in functions.items()
         if getattr(value, "__module__", "") == module.__name__
     ]
-    close = get_close_matches(name, own, n=1)
-    raise FlowNotFound(source, name, tuple(own), close[0] if close else None, "no function named")
+    close = get_close_matches(name, defined_here, n=1)
+    suggestion = next(iter(close), None)
+    raise FlowNotFound(source, name, tuple(defined_here), suggestion, "no function named")
 
 
 def _split(where: str) -> tuple[str, str | None]:
@@ -228,13 +234,13 @@ def _split(where: str) -> tuple[str, str | None]:
 
 
 def _load(source: str) -> ModuleType:
-    is_file = source.endswith(".py") or "/" in source or "\\" in source or Path(source).is_file()
-    if not is_file:
+    looks_like_path = source.endswith(".py") or "/" in source or "\\" in source
+    if not looks_like_path and not Path(source).is_file():
         return _load_module(source)
     path = Path(source)
     if not path.is_file():
-        what = "is a directory, not a file" if path.is_dir() else "no such file"
-        raise FlowFileNotFound(source, what)
+        problem = "is a directory, not a file" if path.is_dir() else "no such file"
+        raise FlowFileNotFound(source, problem)
     return _import(source, name_module(path, is_flow_file=True), str(path.resolve()))
 
 
@@ -242,15 +248,15 @@ def _load_module(name: str) -> ModuleType:
     if name in sys.modules:
         return sys.modules[name]
     try:
-        spec = find_spec(name)  # imports the packages of the module
+        spec = find_spec(name)  # This imports the packages above the module, which may raise.
     except (Exception, SystemExit) as error:
         if not _is_missing(name, error):
             raise _why_not(name, None, error) from error
         spec = None
     if spec is None:
-        is_directory = name and Path(name).is_dir()
-        what = "is a directory, not a file" if is_directory else "no such file or module"
-        raise FlowFileNotFound(name, what)
+        is_directory = name != "" and Path(name).is_dir()
+        problem = "is a directory, not a file" if is_directory else "no such file or module"
+        raise FlowFileNotFound(name, problem)
     return _import(name, name, spec.origin)
 
 
@@ -275,7 +281,8 @@ def _why_not(source: str, file: str | None, error: BaseException) -> FlowLoadErr
     The traceback of `error` then has only the frames of the modules that were loaded.
     """
     error.__traceback__ = _without_importers(error.__traceback__)
-    if type(error) is ValueError and error.__traceback__ is None:  # null bytes, before 3.11.4
+    # Before Python 3.11.4, a source with null bytes raises a ValueError.
+    if type(error) is ValueError and error.__traceback__ is None:
         error = SyntaxError(str(error))
     if isinstance(error, SyntaxError | NameError) and file is not None:
         kind = other_kind(Path(file))
@@ -288,7 +295,8 @@ def _why_not(source: str, file: str | None, error: BaseException) -> FlowLoadErr
     inner = None
     if frames and frames[-1].filename != file:
         inner = f"{frames[-1].filename}, line {frames[-1].lineno}"
-    return FlowImportError(source, error, lines[-1] if lines else None, inner)
+    line = lines[-1] if lines else None
+    return FlowImportError(source, error, line, inner)
 
 
 def _without_importers(trace: TracebackType | None) -> TracebackType | None:
@@ -299,10 +307,11 @@ def _without_importers(trace: TracebackType | None) -> TracebackType | None:
         if module != __name__ and not module.startswith(_IMPORTERS):
             steps.append(trace)
         trace = trace.tb_next
-    kept = None
-    for step in reversed(steps):  # no recursion, as the error may be that of an endless one
-        kept = TracebackType(kept, step.tb_frame, step.tb_lasti, step.tb_lineno)
-    return kept
+    rebuilt = None
+    # This is a loop and no recursion, because the traceback may be that of a `RecursionError`.
+    for step in reversed(steps):
+        rebuilt = TracebackType(rebuilt, step.tb_frame, step.tb_lasti, step.tb_lineno)
+    return rebuilt
 
 
 def _why_none(source: str, module: ModuleType) -> FlowLoadError:
@@ -367,7 +376,7 @@ def _source_of(module: ModuleType) -> str:
     loader = module.__spec__.loader if module.__spec__ else None
     try:
         source = loader.get_source(module.__name__) if isinstance(loader, InspectLoader) else None
-    except (ImportError, SyntaxError, ValueError):  # imported, but not readable as text
+    except (ImportError, SyntaxError, ValueError):  # A module may have no readable text.
         return ""
     return source or ""
 
@@ -378,7 +387,7 @@ def _named(source: str, module: ModuleType, name: str) -> Flow[Any, Any]:
         return value
     names = tuple(_flows_of(module))
     close = get_close_matches(name, names, n=1)
-    what = "not a flow:" if hasattr(module, name) else "no flow named"
+    problem = "not a flow:" if hasattr(module, name) else "no flow named"
     if name in guarded_flows(_source_of(module)):
-        what = f"{GUARD} is skipped on loading, and so is"
-    raise FlowNotFound(source, name, names, close[0] if close else None, what)
+        problem = f"{GUARD} is skipped on loading, and so is"
+    raise FlowNotFound(source, name, names, next(iter(close), None), problem)

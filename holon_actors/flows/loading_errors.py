@@ -38,8 +38,8 @@ class FlowSyntaxError(FlowLoadError):
 
     def __init__(self, source: str, error: SyntaxError) -> None:
         self.line = error.lineno
-        at = f", line {error.lineno}" if error.lineno else ""
-        super().__init__(source, f"not valid Python{at}: {error.msg}")
+        place = f", line {error.lineno}" if error.lineno else ""
+        super().__init__(source, f"not valid Python{place}: {error.msg}")
 
 
 @wire_named("holon_actors.flows.loading_errors.FlowImportError")
@@ -55,10 +55,10 @@ class FlowImportError(FlowLoadError, ImportError):
         self, source: str, error: BaseException, line: int | None, inner: str | None = None
     ) -> None:
         self.line = line
-        at = f", line {line}" if line else ""
-        where = f" ({inner})" if inner else ""
-        what = f"{type(error).__name__}: {error}{where}"
-        super().__init__(source, f"raised while loading{at}: {what}")
+        place = f", line {line}" if line else ""
+        inner_place = f" ({inner})" if inner else ""
+        cause = f"{type(error).__name__}: {error}{inner_place}"
+        super().__init__(source, f"raised while loading{place}: {cause}")
 
 
 @wire_named("holon_actors.flows.loading_errors.NoFlows")

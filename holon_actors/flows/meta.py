@@ -1,4 +1,8 @@
-"""The metadata of a flow: plain, immutable values."""
+"""`FlowMeta`: the metadata of a flow, as plain, immutable values.
+
+Each value is checked when the flow is defined, by the table `_FACTS`, so that a wrong option fails
+where it is written. Metadata is pickled with its flow, by position: add new fields at the end.
+"""
 
 from __future__ import annotations
 
@@ -54,20 +58,21 @@ class FlowMeta:
     key_rate: str | None = None
 
     def __post_init__(self) -> None:
-        for fact, (fits, wanted) in _FACTS.items():
+        for fact, (fits, expected) in _FACTS.items():
             value = getattr(self, fact)
             if not fits(value):
-                raise ConfigError(f"flow({fact}={value!r}): expected {wanted}")
+                raise ConfigError(f"flow({fact}={value!r}): expected {expected}")
         object.__setattr__(self, "tags", tuple(self.tags))
         object.__setattr__(self, "requires", tuple(sorted(set(_listed(self.requires)))))
         if isinstance(self.http, str):
-            Route(self.http)  # an invalid one fails here, where it is written
+            Route(self.http)  # This raises for an invalid route.
 
 
 def _restore(meta: FlowMeta, state: Sequence[Any]) -> None:
     """Unpickle. Fields that the pickle of an earlier release lacks get their defaults."""
-    for at, field in enumerate(fields(meta)):
-        object.__setattr__(meta, field.name, state[at] if at < len(state) else field.default)
+    for index, field in enumerate(fields(meta)):
+        value = state[index] if index < len(state) else field.default
+        object.__setattr__(meta, field.name, value)
 
 
 # Before Python 3.11.4, `dataclass` replaces a method of this name in the class.
@@ -80,7 +85,9 @@ def _listed(labels: Any) -> Any:
 
 def _are_labels(value: object) -> bool:
     labels = _listed(value)
-    return isinstance(labels, list | tuple | set | frozenset) and all(
+    if not isinstance(labels, list | tuple | set | frozenset):
+        return False
+    return all(
         isinstance(label, str) and label.split() == [label] and "," not in label for label in labels
     )
 
@@ -92,7 +99,9 @@ def _are_strings(values: object) -> bool:
 
 
 def _is_limit(value: object) -> bool:
-    return value is None or (type(value) is int and value >= 1)
+    if value is None:
+        return True
+    return type(value) is int and value >= 1
 
 
 def _is_rate(value: object) -> bool:

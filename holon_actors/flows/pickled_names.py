@@ -1,4 +1,9 @@
-"""Identities that survive pickling: the names of importable objects, and tokens."""
+"""Lets flows, resources and limits keep their identity when they are pickled for another process.
+
+An object that the other process can import is pickled as its module and name. Any other object that
+has to stay the same one carries a *token*: all copies with equal tokens count as one resource, or
+as one concurrency limit.
+"""
 
 from __future__ import annotations
 
@@ -8,16 +13,13 @@ from typing import Any
 
 from holon_actors.util.forks import this_process
 
-Token = tuple[int, bytes]  # later ones of a process are greater
+# A number and the id of a process. Within a process, a later token is greater.
+Token = tuple[int, bytes]
 
 _numbers = count()
 
 # These modules may be another file in another process.
 _NOT_SHARED = frozenset({None, "__main__", "__mp_main__"})
-
-
-# Tokens: identities that survive pickling, so that the copies of a resource or of a concurrency
-# limit in another process are still the same one.
 
 
 def new_token() -> Token:
@@ -29,10 +31,10 @@ def importable(module_name: str, qualified: str) -> Any:
     """Return the object under a dotted name in a module. Imports the module if necessary."""
     if module_name not in sys.modules:
         __import__(module_name)
-    found: Any = sys.modules[module_name]
+    target: Any = sys.modules[module_name]
     for name in qualified.split("."):
-        found = getattr(found, name)
-    return found
+        target = getattr(target, name)
+    return target
 
 
 def find_importable(module_name: str | None, qualified: str | None) -> Any:

@@ -77,8 +77,10 @@ class Recorder(IdleProbe):
         """Return 32 hexadecimal digits that differ in each call, and are the same in a replay."""
         raise NotImplementedError
 
-    def expect_await(self, made: Any, name: str) -> None:
-        """Note the coroutine of a new step, or the body of a new wait."""
+    def expect_await(self, pending: Any, name: str) -> None:
+        """Note the coroutine of a new step, or the body of a new wait, so that the job can warn if
+        it is never awaited.
+        """
 
     def submit(self, target: Any, data: Any, options: dict[str, Any]) -> Awaitable[str]:
         """Submit a job, for `flows.submit`."""

@@ -1,8 +1,8 @@
 """`resource` and `needs`: things that flows use and that are opened and closed, such as a model or
 a database connection.
 
-This module has the declarations. `resource_set` keeps the instances, and `calls` passes them
-to functions.
+This module has the declarations, and finds them in a function's defaults and hints.
+`injection.resource_set` keeps the open instances, and `injection.calls` passes them to functions.
 """
 
 # A generator function also matches the overload for plain ones; mypy takes the first that matches.
@@ -126,21 +126,23 @@ def _check_parameters(checked: Resource[Any]) -> None:
         raise ConfigError(
             f"{where}: {error}; give each parameter a default or needs(...)"
         ) from None
-    except ValueError:  # a built-in class without a signature
+    except ValueError:  # A built-in class may have no signature.
         pass
 
 
 Resources = Resource[Any] | Iterable[Resource[Any]]
 
 
-def checked_resources(setting: str, given: Resources) -> tuple[Resource[Any], ...]:
+def checked_resources(setting: str, resources: Resources) -> tuple[Resource[Any], ...]:
     """Return the resources of a setting, each once. Raises `ConfigError`."""
-    is_list = isinstance(given, Iterable) and not isinstance(given, str)
-    listed: list[Any] = [*given] if is_list else [given]  # type: ignore[misc]
-    for each in listed:
-        if not isinstance(each, Resource):
-            raise ConfigError(f"{setting}: {each!r} is not a function decorated with @resource")
-        check_fits_every_call(each)
+    is_list = isinstance(resources, Iterable) and not isinstance(resources, str)
+    listed: list[Any] = [*resources] if is_list else [resources]  # type: ignore[misc]
+    for candidate in listed:
+        if not isinstance(candidate, Resource):
+            raise ConfigError(
+                f"{setting}: {candidate!r} is not a function decorated with @resource"
+            )
+        check_fits_every_call(candidate)
     return tuple(dict.fromkeys(listed))
 
 
@@ -155,11 +157,11 @@ def check_fits_every_call(checked: Resource[Any]) -> None:
 
 def check_sync_needs(where: str, needed: dict[str, Resource[Any]]) -> None:
     """Reject an async resource of scope "call" in a sync function, which could not await it."""
-    for each in needed.values():
-        if each.scope == "call" and each.is_async:
+    for dependency in needed.values():
+        if dependency.scope == "call" and dependency.is_async:
             raise ConfigError(
-                f'{where} is sync, but needs the async resource {each.name!r} with scope="call":'
-                " declare it `async def`"
+                f"{where} is sync, but needs the async resource {dependency.name!r} with"
+                ' scope="call": declare it `async def`'
             )
 
 
@@ -172,8 +174,10 @@ class Override:
         self.resource = overridden
         self.value = value
         self.token = token or new_token()
-        self.pickled: Any = None  # once a worker process has needed it
-        self.failure: str | None = None  # in a worker process: why the value is not there
+        # The pickled value. It is set when a worker process first needs it.
+        self.pickled: Any = None
+        # In a worker process, the reason why the value could not be sent there.
+        self.failure: str | None = None
 
     def value_for(self, flow: str) -> Any:
         """Return the value. Raises `ResourceError` if it could not be sent to this process."""
@@ -183,8 +187,8 @@ class Override:
         return self.value
 
 
-# Those in force, the innermost last. Like a patch of `unittest.mock` they hold for the whole
-# process, as a test and the server that it calls share no context.
+# The overrides in force, the innermost last. Like a patch of `unittest.mock` they hold for the
+# whole process, because a test and the server that it calls share no context.
 OVERRIDES: list[Override] = []
 
 
@@ -263,7 +267,8 @@ class _Need:
         )
 
 
-# What `needs` takes in place of a class of a higher layer, by the module and name of the class.
+# The resources that stand for classes, as in `needs(DurableEngine)`. Flows cannot import those
+# classes, so the keys are the module and the name of each.
 CLASS_RESOURCES: dict[tuple[str, str], Resource[Any]] = {}
 
 
@@ -291,64 +296,74 @@ def needs_of(function: Callable[..., Any]) -> dict[str, Resource[Any]]:
     in_hints = _needs_in_hints(annotated_in(function))
     if not in_hints and type(function) is FunctionType and not hasattr(function, "__wrapped__"):
         defaults = (*(function.__defaults__ or ()), *(function.__kwdefaults__ or {}).values())
-        if not any(isinstance(each, _Need | Resource) for each in defaults):
-            return {}  # the common case, without the time that a signature takes
+        if not any(isinstance(default, _Need | Resource) for default in defaults):
+            return {}  # Most functions end here, which saves the time of reading a signature.
     try:
         parameters = [*signature_of(function).parameters.values()]
     except (TypeError, ValueError):
         return {}
-    takes_rest = any(each.kind is Parameter.VAR_POSITIONAL for each in parameters)
-    given = getattr(function, "keywords", ()) if isinstance(function, partial) else ()
-    found = {}
-    for each in parameters:
-        is_default = isinstance(each.default, _Need | Resource)
-        need = each.default if is_default else in_hints.get(each.name)
-        if need is None or (each.name in given and not is_default):
+    takes_rest = any(parameter.kind is Parameter.VAR_POSITIONAL for parameter in parameters)
+    bound_keywords = getattr(function, "keywords", ()) if isinstance(function, partial) else ()
+    by_parameter = {}
+    for parameter in parameters:
+        is_default = isinstance(parameter.default, _Need | Resource)
+        need = parameter.default if is_default else in_hints.get(parameter.name)
+        if need is None:
             continue
-        where = f"{getattr(function, '__name__', function)}({each.name}={need!r})"
+        if parameter.name in bound_keywords and not is_default:
+            continue  # A `partial` passes this argument already.
+        where = f"{getattr(function, '__name__', function)}({parameter.name}={need!r})"
         if isinstance(need, Resource):
             raise ConfigError(f"{where}: write needs({need.name})")
-        is_named = each.kind is Parameter.POSITIONAL_OR_KEYWORD and not takes_rest
-        if not is_named and each.kind is not Parameter.KEYWORD_ONLY:
+        is_named = parameter.kind is Parameter.POSITIONAL_OR_KEYWORD and not takes_rest
+        if not is_named and parameter.kind is not Parameter.KEYWORD_ONLY:
             raise ConfigError(f"{where}: make this parameter keyword-only")
-        found[each.name] = need.resource
-    return found
+        by_parameter[parameter.name] = need.resource
+    return by_parameter
 
 
 def needed_by_hint(hint: Any) -> _Need | Resource[Any] | None:
-    """Return the `needs(...)` in an `Annotated` hint, or a resource that stands there without."""
+    """Return the `needs(...)` in an `Annotated` hint, or a bare resource in its place, or None."""
     if isinstance(hint, _Need | Resource):
         return hint
     return next(filter(None, map(needed_by_hint, get_args(hint))), None)
 
 
-_NEEDS_IN_HINTS = "_holon_needs"  # in a function
+# The attribute in which a function keeps the result of `_needs_in_hints`.
+_NEEDS_IN_HINTS = "_holon_needs"
 _NEEDS_CALL = re.compile(r"\bneeds\(")
 
 
 def _needs_in_hints(function: Any) -> dict[str, _Need | Resource[Any]]:
-    """Return what the hints of a function need. The function keeps that, as the names in its hints
-    may be local, and are not pickled with it.
+    """Return the needs in a function's hints, by parameter.
+
+    The result is stored on the function, because its hints may use local names, which are not
+    pickled with it.
     """
     function = getattr(function, "__func__", function)
     if type(function) is not FunctionType:
         return {}
-    found: dict[str, _Need | Resource[Any]] = vars(function).get(_NEEDS_IN_HINTS, {})
-    if found:
-        return found
-    annotations = {n: each for n, each in annotations_of(function).items() if n != "return"}
-    has_texts = any(isinstance(each, str | ForwardRef) for each in annotations.values())
+    by_parameter: dict[str, _Need | Resource[Any]] = vars(function).get(_NEEDS_IN_HINTS, {})
+    if by_parameter:
+        return by_parameter
+    annotations = {
+        n: annotation for n, annotation in annotations_of(function).items() if n != "return"
+    }
+    has_texts = any(isinstance(annotation, str | ForwardRef) for annotation in annotations.values())
     names = _names_around(function) if has_texts else {}
     for name, hint in annotations.items():
         if isinstance(hint, ForwardRef):
             hint = hint.__forward_arg__
         if isinstance(hint, str):
             hint = _value_of(hint, function, names)
-        if type(hint) is not type and (need := needed_by_hint(without_aliases(hint))) is not None:
-            found[name] = need
-    if found:
-        vars(function)[_NEEDS_IN_HINTS] = found
-    return found
+        if type(hint) is type:
+            continue
+        need = needed_by_hint(without_aliases(hint))
+        if need is not None:
+            by_parameter[name] = need
+    if by_parameter:
+        vars(function)[_NEEDS_IN_HINTS] = by_parameter
+    return by_parameter
 
 
 class _UnknownType(type):
@@ -370,7 +385,8 @@ def _value_of(text: str, function: FunctionType, names: dict[str, Any]) -> Any:
     """Return the value of an annotation as far as it can be evaluated, or None."""
     while True:
         try:
-            return eval(_compiled(text), unwrap(function).__globals__, names)  # noqa: S307  # the user's own annotation
+            # The text is the user's own annotation.
+            return eval(_compiled(text), unwrap(function).__globals__, names)  # noqa: S307
         except Exception as error:  # an annotation is any expression
             unknown = error.name if isinstance(error, NameError) else None
             if unknown is not None and unknown not in names:

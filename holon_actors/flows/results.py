@@ -63,8 +63,11 @@ class Err:
         """Compare by type and arguments, as unpickled errors are new objects."""
         if not isinstance(other, Err):
             return NotImplemented
-        mine, theirs = self.error, other.error
-        return mine is theirs or (type(mine) is type(theirs) and mine.args == theirs.args)
+        mine = self.error
+        theirs = other.error
+        if mine is theirs:
+            return True
+        return type(mine) is type(theirs) and mine.args == theirs.args
 
     def __hash__(self) -> int:
         return hash((type(self.error), str(self.error)))

@@ -1,4 +1,9 @@
-"""What the layers that retry a flow share: `RetryAfter`, `retry_on`, and attempt numbers."""
+"""What all code that retries a flow shares: `RetryAfter`, `retry_on`, and the numbers of attempts.
+
+A *layer* is one place that retries, such as a `retry` combinator or an engine. Layers can be
+nested. When the innermost one has no attempt left for a `RetryAfter`, it *gives up*: it marks the
+error, so that the outer layers treat it as an ordinary error and do not wait again.
+"""
 
 from __future__ import annotations
 
@@ -25,23 +30,28 @@ from holon_actors.util.wire_names import wire_named
 RetryOn = type[Exception] | tuple[type[Exception], ...] | Callable[[Exception], bool]
 
 WAIT_MAX_S = 100 * 365.25 * 86_400  # the timers of the operating system overflow at 292 years
-_GIVEN_UP = "holon_given_up"  # True, also in a stored copy and on another node
-_GIVEN_UP_BY = "_holon_given_up_by"  # equal to nothing in a copy
+# The two marks of `give_up`. The first has a public name, so it is stored with the error and sent
+# to other nodes. The second holds the layer, and matches no layer in a copy of the error.
+_GIVEN_UP = "holon_given_up"
+_GIVEN_UP_BY = "_holon_given_up_by"
 
 _outer_numbers: ContextVar[AttemptNumbers | None] = ContextVar("holon_outer_retry", default=None)
 _calls = count()
 
 
 class AttemptNumbers:
-    """Sets `earlier_attempts` and `current_retries` for one call of a `retry`, until `close`. A
-    retry around others continues behind their highest number.
+    """Numbers the attempts of one call of a `retry`, for `current_call().attempt` and `emit`.
+
+    It sets `earlier_attempts` and `current_retries` until `close`. If retries are nested, the next
+    attempt of the outer one continues after the highest number that an inner one has used.
     """
 
     def __init__(self, *, has_inner_retry: bool = False) -> None:
         self._outer = _outer_numbers.get()
         self._highest = earlier_attempts.get()
         self._number_token = earlier_attempts.set(self._highest)
-        self._outer_token = _outer_numbers.set(self if has_inner_retry else self._outer)
+        outer_for_inner = self if has_inner_retry else self._outer
+        self._outer_token = _outer_numbers.set(outer_for_inner)
         self._id = f"{os.getpid()}:{next(_calls)}"
         self._retries_token = current_retries.set((*current_retries.get(), (self._id, 0)))
 
@@ -50,14 +60,15 @@ class AttemptNumbers:
         number = self._highest + ahead
         earlier_attempts.set(number)
         current_retries.set((*current_retries.get()[:-1], (self._id, number)))
-        each: AttemptNumbers | None = self
-        while each is not None:
-            each._highest = max(each._highest, number)
-            each = each._outer
+        numbers: AttemptNumbers | None = self
+        while numbers is not None:
+            numbers._highest = max(numbers._highest, number)
+            numbers = numbers._outer
 
     def close(self) -> None:
         """Restore the number of the code around the retry."""
-        with suppress(ValueError):  # the garbage collector closes a coroutine in another context
+        # A reset fails if the garbage collector closes the coroutine in another context.
+        with suppress(ValueError):
             earlier_attempts.reset(self._number_token)
             _outer_numbers.reset(self._outer_token)
             current_retries.reset(self._retries_token)
@@ -97,17 +108,18 @@ class RetryAfter(HolonError):
     holon_until: str | None = None
 
     def __init__(self, duration_or_datetime: Duration | datetime) -> None:
-        given, setting = duration_or_datetime, "RetryAfter(duration_or_datetime)"
-        if isinstance(given, datetime):
-            require(setting, given, given.utcoffset() is not None, "a datetime with a time zone")
-            self.holon_until = datetime.isoformat(given)
+        wait = duration_or_datetime
+        setting = "RetryAfter(duration_or_datetime)"
+        if isinstance(wait, datetime):
+            require(setting, wait, wait.utcoffset() is not None, "a datetime with a time zone")
+            self.holon_until = datetime.isoformat(wait)
             super().__init__(f"retry at {self.holon_until}")
         else:
-            number = given.total_seconds() if isinstance(given, timedelta) else given
+            number = wait.total_seconds() if isinstance(wait, timedelta) else wait
             if isinstance(number, int | float) and -math.inf < number < 0:
-                given = 0
-            self.seconds = float(seconds_of(setting, given, zero=True))
-            require(setting, given, self.seconds <= WAIT_MAX_S, "at most 100 years")
+                wait = 0
+            self.seconds = float(seconds_of(setting, wait, zero=True))
+            require(setting, wait, self.seconds <= WAIT_MAX_S, "at most 100 years")
             super().__init__(f"retry after {self.seconds:.10g} s")
 
     @property
@@ -132,16 +144,18 @@ class RetryOnWithWait:
 
 
 def asked_backoff(error: BaseException | None, layer: object = None) -> RetryWait | None:
-    """Return the wait that an error asks for. There is none once another layer than `layer` has
-    given up on it.
+    """Return the wait that a `RetryAfter` asks for, or None. It is also None if a layer other than
+    `layer` has given up on the error.
     """
     if not isinstance(error, RetryAfter):
         return None
     facts = vars(error)
     # The same layer sees an error again if the flow raises one object in each call.
-    if facts.get(_GIVEN_UP) and (layer is None or facts.get(_GIVEN_UP_BY) is not layer):
+    is_own_mark = layer is not None and facts.get(_GIVEN_UP_BY) is layer
+    if facts.get(_GIVEN_UP) and not is_own_mark:
         return None
-    try:  # a subclass may have set nothing, and another node anything
+    # The wait is checked again: a subclass may not have set it, and another node may send anything.
+    try:
         until = error.until
         checked = RetryAfter(until or error.seconds)  # type: ignore[arg-type]
     except (TypeError, ValueError):
@@ -177,13 +191,14 @@ def _is_async(function: object) -> bool:
 
 
 def _takes_one_argument(function: Callable[..., object]) -> bool:
-    if get_origin(function) is not None:  # such as `Union[A, B]`, which is callable
+    # A hint such as `Union[A, B]` is callable, but is no function.
+    if get_origin(function) is not None:
         return False
     try:
         signature_of(function).bind(None)
     except TypeError:
         return False
-    except ValueError:  # a built-in function without a signature
+    except ValueError:  # A built-in function may have no signature.
         pass
     return True
 
@@ -195,10 +210,11 @@ def is_covered(error: BaseException, retry_on: Any) -> bool:
     if isinstance(retry_on, type | tuple):
         return is_retried(error, retry_on)
     try:
-        verdict = copy_context().run(retry_on, error)  # the caller may serve many executions
+        # The function runs in a copy of the context, because the caller may serve many executions.
+        verdict = copy_context().run(retry_on, error)
         if not inspect.isawaitable(verdict):
             return bool(verdict)
-    except Exception as broken:  # noqa: BLE001  # of the user's function
+    except Exception as broken:  # noqa: BLE001  # The user's function may raise anything.
         add_note(error, f"not retried: retry_on raised {broken!r}")
         return False
     if inspect.iscoroutine(verdict):

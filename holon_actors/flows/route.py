@@ -1,4 +1,8 @@
-"""The HTTP route that a flow declares. Only `integrations.http` acts on it."""
+"""`Route`: the HTTP method, path and options that a flow declares.
+
+Only `integrations.http` serves a route. The class is here so that a flow can declare one without
+importing the server, and so that a mistake in it fails where the flow is defined.
+"""
 
 from __future__ import annotations
 
@@ -65,7 +69,8 @@ class Route:
             parse_size(self.max_body, f"route {self.pattern!r}: max_body")
         if self.timeout is not None:
             timeout_s = parse_duration(self.timeout, f"route {self.pattern!r}: timeout")
-            if not isinstance(self.timeout, str | int):  # older nodes take no `timedelta`
+            # A `timedelta` becomes seconds, because nodes of older releases cannot read one.
+            if not isinstance(self.timeout, str | int):
                 object.__setattr__(self, "timeout", timeout_s)
         if self.responses is not None:
             object.__setattr__(self, "responses", self._checked_responses(self.responses))
@@ -85,13 +90,18 @@ class Route:
     @property
     def method(self) -> str:
         """The method. It is POST if the pattern is only a path."""
-        return "POST" if self.pattern.startswith("/") else self.pattern.partition(" ")[0].upper()
+        if self.pattern.startswith("/"):
+            return "POST"
+        method, _, _ = self.pattern.partition(" ")
+        return method.upper()
 
     @property
     def path(self) -> str:
         """The path, with its fields."""
-        is_only_path = self.pattern.startswith("/")
-        return (self.pattern if is_only_path else self.pattern.partition(" ")[2]).strip()
+        if self.pattern.startswith("/"):
+            return self.pattern.strip()
+        _, _, path = self.pattern.partition(" ")
+        return path.strip()
 
     @property
     def fields(self) -> tuple[str, ...]:
@@ -101,11 +111,11 @@ class Route:
     @cached_property
     def segments(self) -> tuple[Segment, ...]:
         """The parts of the path between its slashes."""
-        found = []
+        segments = []
         for text in self.path.split("/")[1:]:
             match = _SEGMENT.fullmatch(text)
             if match is None:
                 raise self._invalid(f"{text!r} must have at most one field, written as {{name}}")
             before, name, rest, after = match.groups("")
-            found.append(Segment(before, name, after, bool(rest)))
-        return tuple(found)
+            segments.append(Segment(before, name, after, bool(rest)))
+        return tuple(segments)

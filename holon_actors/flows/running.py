@@ -1,4 +1,8 @@
-"""The call that is running: who made it, where it came from, and which engine runs it."""
+"""Tells running code about its call: who made it, where it came from, and which job it is part of.
+
+Servers and engines put these facts into the context variables here, which follow the call into
+threads and tasks. User code reads them through `current_call` and `idempotency_key`.
+"""
 
 from __future__ import annotations
 
@@ -20,32 +24,37 @@ from holon_actors.util.wire_names import wire_named
 class Origin(NamedTuple):
     """What the protocol reports about a call. It stays with the server that received it."""
 
-    headers: Mapping[str, str]  # names in lower case
+    headers: Mapping[str, str]  # The names are in lower case.
     peer: str | None = None
     key: bytes | None = None
-    timestamp_ms: int | None = None  # since 1970
-    job_id: str | None = None  # of a coordinator's job
-    earlier_attempts: int = 0  # of a consumed record
+    timestamp_ms: int | None = None  # Milliseconds since 1970.
+    job_id: str | None = None  # Set if the call belongs to a coordinator's job.
+    earlier_attempts: int = 0  # How often a consumer has tried this record before.
 
 
 class StepInfo(NamedTuple):
     """The job of a store, and the step of it, that the running code belongs to."""
 
-    job_id: str  # empty in a run that several jobs may share
-    key: str | None  # the idempotency key of the step; None in the durable function itself
+    # Empty in a run that several jobs may share, as under `memoize`.
+    job_id: str
+    # The idempotency key of the step. It is None in the code of the durable function itself.
+    key: str | None
     job_key: str | None = None
-    attempt: int = 1  # the recorded starts of the step, with this one
-    clock_offset_s: float = 0.0  # of the store's clock, for a step in a worker process
-    receipt: Any = None  # of a step with `transaction=`, until its function takes it
-    used_retries: int = 0  # of the innermost `retry`; a crash uses none, and `resume` renews them
+    # How often the store has recorded a start of the step, including this start.
+    attempt: int = 1
+    # How far the store's clock is ahead of the system's. A step in a worker process needs it.
+    clock_offset_s: float = 0.0
+    # Where a step with `transaction=` stores its result. It is None once the function has taken it.
+    receipt: Any = None
+    # The retries that the innermost `retry` has used. A crash uses none, and `resume` renews them.
+    used_retries: int = 0
 
 
 NO_ORIGIN = Origin({})
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
-# The `Execution` whose flow is running in this context. Flows know no engine, and use only
-# its `flow`, `deadline` and `withdrawn`,
-# and the `loop`, `resources` and `shared_runs` of its `host`.
+# The `Execution` whose flow is running in this context. It is typed `Any` because flows must not
+# import the engine.
 current_execution: ContextVar[Any] = ContextVar("holon_current_execution", default=None)
 
 current_caller: ContextVar[str | None] = ContextVar("holon_caller", default=None)
@@ -140,8 +149,10 @@ class CallInfo:
 
 def current_call() -> CallInfo:
     """Return what is known about the running call. It works in any stage and isolation."""
-    step, origin = current_step.get(), current_origin.get()
-    caller, earlier = current_caller.get(), earlier_attempts.get()
+    step = current_step.get()
+    origin = current_origin.get()
+    caller = current_caller.get()
+    earlier = earlier_attempts.get()
     flow = _running_flow()
     if step is None:
         attempt = earlier + origin.earlier_attempts + 1
@@ -180,23 +191,32 @@ def idempotency_key() -> str:
 
 
 def shared_step(steps: Sequence[StepInfo | None], *, open_ended: bool = False) -> StepInfo | None:
-    """Return the step of one run for several callers. It has the key of a caller only if that is
-    the key of all, and no others may join, as they may if the run is `open_ended`.
+    """Return the `StepInfo` for one run that serves several callers, such as a batch.
+
+    If all callers are the same step, the run is that step. Otherwise it gets a key of its own, made
+    from theirs. An `open_ended` run, which more callers may join, belongs to no job at all.
     """
     first = steps[0]
-    if all(step == first for step in steps) and (first is None or not open_ended):
+    are_same = all(step == first for step in steps)
+    if are_same and (first is None or not open_ended):
         return first
     from hashlib import sha256  # noqa: PLC0415  # slow to import
 
-    keys = " ".join((step and step.key) or _random_key() for step in steps)
-    jobs = {"" if step is None or open_ended else step.job_id for step in steps}
+    keys = " ".join(map(_key_or_random, steps))
+    job_ids = {"" if step is None or open_ended else step.job_id for step in steps}
     job_keys = {None if step is None or open_ended else step.job_key for step in steps}
     return StepInfo(
-        jobs.pop() if len(jobs) == 1 else "",
-        sha256(keys.encode()).hexdigest()[:32],
-        job_keys.pop() if len(job_keys) == 1 else None,
-        max(1 if step is None else step.attempt for step in steps),
+        job_id=job_ids.pop() if len(job_ids) == 1 else "",
+        key=sha256(keys.encode()).hexdigest()[:32],
+        job_key=job_keys.pop() if len(job_keys) == 1 else None,
+        attempt=max(1 if step is None else step.attempt for step in steps),
     )
+
+
+def _key_or_random(step: StepInfo | None) -> str:
+    if step is not None and step.key:
+        return step.key
+    return _random_key()
 
 
 def _random_key() -> str:

@@ -2,6 +2,9 @@
 
 A setting is *explicit* if the user wrote it for this flow. `flow.meta.isolation` may also be one
 that a combinator has inherited from its parts.
+
+An engine reads the `Summary` to decide where the parts of a composition run. The last section
+tracks whether a call that waits for a limit has begun to run any function.
 """
 
 from __future__ import annotations
@@ -31,7 +34,9 @@ class Limit:
     """A `max_concurrency`. Copies of a flow have the same limit, and so share it."""
 
     most: int
-    token: Token  # of a composition greater than of its parts, as it was made later
+    # Identifies the limit. A composition is made after its parts, so its token is greater than
+    # theirs.
+    token: Token
 
     @classmethod
     def of(cls, most: int | None) -> Limit | None:
@@ -41,8 +46,8 @@ class Limit:
     @classmethod
     def of_flow(cls, meta: FlowMeta) -> Limit | None:
         """Return a new limit for one engine, which may not exceed the limit for all engines."""
-        given = (meta.max_concurrency, meta.global_concurrency)
-        return cls.of(min(filter(None, given), default=None))
+        limits = (meta.max_concurrency, meta.global_concurrency)
+        return cls.of(min(filter(None, limits), default=None))
 
 
 class Settings(NamedTuple):
@@ -53,8 +58,14 @@ class Settings(NamedTuple):
 
 
 NO_SETTINGS = Settings()
-OWN_THREAD, STAGE_THREAD = 1, 2  # a thread that an async function has started, or that of a stage
-_STOP = ("timeout", "race", "parallel", "split", "map", "filter")  # may stop their running parts
+# The values of `Summary.abandons`: which thread may go on reading the input after a failure.
+OWN_THREAD = 1  # A thread that an async function has started itself.
+STAGE_THREAD = 2  # The thread of a stage with thread isolation.
+
+# These combinators may stop a part that is still running.
+_STOP = ("timeout", "race", "parallel", "split", "map", "filter")
+# These combinators begin by calling their first part, and the second group recovers from its
+# errors.
 _PASSING = ("pipe", "retry", "timeout", "throttle", "rate_limit")
 _RECOVERING = ("fallback", "on_error", "result")
 
@@ -62,13 +73,14 @@ _RECOVERING = ("fallback", "on_error", "result")
 class Summary(NamedTuple):
     """What a flow and all its parts, at any depth, have set and need."""
 
-    isolations: frozenset[str] = frozenset()  # the explicit ones
+    isolations: frozenset[str] = frozenset()  # Only explicit isolations count.
     limits: frozenset[Limit] = frozenset()
     resources: tuple[Resource[Any], ...] = ()
     # Where all of it can run as one piece: "loop", "thread" or "process". None if parts of it
     # belong elsewhere, or if its combinators have to stay in the engine.
     place: str | None = None
-    abandons: int = 0  # who may read the input after a failure: 0, `OWN_THREAD` or `STAGE_THREAD`
+    # `OWN_THREAD` or `STAGE_THREAD` if such a thread may read the input after a failure, or else 0.
+    abandons: int = 0
 
     @property
     def leaves_the_loop(self) -> bool:
@@ -78,54 +90,71 @@ class Summary(NamedTuple):
 
 def summary_of(flow: Flow[Any, Any]) -> Summary:
     """Return the summary of a flow. It is computed once."""
-    found: Summary | None = flow.__dict__.get("_summary")
-    if found is None:
-        found = flow.__dict__["_summary"] = _summarized(flow)
-    return found
+    summary: Summary | None = flow.__dict__.get("_summary")
+    if summary is None:
+        summary = flow.__dict__["_summary"] = _summarized(flow)
+    return summary
 
 
 def attempt_of(flow: Flow[Any, Any]) -> Flow[Any, Any]:
     """Return a flow without its options `retries` and `timeout`. It has the explicit settings."""
-    return flow if (attempt := flow.body.per_attempt) is None else attempt
+    attempt = flow.body.per_attempt
+    return flow if attempt is None else attempt
 
 
 def is_durable(flow: Flow[Any, Any]) -> bool:
     """Return whether a flow needs a store to be served: it, or a part at any depth, has
     `durable=True` or waits for an event. It is computed once.
     """
-    found: bool | None = flow.__dict__.get("_is_durable")
-    if found is None:
-        found = flow.__dict__["_is_durable"] = (
+    answer: bool | None = flow.__dict__.get("_is_durable")
+    if answer is None:
+        answer = flow.__dict__["_is_durable"] = (
             (flow.given_meta is not None and flow.given_meta.durable)
             or flow.body.kind == "wait_for_event"
             or any(is_durable(part.flow) for part in flow.body.parts)
         )
-    return found
+    return answer
 
 
 def _summarized(flow: Flow[Any, Any]) -> Summary:
     parts = [summary_of(part.flow) for part in flow.body.parts]
     isolation, limit = flow.settings
-    isolations = frozenset({isolation} - {"auto"}).union(*(part.isolations for part in parts))
-    limits = frozenset(() if limit is None else (limit,)).union(*(part.limits for part in parts))
-    needed = [*flow.body.needs.values(), *(each for part in parts for each in part.resources)]
+    isolations = frozenset({isolation} - {"auto"})
+    limits = frozenset[Limit]() if limit is None else frozenset({limit})
+    needed = [*flow.body.needs.values()]
+    for part in parts:
+        isolations |= part.isolations
+        limits |= part.limits
+        needed += part.resources
+
     place = {"auto": None, "inline": "loop"}.get(isolation, isolation)
     if isolation == "auto" and len({part.place for part in parts}) == 1:
         place = parts[0].place
         if not _can_move(flow, place, limits):
             place = None
-    abandons = OWN_THREAD if flow.body.kind == "timeout" and flow.is_async else 0
-    abandons = STAGE_THREAD if flow.body.kind in _STOP and "thread" in isolations else abandons
+
+    abandons = 0
+    if flow.body.kind in _STOP and "thread" in isolations:
+        abandons = STAGE_THREAD
+    elif flow.body.kind == "timeout" and flow.is_async:
+        abandons = OWN_THREAD
     abandons = max([abandons, *(part.abandons for part in parts)])
     return Summary(isolations, limits, tuple(dict.fromkeys(needed)), place, abandons)
 
 
 def _can_move(flow: Flow[Any, Any], place: str | None, limits: frozenset[Limit]) -> bool:
     """Return whether a combinator can run in the place where all its parts run."""
-    if place == "loop" or (place == "thread" and not flow.is_async):
+    if place == "loop":
         return True
-    # The processes of one limit run nothing that has another limit.
-    return not flow.body.stays_in_engine and (place != "process" or len(limits) <= 1)
+    if place == "thread" and not flow.is_async:
+        return True
+    if flow.body.stays_in_engine:
+        return False
+    # Each limit has its own processes, so parts with different limits cannot share one.
+    return place != "process" or len(limits) <= 1
+
+
+# --- calls that wait before they have begun ---
 
 
 def _first_limits(flow: Flow[Any, Any]) -> Iterator[object]:
@@ -133,25 +162,33 @@ def _first_limits(flow: Flow[Any, Any]) -> Iterator[object]:
     fail does not count within a recovery, as that goes on with another function.
     """
     is_recovered = False
-    while (kind := flow.body.kind) in _PASSING + _RECOVERING:
-        if is_recovered and (kind == "timeout" or getattr(flow.body, "store", None)):
+    while flow.body.kind in _PASSING + _RECOVERING:
+        kind = flow.body.kind
+        can_fail = kind == "timeout" or getattr(flow.body, "store", None)
+        if is_recovered and can_fail:
             return
         is_recovered |= kind in _RECOVERING
         yield flow.body
-        yield (flow := flow.body.parts[0].flow).settings.limit
+        flow = flow.body.parts[0].flow
+        yield flow.settings.limit
     if not is_recovered:
-        yield flow.body  # which may be a `batch`
+        yield flow.body  # This may be a `batch`, for which calls wait too.
 
 
 def start_waiting(limits: Collection[object]) -> Callable[[], bool]:
-    """Note on the execution of a call that waits if nothing has run yet. Returns what ends the
-    wait, and tells whether the call may go on: its caller may have seen that it had not begun.
+    """Note that the running call waits for `limits`, if none of its functions has run yet.
+
+    A caller that gives up during such a wait is told that the call had no effect. Returns a
+    function to call when the wait ends. It returns False if the caller has given up, and the call
+    must not go on.
     """
     execution = current_execution.get()
-    is_first = execution is not None and not execution.has_begun
-    if not (is_first and any(a is b for a in _first_limits(execution.flow) for b in limits)):
+    if execution is None or execution.has_begun:
         return lambda: True
-    if execution.has_begun is None:  # or an abandoned attempt may just have set it
+    if set(map(id, limits)).isdisjoint(map(id, _first_limits(execution.flow))):
+        return lambda: True
+    # The thread of an abandoned attempt may just have set it to True, which must not be undone.
+    if execution.has_begun is None:
         execution.has_begun = False
 
     def end() -> bool:

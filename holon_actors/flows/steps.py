@@ -1,4 +1,9 @@
-"""`step` and `record`: run any callable as a step of a durable function."""
+"""`step`, `record` and `submit`: what a durable function calls besides flows.
+
+In a job, the active probe is a `Recorder`, which stores the result of each flow that is called, so
+that a replay returns it. `step` and `record` wrap a plain callable in a flow, and hand that to the
+recorder. Without a recorder they only make the call.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +48,7 @@ async def submit(
     flow_or_name: Callable[..., Any] | str,
     data: Any = NO_INPUT,
     *,
-    id: str | None = None,  # noqa: A002  # the name that users expect
+    id: str | None = None,  # noqa: A002  # Users expect this name.
     timeout: Duration | None = None,
     priority: int | str = 0,
     delay: Duration | datetime = 0,
@@ -110,16 +115,22 @@ async def step(fn: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
         NotAFlow: `fn` is not callable.
     """
     flow = step_flow(fn)
-    # A composition takes `Args` as it takes any one input.
+    # `Args` is unpacked only for a single function. A composition takes it like any other input.
     has_args = flow._is_function and len(args) == 1 and type(args[0]) is Args and not kwargs
     if has_args:
-        args, kwargs = args[0].args, args[0].kwargs
+        kwargs = args[0].kwargs
+        args = args[0].args
     while isinstance(fn, partial):
-        args, kwargs = (*fn.args, *args), {**fn.keywords, **kwargs}
+        args = (*fn.args, *args)
+        kwargs = {**fn.keywords, **kwargs}
         fn = fn.func
-    if has_args and isinstance(body := attempt_of(flow).body, FunctionBody):
-        bind_input(flow.label, body.parameters, Args(*args, **kwargs))  # raises for a resource too
-    if isinstance(recorder := active_probe.get(), Recorder):
+    if has_args:
+        body = attempt_of(flow).body
+        if isinstance(body, FunctionBody):
+            # This rejects invalid arguments, including one that names a resource's parameter.
+            bind_input(flow.label, body.parameters, Args(*args, **kwargs))
+    recorder = active_probe.get()
+    if isinstance(recorder, Recorder):
         return await recorder.step(flow, CallArguments(args, kwargs))
     if flow.is_async:
         return await flow(*args, **kwargs)
@@ -127,7 +138,8 @@ async def step(fn: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
         result = as_in_thread(flow, *args, **kwargs)
     else:
         body = flow.body
-        is_on_engine = isinstance(running_function.get(), FunctionCalls)  # which makes the call
+        # On an engine, the call has to go through the flow, so that the engine can act around it.
+        is_on_engine = isinstance(running_function.get(), FunctionCalls)
         is_plain = isinstance(body, _PlainBody) and not is_on_engine
         call = body.unawaited(flow.label) if is_plain else flow  # type: ignore[attr-defined]
         result = await asyncio.to_thread(_call, partial(call, *args, **kwargs))
@@ -158,56 +170,70 @@ async def record(name: str, function: Callable[[], Any], *, key: Any = None) -> 
     require("record(name)", name, bool(name) and isinstance(name, str), "a non-empty string")
     require("record(function)", function, callable(function), "a callable")
     recorder = active_probe.get()
-    given = function if isinstance(function, Flow) else _new_flow(function, _is_simulated(), name)
+    function_flow = (
+        function if isinstance(function, Flow) else _new_flow(function, _is_simulated(), name)
+    )
     if not isinstance(recorder, Recorder):
-        return await step(given)
+        return await step(function_flow)
     from holon_actors.flows.combinators.attempts import with_attempts  # noqa: PLC0415
 
     token = _closure.set(function)
     try:
-        flow = with_attempts(given, {}, partial(_recorded, recorder, name))
+        flow = with_attempts(function_flow, {}, partial(_recorded, recorder, name))
         return await recorder.step(flow, CallArguments((), {"key": key}))
     finally:
-        with suppress(ValueError):  # the collector closes it in another context
+        # A reset fails if the garbage collector closes the coroutine in another context.
+        with suppress(ValueError):
             _closure.reset(token)
 
 
 class _ExpectingAwait(partial[Any]):
-    """Reports its calls to the job. As a `partial`, it still counts as a coroutine function."""
+    """Wraps `step` and `record`, so that a job can warn about a call that is never awaited.
+
+    It is a `partial`, because `inspect` then still sees a coroutine function.
+    """
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
         run = self.func(*args, **kwargs)
-        if isinstance(recorder := active_probe.get(), Recorder):
+        recorder = active_probe.get()
+        if isinstance(recorder, Recorder):
             recorder.expect_await(run, self.func.__name__)
         return run
 
     def __get__(self, instance: Any, owner: Any = None) -> Any:
-        return self  # `inspect` then sees a routine
+        return self  # `inspect.isroutine` is true for an object with this method.
 
     def __reduce__(self) -> str:
         return self.func.__name__
 
 
 if not TYPE_CHECKING:
-    step, record = (update_wrapper(_ExpectingAwait(each), each) for each in (step, record))
+    step = update_wrapper(_ExpectingAwait(step), step)
+    record = update_wrapper(_ExpectingAwait(record), record)
 
 
 def _recorded(recorder: Recorder, name: str, attempt: AnyFlow) -> AnyFlow:
     """Set the closure of a `record`, and return the flow that stands for it."""
     body: Any = attempt.body
-    meta, limit = attempt.meta, attempt.settings.limit
+    meta = attempt.meta
+    limit = attempt.settings.limit
     is_plain = type(body) in (FunctionBody, _PlainBody, _InlineBody) and not body.is_generator
-    is_valid = is_plain and not (isfunction(body.function) and body.parameters.required)
+    is_valid = is_plain and not _requires_arguments(body)
     if not is_valid or meta.durable or meta.isolation == "process":
         raise ConfigError(
             f"flows.record({name!r}) takes one function without parameters, and no generator. For a"
             ' composition, durable=True, transaction= or isolation="process", use flows.step'
         )
-    if limit is not None and not _is_permanent(body.function):  # it may be new in each call
+    if limit is not None and not _is_permanent(body.function):
+        # A closure and its limit may be new in each call, so the calls share a limit by their name.
         limit = vars(body).setdefault(f"_limit_{limit.most}", _limit_of(name, limit.most))
     recorder.note_closure(body.contract.result_hint)
     _closure.set(body.callable_as(name))
     return _closure_flow(name, meta, limit, body.is_async)
+
+
+def _requires_arguments(body: FunctionBody) -> bool:
+    return isfunction(body.function) and bool(body.parameters.required)
 
 
 @lru_cache(maxsize=1024)
@@ -223,14 +249,15 @@ def _closure_flow(name: str, meta: FlowMeta, limit: Limit | None, is_async: bool
     body = FunctionBody(run) if is_async else _PlainBody(lambda key: _closure.get()())
     if meta.isolation == "auto":
         meta = replace(meta, isolation="loop" if is_async else "thread")
-    made: AnyFlow = build(body, replace(meta, name=name), Settings(meta.isolation, limit))
-    return made
+    flow: AnyFlow = build(body, replace(meta, name=name), Settings(meta.isolation, limit))
+    return flow
 
 
 def _call(call: Callable[[], Any]) -> Any:
     try:
         return call()
-    except StopIteration as error:  # a future rejects it, and would never be done
+    except StopIteration as error:
+        # A future refuses a StopIteration as its exception, and would never be done.
         raise RuntimeError("the step raised StopIteration") from error
 
 
@@ -241,9 +268,11 @@ def step_flow(fn: Callable[..., Any]) -> AnyFlow:
     while isinstance(fn, partial):
         fn = fn.func
     if isinstance(fn, Flow):
-        vars(fn.body)["_is_used"] = True  # if it is a wait
+        # If the flow is a wait, the job must not warn that it was never awaited.
+        vars(fn.body)["_is_used"] = True
         return fn
-    return (_cached_flow if _is_permanent(fn) else _new_flow)(fn, _is_simulated())
+    make_flow = _cached_flow if _is_permanent(fn) else _new_flow
+    return make_flow(fn, _is_simulated())
 
 
 def _new_flow(fn: Any, is_simulated: bool, name: str = "") -> AnyFlow:
@@ -254,11 +283,12 @@ def _new_flow(fn: Any, is_simulated: bool, name: str = "") -> AnyFlow:
             f"flows.step() expected a callable, got {type(fn).__name__}: write"
             " flows.step(f, x), not flows.step(f(x))"
         )
-    name, body = name or _name_of(fn), FunctionBody(fn)
+    name = name or _name_of(fn)
+    body = FunctionBody(fn)
     if not body.is_async and not body.is_generator:
         body = _InlineBody(fn) if is_simulated else _PlainBody(fn)
-    made: AnyFlow = build(body, FlowMeta(name=name))
-    return made
+    flow: AnyFlow = build(body, FlowMeta(name=name))
+    return flow
 
 
 _cached_flow = lru_cache(maxsize=1024)(_new_flow)
@@ -267,12 +297,14 @@ _cached_flow = lru_cache(maxsize=1024)(_new_flow)
 def _is_permanent(fn: object) -> bool:
     """Return whether a cache would keep nothing alive that could otherwise be freed."""
     owner = getattr(fn, "__self__", None)
-    return (
-        (isroutine(fn) or isinstance(fn, type))
-        and (owner is None or isinstance(owner, ModuleType | type))
-        and "<" not in getattr(fn, "__qualname__", "<") + getattr(owner, "__qualname__", "")
-        and not (isfunction(fn) and hasattr(fn, "__wrapped__"))  # may have been made for one call
-    )
+    if not (isroutine(fn) or isinstance(fn, type)):
+        return False
+    if owner is not None and not isinstance(owner, ModuleType | type):
+        return False  # A bound method keeps its object alive.
+    if "<" in getattr(fn, "__qualname__", "<") + getattr(owner, "__qualname__", ""):
+        return False  # It is a lambda, or is local to a function.
+    # A decorator may have made its wrapper for this one call.
+    return not (isfunction(fn) and hasattr(fn, "__wrapped__"))
 
 
 def _name_of(fn: object) -> str:
@@ -283,7 +315,10 @@ def _name_of(fn: object) -> str:
             " its arguments, as in flows.step(parse, text)"
         )
     is_method = not isinstance(getattr(fn, "__self__", None), ModuleType | None)
-    return getattr(fn, "__qualname__", name).rpartition("<locals>.")[2] if is_method else name
+    if not is_method:
+        return name
+    qualified: str = getattr(fn, "__qualname__", name)
+    return qualified.rsplit("<locals>.", 1)[-1]
 
 
 def as_in_thread(call: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
@@ -321,7 +356,7 @@ class _PlainBody(FunctionBody):
             if not isawaitable(result) or running_loop() is not None:
                 return result
             execution = current_execution.get()
-            if execution is None:  # in a worker process
+            if execution is None:  # This is a worker process, which has no engine's loop.
                 return asyncio.run(_awaited(result))
             return asyncio.run_coroutine_threadsafe(_awaited(result), execution.host.loop).result()
 
