@@ -1,4 +1,14 @@
-"""Entities: actors that are addressed by key, with state in a store and one owner."""
+"""Entities: actors that are addressed by key, and whose state is in a store.
+
+At any time at most one engine, the *owner*, has an entity in memory. That period is an
+*activation*, and *passivation* ends it. An *entity host* is the part of an engine that owns
+entities. A *turn* is the handling of one message, and is committed as a whole or not at all. An
+*ask* goes straight to the owner and waits for a reply. A *send* stores its message in the entity's
+*inbox*.
+
+Start with `entity.py` and `refs.py`, which users see. `router.py` is the caller's side, `owner/` is
+the owner's side, and `state/` converts the state to bytes and back.
+"""
 
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,8 @@
-"""What a handler has asked for during its turn, apart from changes of the state.
+"""Collects the *effects* of a turn: its messages, reminders, jobs and events, and a deletion.
 
-Values are serialized at once, so that an error names the line that caused it, and so that the
-handler may continue to change them.
+Nothing takes effect until the handler has returned, so a failed turn leaves no trace. Values are
+serialized at once, so that an error names the line that caused it, and so that the handler may
+continue to change them.
 """
 
 from __future__ import annotations
@@ -48,13 +49,16 @@ class Effects:
     _rng: random.Random
     _name_of: Callable[[object], str | None]
     _version_of: Callable[[str], int]
-    is_open: bool = True  # the handler has not returned
+    # False once the handler has returned.
+    is_open: bool = True
     messages: list[NewMessage] = field(default_factory=list)
-    reminders: dict[str, NewReminder | None] = field(default_factory=dict)  # None cancels one
+    # By name. None cancels the reminder with that name.
+    reminders: dict[str, NewReminder | None] = field(default_factory=dict)
     jobs: list[NewJob] = field(default_factory=list)
     events: list[bytes] = field(default_factory=list)
     is_deleted: bool = False
-    trace: list[str] | None = None  # of the turn, for its messages and reminders
+    # The trace context of the turn, which its messages and reminders carry on.
+    trace: list[str] | None = None
 
     def __bool__(self) -> bool:
         return bool(self.messages or self.reminders or self.jobs or self.events or self.is_deleted)
@@ -85,16 +89,17 @@ class Effects:
         every_s = None if every is None else seconds_of("remind(every)", every)
         after_s = every_s if after is None else seconds_of("remind(after)", after, zero=True)
         if at is not None:
-            given: object = at
-            is_aware = isinstance(given, datetime) and given.utcoffset() is not None
+            unchecked: object = at
+            is_aware = isinstance(unchecked, datetime) and unchecked.utcoffset() is not None
             require("remind(at)", at, is_aware, "a datetime with a time zone")
             after_s = None
-        time = None if at is None else at.timestamp()
-        self.reminders[name] = NewReminder(values.dump(message), after_s, time, every_s)
+        timestamp = None if at is None else at.timestamp()
+        self.reminders[name] = NewReminder(values.dump(message), after_s, timestamp, every_s)
 
     def submit(self, flow: Any, data: Any, job_id: str | None, *, notify: bool) -> str:
         """See `Entity.submit`."""
-        job_id = self._rng.randbytes(16).hex() if job_id is None else job_id
+        if job_id is None:
+            job_id = self._rng.randbytes(16).hex()
         check_id("submit(id)", job_id)
         job = new_job(job_id, self._rng.randbytes(16), flow, data, name=self._name_of(flow))
         check_flow_name("submit(flow)", job.head.flow)

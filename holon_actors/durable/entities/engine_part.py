@@ -46,12 +46,12 @@ class Entities:
         return self._router_of(self._engine._jobs)
 
     def _router_of(self, jobs: JobStore) -> Router:
-        found: Router | None = jobs.router
-        if found is None:
+        router: Router | None = jobs.router
+        if router is None:
             from holon_actors.durable.entities.router import Router  # noqa: PLC0415
 
-            found = jobs.router = Router(self._engine, jobs.connection, self._sends, self.types)
-        return found
+            router = jobs.router = Router(self._engine, jobs.connection, self._sends, self.types)
+        return router
 
     async def start(self, runner: JobRunner, jobs: JobStore, system: ActorSystem) -> None:
         """Host the entities, if there are any. Call this before the lease is written."""
@@ -82,15 +82,18 @@ class Entities:
             await runner.drain(timeout_s)
         elif self.host.has_successors:
             await asyncio.gather(runner.drain(timeout_s), self.host.drain(timeout_s))
-        else:  # steps in flight may still need them
+        else:
+            # No other host can take the entities, and the steps in flight may still need them.
             started = runner.connection.local_time()
             await runner.drain(timeout_s)
             took_s = runner.connection.local_time() - started
-            await self.host.drain(None if timeout_s is None else timeout_s - took_s)
+            left_s = None if timeout_s is None else timeout_s - took_s
+            await self.host.drain(left_s)
 
     async def close(self) -> None:
         """Close the router of the running event loop, if it has one."""
-        if (router := self._engine._jobs.router) is not None:
+        router = self._engine._jobs.router
+        if router is not None:
             await router.close()
 
     def abort(self) -> None:

@@ -1,4 +1,8 @@
-"""`Entity`: the base class of actors that are addressed by key and have persistent state."""
+"""`Entity`: the base class of actors that are addressed by key and have persistent state.
+
+Methods such as `send` and `remind` only add to the `Effects` of the running turn. The owner commits
+these together with the state when the handler has returned; see `owner/turns.py`.
+"""
 
 from __future__ import annotations
 
@@ -64,7 +68,8 @@ class Entity(Generic[S]):
     _entity_version: ClassVar[int] = 1
     _idle_timeout_s: ClassVar[float] = 120.0
     _state_class: ClassVar[Any] = None
-    _effects: Effects | None = None  # during a turn
+    # The effects of the running turn, or None between turns.
+    _effects: Effects | None = None
 
     def __init_subclass__(
         cls,
@@ -93,11 +98,9 @@ class Entity(Generic[S]):
         handler, in a job and in a flow on a server with a store. Elsewhere use `engine.ref`.
         """
         engine = current_engine.get()
-        ref: EntityRef = (
-            bound_ref(cls._entity_name, key, None, cls._entity_version)
-            if engine is None
-            else engine.ref(cls, key)
-        )
+        if engine is None:
+            return bound_ref(cls._entity_name, key, None, cls._entity_version)
+        ref: EntityRef = engine.ref(cls, key)
         return ref
 
     # --- to override ---
@@ -201,9 +204,10 @@ class Entity(Generic[S]):
 
     def _turn(self, verb: str) -> Effects:
         effects = self._effects
-        own = current_turn.get()
+        turn_of_task = current_turn.get()
         # A task that an earlier turn has left behind is no part of the turn that runs now.
-        if effects is None or (own is not None and not own.is_open):
+        is_left_behind = turn_of_task is not None and not turn_of_task.is_open
+        if effects is None or is_left_behind:
             raise NotInHandler(self.ref(self.key)._name, verb)
         return effects
 
@@ -241,6 +245,6 @@ class Entity(Generic[S]):
 
 def _state_of(base: type[Entity[Any]], arguments: tuple[Any, ...]) -> Any:
     """Return the state class of `base[arguments]`, which may be a type variable."""
-    wanted: Any = S if base is Entity else base._state_class
-    given = dict(zip(getattr(base, "__parameters__", ()), arguments, strict=False))
-    return given.get(wanted, wanted)
+    state_class: Any = S if base is Entity else base._state_class
+    by_variable = dict(zip(getattr(base, "__parameters__", ()), arguments, strict=False))
+    return by_variable.get(state_class, state_class)

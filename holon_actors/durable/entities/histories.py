@@ -1,4 +1,10 @@
-"""Reads the events of an entity, and deletes the rows that entities no longer need."""
+"""Reads the events of an entity, and deletes the rows that entities no longer need.
+
+An entity's *history* is the events that it has emitted, numbered from 1. Three kinds of rows are
+deleted in the background: the long histories of deleted entities, the ids of messages after their
+retention, and *marks*. A mark records that an ask without an id was applied, and is needed only
+while its caller may retry.
+"""
 
 from __future__ import annotations
 
@@ -9,48 +15,53 @@ from holon_actors.durable.connection import Idle, StoreConnection
 from holon_actors.durable.rows import Name, entity_layouts, keys, pack, unpack
 from holon_actors.storage.store import Range, Row, Write
 
-_EXPIRED = 500
+# The expired rows of each kind that one call of `delete_expired` reads.
+_EXPIRED_PAGE = 500
 
 
 async def read_events(
     connection: StoreConnection, name: Name, after: int, limit: int
 ) -> tuple[Sequence[Row], Sequence[Row]]:
-    """Return the events behind a number, and the last one. Those that are being deleted are left
-    out.
+    """Return up to `limit` events with numbers above `after`, and the newest event. Events that are
+    being deleted are left out of the page.
     """
     prefix = name.history
-    last = keys.under(prefix, 1)._replace(reverse=True)
+    newest = keys.under(prefix, 1)._replace(reverse=True)
     while True:
         page = Range(prefix + keys.number(min(after + 1, 2**63)), keys.after(prefix), limit)
-        snapshot = await connection.read([page, last, keys.only(name.deleted_history)])
+        snapshot = await connection.read([page, newest, keys.only(name.deleted_history)])
         rows, last_rows, deleted = snapshot.rows
-        if not deleted or (deleted_until := unpack(deleted[0].value)[2]) <= after:
+        if not deleted:
+            return rows, last_rows
+        _, _, deleted_until, *_ = unpack(deleted[0].value)
+        if deleted_until <= after:
             return rows, last_rows
         after = deleted_until
 
 
 async def deletion_of_events(connection: StoreConnection, row: Row) -> Write:
     """Return the write that deletes the next events of a deleted history."""
-    entity_type, key, last = unpack(row.value)[:3]
+    entity_type, key, last_number = unpack(row.value)[:3]
     prefix = Name(entity_type, key).history
-    wanted = Range(prefix, prefix + keys.number(last + 1), entity_layouts.CLEARED_EVENTS_MAX)
-    (events,) = (await connection.read([wanted])).rows
-    value = row.value if len(events) == wanted.limit else None
-    deletes = [each.key for each in events]
+    page = Range(prefix, prefix + keys.number(last_number + 1), entity_layouts.CLEARED_EVENTS_MAX)
+    (events,) = (await connection.read([page])).rows
+    # The row that announces the deletion stays as long as more events may follow.
+    value = row.value if len(events) == page.limit else None
+    deletes = [event.key for event in events]
     return Write(row.key, row.stamp, connection.new_row_version(), value, deletes=deletes)
 
 
 async def delete_expired(
     connection: StoreConnection, retention_s: float, is_first: Callable[[], bool]
 ) -> float | Idle:
-    """Delete expired ids, and the histories of deleted entities. Returns the seconds until the
-    next call. Only the first of the entity hosts does that.
+    """Delete expired ids and marks, and the histories of deleted entities. Only the entity host for
+    which `is_first` is true does so. Returns the seconds until the next call.
     """
     if not is_first():
         return Idle(1.0)
     now = connection.now()
     timers = [entity_layouts.MARKS, entity_layouts.ID_EXPIRIES]
-    ranges = [keys.until(each, now, _EXPIRED) for each in timers]
+    ranges = [keys.until(prefix, now, _EXPIRED_PAGE) for prefix in timers]
     ranges.append(keys.under(entity_layouts.DELETED_HISTORIES, 1))
     marks, ids, histories = (await connection.read(ranges)).rows
     writes = await _expiry_of_ids(connection, ids, now + max(retention_s, 1))
@@ -59,12 +70,13 @@ async def delete_expired(
     for row in histories:
         writes.append(await deletion_of_events(connection, row))
     await asyncio.gather(*(connection.write(write) for write in writes))
-    has_more = histories or _EXPIRED in (len(marks), len(ids))
+    has_more = histories or _EXPIRED_PAGE in (len(marks), len(ids))
     return 0.0 if has_more else Idle(1.0, timers=timers)
 
 
 async def _expiry_of_marks(connection: StoreConnection, first: Row, end: bytes) -> Write:
-    further = Range(first.key, end, 10 * _EXPIRED)
+    """Return the write that deletes the expired marks: all up to `first`, and many after it."""
+    further = Range(first.key, end, 10 * _EXPIRED_PAGE)
     (rows,) = (await connection.read([further])).rows
     last = rows[-1] if rows else first
     clear = (entity_layouts.MARKS, last.key)
@@ -74,15 +86,21 @@ async def _expiry_of_marks(connection: StoreConnection, first: Row, end: bytes) 
 async def _expiry_of_ids(
     connection: StoreConnection, rows: Sequence[Row], again_at: float
 ) -> list[Write]:
-    """An id of a job stays as long as that job does."""
+    """Return the writes that delete expired ids. An id that a job has used stays as long as that
+    job does, so its expiry is put off until `again_at`.
+    """
     jobs = [unpack(row.value)[0] for row in rows]
-    wanted = [job for job in dict.fromkeys(jobs) if job is not None]
-    heads = await connection.get([keys.head(job) for job in wanted])
-    retained = {job for job, head in zip(wanted, heads, strict=True) if head is not None}
+    job_ids = [job for job in dict.fromkeys(jobs) if job is not None]
+    heads = await connection.get([keys.head(job) for job in job_ids])
+    retained = {job for job, head in zip(job_ids, heads, strict=True) if head is not None}
     writes = []
     for row, job in zip(rows, jobs, strict=True):
-        key = row.key[9:]
-        later = entity_layouts.id_expiry(key, again_at)
-        puts, deletes = ([(later, pack(job))], []) if job in retained else ([], [key])
+        key = row.key[9:]  # The key of the id follows a prefix of 1 byte and a time of 8.
+        puts = []
+        deletes = []
+        if job in retained:
+            puts.append((entity_layouts.id_expiry(key, again_at), pack(job)))
+        else:
+            deletes.append(key)
         writes.append(Write(row.key, row.stamp, connection.new_row_version(), None, puts, deletes))
     return writes

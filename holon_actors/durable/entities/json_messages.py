@@ -1,4 +1,8 @@
-"""The messages of entities as JSON, for tools that do not have the user's classes."""
+"""Decodes the messages of entities, including those that a tool has sent as JSON.
+
+A tool such as `holon ask` does not have the user's classes. It sends a `JsonMessage`, from which
+the entity host builds the real message.
+"""
 
 from __future__ import annotations
 
@@ -26,16 +30,16 @@ class JsonMessage:
         """
         from holon_actors.actors.admin._json_message import message_from  # noqa: PLC0415  # slow
 
-        return message_from(
-            self.text, _no_ref, near=entity_class.__module__ if entity_class else ""
-        )
+        entity_module = entity_class.__module__ if entity_class else ""
+        return message_from(self.text, _no_ref, near=entity_module)
 
 
 def _no_ref(address: str) -> Any:
     raise ValueError("the message of an entity cannot have a reference to an actor")
 
 
-@lru_cache(1024)  # so that it warns once
+# The cache makes it warn only once for each reason.
+@lru_cache(1024)
 def _warn_of_lost_field(reason: str) -> None:
     text = "messages of entities are read without a field: %s. Add the field if its value matters"
     logging.getLogger("holon_actors.durable").warning(text, reason)

@@ -26,7 +26,8 @@ _CHANGED_BY_LOAD = (
 
 
 class _Value(NamedTuple):
-    warning: str  # for the case that a load gives another digest
+    # What to log if a load gives another digest.
+    warning: str
     digest: bytes | None
 
 

@@ -1,4 +1,9 @@
-"""What callers and entity hosts send each other."""
+"""What callers and entity hosts send each other.
+
+A caller first has a host activate the entity (`Activate`), and then sends its ask to that
+activation (`AskEntity`). If the reply is "moved", it looks up the owner again and makes another
+*attempt*.
+"""
 
 from __future__ import annotations
 
@@ -11,6 +16,7 @@ from holon_transports.codec.registry import REGISTRY
 from holon_actors.actors import Request, message, register_message
 from holon_actors.durable.codec import dump_error
 
+# The error handler of `encode` and `decode` that lets lone surrogates through.
 _ANY_TEXT = "surrogatepass"
 
 
@@ -47,38 +53,48 @@ class AskEntity(Request[Reply]):
     key: str
     activation: int
     data: bytes
-    token: bytes  # the same in all attempts; the key of its row if it has no `id`
+    # Identifies the ask in all its attempts. Without an `id`, it is also the key of the row that
+    # records that the ask was applied.
+    token: bytes
     attempt: int
     timeout_s: float | None
     id: str | None = None
-    digest: bytes = b""  # of the message, if it has an id
+    # The digest of the message, if the ask has an id.
+    digest: bytes = b""
     job: str | None = None
     sender: tuple[str, str] | None = None
-    after_sends: bool = False  # stored messages may have to come first
-    # The time of the caller's last one. 0 if they are only those of other tasks, and None for all.
+    # Whether stored messages may have to be handled before this ask.
+    after_sends: bool = False
+    # The time of the caller's last send. It is 0 if only other tasks have sent, and None if the
+    # time is unknown, so that the ask waits for all stored messages.
     sent_until: float | None = None
-    version: int = 0  # of the entity's class, in the code of the caller
-    crashes: int = 0  # the hosts that were lost during earlier attempts
+    # The version of the entity's class in the code of the caller.
+    version: int = 0
+    # The number of hosts that were lost during earlier attempts.
+    crashes: int = 0
     trace: list[str] | None = None  # traceparent, tracestate and baggage
     wire_digest: bytes = b""  # see `UsedId`
 
 
-# Each ask makes one of both, and a frozen `@message` takes several times as long to make.
+# These two are plain dataclasses because each ask creates both, and a frozen `@message` takes
+# several times as long to create.
 register_message(Reply, name="holon.entities.Reply")
 register_message(AskEntity, name="holon.entities.Ask")
 
 
 @message(name="holon.entities.Escaped")
 class Escaped(Request[Reply]):
-    """A request whose key or id has a lone surrogate, which a link rejects. Its strings have a
-    character for each of their bytes.
+    """A request whose key or id has a lone surrogate, which a link would reject. In the strings of
+    `request`, each character stands for one byte of the original's UTF-8.
     """
 
     request: Activate | AskEntity
 
     def original(self) -> Activate | AskEntity:
         """Return the request as it was. Raises `UnicodeError`."""
-        return _converted(self.request, lambda t: t.encode("latin-1").decode(errors=_ANY_TEXT))
+        return _converted(
+            self.request, lambda text: text.encode("latin-1").decode(errors=_ANY_TEXT)
+        )
 
 
 def message_classes_digest() -> str:
@@ -94,9 +110,10 @@ def message_classes_digest() -> str:
 def _fields_of(cls: type) -> list[tuple[str, object]]:
     """Return the fields of a class with their types, or the members of an enum."""
     if is_dataclass(cls):
-        return [(each.name, each.type) for each in fields(cls)]
-    if (model_fields := getattr(cls, "model_fields", None)) is not None:
-        return [(name, each.annotation) for name, each in model_fields.items()]
+        return [(field.name, field.type) for field in fields(cls)]
+    model_fields = getattr(cls, "model_fields", None)
+    if model_fields is not None:
+        return [(name, field.annotation) for name, field in model_fields.items()]
     return [(name, None) for name in getattr(cls, "__members__", getattr(cls, "_fields", ()))]
 
 
@@ -108,7 +125,9 @@ def sendable(request: Activate | AskEntity) -> Activate | AskEntity | Escaped:
     try:
         "".join(texts).encode()
     except UnicodeEncodeError:
-        return Escaped(_converted(request, lambda t: t.encode(errors=_ANY_TEXT).decode("latin-1")))
+        return Escaped(
+            _converted(request, lambda text: text.encode(errors=_ANY_TEXT).decode("latin-1"))
+        )
     return request
 
 
@@ -117,11 +136,12 @@ def _converted(
 ) -> Activate | AskEntity:
     if isinstance(request, Activate):
         return Activate(convert(request.type), convert(request.key))
-    return replace(
-        request,
-        type=convert(request.type),
-        key=convert(request.key),
-        id=request.id and convert(request.id),
-        job=request.job and convert(request.job),
-        sender=request.sender and (convert(request.sender[0]), convert(request.sender[1])),
-    )
+    converted = replace(request, type=convert(request.type), key=convert(request.key))
+    if request.id:
+        converted.id = convert(request.id)
+    if request.job:
+        converted.job = convert(request.job)
+    if request.sender:
+        sender_type, sender_key = request.sender
+        converted.sender = (convert(sender_type), convert(sender_key))
+    return converted

@@ -1,4 +1,12 @@
-"""Decides from the leases in a store where an entity is activated. No I/O, and no clock."""
+"""Decides on which entity host an entity is activated.
+
+Each host announces its address and the versions of its entity classes in its lease. Callers and
+hosts rank the hosts that are able to take an entity by a hash of the two names (rendezvous
+hashing). So they agree without talking to each other, and few entities move when a host comes or
+goes.
+
+The module does no I/O and reads no clock.
+"""
 
 from __future__ import annotations
 
@@ -22,26 +30,32 @@ class HostInfo(NamedTuple):
     """An engine that hosts entities."""
 
     engine: str
-    address: str | None  # of the actor that takes asks; None if its system has no `bind`
-    versions: dict[str, int]  # by type
+    # The address of the actor that takes asks, or None if its system has no `bind`.
+    address: str | None
+    # The version of each entity class, by its name.
+    versions: dict[str, int]
     is_draining: bool
-    until: float  # its lease
+    # The time at which its lease expires.
+    until: float
     code: str = ""  # equal for hosts that have the same message classes
 
 
 class Wanted(NamedTuple):
-    """What the last owner of an entity has lacked to handle a message."""
+    """What the next owner of an entity should have, because the last one could not handle a
+    message: a version of the class, or other message classes.
+    """
 
     version: int = 0
-    avoided: Sequence[str] = ()  # the `code` of the hosts that could not decode one
+    # The `code` of each host that could not decode the message.
+    avoided: Sequence[str] = ()
 
     @classmethod
     def of(cls, head: EntityHead) -> Wanted:
-        """Return that of an entity's row."""
+        """Return what an entity's row asks of its next owner."""
         return cls(*(head.wanted or ())[:2])
 
     def accepts(self, entity_type: str) -> Callable[[HostInfo], bool]:
-        """Return the test for a host of a type."""
+        """Return a test of whether a host of this entity type has what is wanted."""
         return lambda host: (
             host.versions[entity_type] >= self.version and host.code not in self.avoided
         )
@@ -51,18 +65,18 @@ class Hosts:
     """The entity hosts that have a lease, expired or not."""
 
     def __init__(self, leases: Iterable[Lease]) -> None:
-        self.by_engine = {
-            lease.engine: HostInfo(
-                lease.engine,
-                given["address"],
-                given["versions"],
-                given["draining"],
-                lease.until,
-                given.get("code", ""),
-            )
-            for lease in leases
-            if (given := lease.capabilities.get(ENTITY_HOSTING)) is not None
-        }
+        self.by_engine: dict[str, HostInfo] = {}
+        for lease in leases:
+            announced = lease.capabilities.get(ENTITY_HOSTING)
+            if announced is not None:
+                self.by_engine[lease.engine] = HostInfo(
+                    lease.engine,
+                    announced["address"],
+                    announced["versions"],
+                    announced["draining"],
+                    lease.until,
+                    announced.get("code", ""),
+                )
 
     def of_type(self, entity_type: str) -> list[HostInfo]:
         """Return the entity hosts of a type."""
@@ -77,14 +91,18 @@ class Hosts:
         ]
 
     def ranked(self, head: EntityHead, version: int = 0) -> list[HostInfo]:
-        """Return the best of those for the entity's messages, and for a caller who has `version` of
-        its class. The preferred one is first: by rendezvous hashing, but those without an address
-        last.
+        """Return the hosts that can activate an entity, the preferred one first and those without
+        an address last.
+
+        If some hosts have what the entity's row wants, or the `version` of the class that the
+        caller has, only those are returned.
         """
         able = self.able(head)
         if len(able) > 1:
-            for wanted in (Wanted.of(head), Wanted(version)):
-                able = [*filter(wanted.accepts(head.type), able)] or able
+            for needed in (Wanted.of(head), Wanted(version)):
+                fitting = list(filter(needed.accepts(head.type), able))
+                if fitting:
+                    able = fitting
             name = Name(head.type, head.key).under(b"")
             able.sort(key=lambda host: (host.address is None, _weight(host.engine, name)))
         return able

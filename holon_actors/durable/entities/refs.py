@@ -1,4 +1,10 @@
-"""`EntityRef`: how callers, jobs and other entities address an entity."""
+"""`EntityRef`: how callers, jobs and other entities address an entity.
+
+A reference is only a type and a key, so it can be stored and sent. It finds its engine either
+because it was *bound* to one, or through the context. It passes each call to that engine's
+`Router`. In a durable function the call is first wrapped in a step, so that a replay does not
+repeat it.
+"""
 
 from __future__ import annotations
 
@@ -55,22 +61,30 @@ class CallOptions:
     """What an ask or a send has besides its message."""
 
     id: str | None
-    version: int  # of the entity's class, in the code of the caller; 0 if unknown
+    # The version of the entity's class in the code of the caller, or 0 if it is unknown.
+    version: int
     timeout_s: float | None = None
     sender: Name | None = None
-    after: Sequence[SendMark] = ()  # the caller's sends, for an ask
-    sent: Sequence[Sent] = ()  # where a send notes its time
+    # For an ask: the caller's sends that have to be handled first.
+    after: Sequence[SendMark] = ()
+    # For a send: where it notes its time.
+    sent: Sequence[Sent] = ()
     job: str | None = None
-    has_step_id: bool = False  # no other message can have it, though a deploy may move a class
+    # Whether `id` is the key of a step. No other message can have that id, so the wire digest is
+    # left out: a deploy may change it by moving a class.
+    has_step_id: bool = False
 
     def digests_of(self, message: object) -> tuple[bytes, bytes]:
         """Return the `digest` and the `wire_digest` for a `UsedId`."""
         if self.id is None:
             return b"", b""
-        return digest_of(message), b"" if self.has_step_id else wire_digest(message)
+        if self.has_step_id:
+            return digest_of(message), b""
+        return digest_of(message), wire_digest(message)
 
 
-# Those of an ask or a send in a job. They are no part of the step's input.
+# Passes the options of an ask or a send to its step, because they must not be part of the step's
+# input.
 _step_options: ContextVar[CallOptions] = ContextVar("holon_entity_step")
 
 
@@ -96,11 +110,11 @@ class Routers(Protocol):
 
     @property
     def router(self) -> Calls:
-        """That of the running event loop."""
+        """The router of the running event loop."""
 
     @property
     def host_router(self) -> Calls | None:
-        """That of the event loop on which the engine hosts entities."""
+        """The router of the event loop on which the engine hosts entities."""
 
 
 class EntityEngine(Protocol):
@@ -132,7 +146,8 @@ def _marked_as_async(function: _Function) -> _Function:
     """Let mocks and adapters see that a plain function returns a coroutine."""
     if sys.version_info >= (3, 12):
         inspect.markcoroutinefunction(function)
-    else:  # the flag does not change how 3.11 runs the code
+    else:
+        # Python 3.11 lacks that function. Setting the flag does not change how it runs the code.
         code = function.__code__
         function.__code__ = code.replace(co_flags=code.co_flags | inspect.CO_COROUTINE)
     return function
@@ -253,33 +268,36 @@ class EntityRef:
         call = StagedSend(self.type, self.key, stored, None, b"", engine._retention_s)
         if message_id is not None:
             call.id = checked_text("send(id)", message_id)
-            call.digest, call.wire_digest = digest_of(message), wire_digest(message)
+            call.digest = digest_of(message)
+            call.wire_digest = wire_digest(message)
         await engine._stage("send", connection, [call])
 
     async def _send(self, message: object, message_id: str | None, of_caller: Sent) -> None:
-        sent = of_caller, start_send_of_task(self._name)
+        all_sends = of_caller, start_send_of_task(self._name)
         is_step = isinstance(active_probe.get(), Recorder)
         try:
             if message_id is not None:
                 message_id = checked_text("send(id)", message_id)
-            options = CallOptions(message_id, self._version, sent=() if is_step else sent)
+            options = CallOptions(message_id, self._version, sent=() if is_step else all_sends)
             if is_step:
                 await self._as_step("send", message, options)
             else:
                 await _routed(self._engine, "send", self._name, message, options)
         finally:
-            for each in sent:
-                each.in_flight -= 1
+            for sends in all_sends:
+                sends.in_flight -= 1
                 if is_step:
-                    each.note(inf)  # a replay does not know its time
+                    # A replay does not know the time of the send, so later asks wait for all stored
+                    # messages.
+                    sends.note(inf)
 
     async def history(self, after: int = 0) -> AsyncIterator[tuple[int, Any]]:
         """Yield the number and the value of each event that the entity has emitted, from the one
         behind `after` to the newest. Events are numbered from 1. No entity host has to be running.
         """
         check_integer("history(after)", after, 0)
-        async for each in self._engine._entities.router.history(self._name, after):
-            yield each
+        async for numbered_event in self._engine._entities.router.history(self._name, after):
+            yield numbered_event
 
     async def _as_step(self, verb: str, message: Any, options: CallOptions) -> Any:
         _step_options.set(options)
@@ -316,7 +334,8 @@ async def _routed(engine: EntityEngine, verb: Literal["ask", "send"], *arguments
     links.
     """
     try:
-        if (driver := engine._driver) is not None:
+        driver = engine._driver
+        if driver is not None:
             return await _in_test(driver, engine, verb, arguments)
         router = engine._entities.host_router
         if router is not None and router.connection.loop is asyncio.get_running_loop():
@@ -341,8 +360,10 @@ async def _in_test(
             return _call_router(engine, verb, arguments)
         return driver.ask(lambda router: router.ask(*arguments))
 
-    if driver.is_repeated(type(arguments[1]).__name__):
-        with suppress(Exception):  # the response that is lost
+    _, message, _ = arguments
+    if driver.is_repeated(type(message).__name__):
+        # Simulate a caller whose first response is lost, and who calls again.
+        with suppress(Exception):
             await call()
     return await call()
 
@@ -371,16 +392,16 @@ def load_with_refs(data: bytes, engine: EntityEngine, *, is_event: bool = False)
 def refs_in(value: Any) -> Iterator[EntityRef]:
     """Yield the references in a value."""
     pending = [value]
-    seen = set[int]()
+    visited = set[int]()
     while pending:
         value = pending.pop()
         if (
             value is None
             or isinstance(value, str | bytes | int | float | type)
-            or id(value) in seen
+            or id(value) in visited
         ):
             continue
-        seen.add(id(value))
+        visited.add(id(value))
         if isinstance(value, EntityRef):
             yield value
         elif isinstance(value, dict):
@@ -404,13 +425,15 @@ def allow_reply(message_class: Any) -> None:
 @cache
 def _step_flow(entity_type: str, verb: str) -> Flow[Any, Any]:
     async def run(ref: EntityRef, kind: str, message: Any) -> Any:
-        given = _step_options.get()
+        requested = _step_options.get()
         step = current_step.get()
         assert step is not None
         router = ref._engine._entities.router
-        options = replace(given, id=given.id or step.key, job=step.job_id, has_step_id=not given.id)
+        options = replace(
+            requested, id=requested.id or step.key, job=step.job_id, has_step_id=not requested.id
+        )
         return await getattr(router, verb)(ref._name, message, options)
 
-    made: Flow[Any, Any] = flow(internal(run), name=f"{entity_type}.{verb}", isolation="loop")
-    mark_as_message(made)
-    return made
+    step_flow: Flow[Any, Any] = flow(internal(run), name=f"{entity_type}.{verb}", isolation="loop")
+    mark_as_message(step_flow)
+    return step_flow

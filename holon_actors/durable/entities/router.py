@@ -1,5 +1,11 @@
-"""The caller's side of entities, on one event loop: finds the owner, and follows it when it
-moves.
+"""The caller's side of entities: finds the owner of an entity, and follows it when it moves.
+
+Each event loop has its own `Router`. An ask goes straight to the activation if that is on the same
+loop. Otherwise the router reads the entity's row and the leases, has a host activate the entity if
+nobody owns it, and remembers the *route*. After the reply "moved" it makes another attempt.
+
+All attempts of an ask have one *token*. An ask that is applied leaves a row, its *mark*, under that
+token or under its id, so that no later attempt is applied again.
 """
 
 from __future__ import annotations
@@ -48,11 +54,14 @@ from holon_actors.trace_context import current_trace
 from holon_actors.util.backoff import backoff_s
 from holon_actors.util.loops.asyncio_private import quiet_shield
 
-_REMEMBERED = 10_000  # routes
-_MARK_S = 60.0  # for which a row outlasts the timeout of its caller
+_ROUTES_REMEMBERED = 10_000
+# How long a mark outlasts the timeout of its caller.
+_MARK_S = 60.0
 _NO_TIMEOUT_MARK_S = 7 * 86_400.0
-_EXPIRED_LEASE_S = 3.0  # in which a live entity host renews its lease after an outage
-_WAIT_LIMIT_IN_JOB_S = 30.0  # so a job outlasts a partition, or a restart of the only entity host
+# After an outage, a live entity host renews its expired lease within this time.
+_EXPIRED_LEASE_S = 3.0
+# A job waits this long for a host, so that it outlasts a partition or a restart of the only one.
+_WAIT_LIMIT_IN_JOB_S = 30.0
 _HISTORY_PAGE = 200
 
 
@@ -75,6 +84,7 @@ class _Search:
     sent_until: float | None
     version: int
     deadline: float  # by the clock of the event loop
+    # What the ask is waiting for, for the text of a timeout.
     doing: str = "waiting for its turn or for the store"
     without_host_since: float | None = None
     # By engine: the expiry of its lease when it was first found unreachable.
@@ -108,7 +118,8 @@ class Router:
         self._sends = sends
         self._versions = {name: kind.version for name, kind in types.items()}
         self._routes: dict[Name, _Route] = {}
-        self._lookups: dict[Name, asyncio.Event] = {}  # in flight; each is set when it finishes
+        # The lookups in flight. Each event is set when its lookup finishes.
+        self._lookups: dict[Name, asyncio.Event] = {}
         self._deadlines = Deadlines(connection)
         self._remote_calls = RemoteCalls(connection)
         self._closing_waits = ClosingWaits()
@@ -119,7 +130,8 @@ class Router:
 
     def ask(self, name: Name, message: object, options: CallOptions) -> Coroutine[Any, Any, Any]:
         """See `EntityRef.ask`."""
-        if (asking := asking_entity()) is None:
+        asking = asking_entity()
+        if asking is None:
             return self._ask(name, message, options, options.after)
         return self._ask_for(asking, name, message, options)
 
@@ -134,10 +146,14 @@ class Router:
             )
             raise deadlock
         marks = [*options.after]
-        if (host := self.host) is None:
+        host = self.host
+        if host is None:
             return await self._ask(name, message, options, marks)
-        if (own := host.find(asking)) is not None and (mark := own.sends.mark(name)) is not None:
-            marks.append(mark)
+        caller = host.find(asking)
+        if caller is not None:
+            mark = caller.sends.mark(name)
+            if mark is not None:
+                marks.append(mark)
         host.asking[asking] += 1
         try:
             return await self._ask(name, message, options, marks)
@@ -152,22 +168,25 @@ class Router:
         """Ask, after the caller's own sends in `marks`."""
         timeout_s = options.timeout_s
         recent = self._sends.mark(name)
-        sent_until = max(each.until for each in marks) if marks else 0.0
+        sent_until = max(mark.until for mark in marks) if marks else 0.0
+        sender = options.sender
         search = _Search(
-            name,
-            values.dump(message),
-            options.id,
-            options.digests_of(message),
-            options.job,
-            None if options.sender is None else (options.sender.type, options.sender.key),
-            bool(marks) or options.job is not None or recent is not None,
-            None if sent_until == inf else sent_until,
-            options.version or self._versions.get(name.type, 0),
-            inf if timeout_s is None else self.connection.loop.time() + timeout_s,
+            name=name,
+            data=values.dump(message),
+            id=options.id,
+            digests=options.digests_of(message),
+            job=options.job,
+            sender=None if sender is None else (sender.type, sender.key),
+            after_sends=bool(marks) or options.job is not None or recent is not None,
+            sent_until=None if sent_until == inf else sent_until,
+            version=options.version or self._versions.get(name.type, 0),
+            deadline=inf if timeout_s is None else self.connection.loop.time() + timeout_s,
         )
         try:
             reply = MOVED
-            if self.host is not None and (local := self.host.find(name)) is not None:
+            local = None if self.host is None else self.host.find(name)
+            if local is not None:
+                # The usual case shares one timer with other asks, instead of setting its own.
                 first = local.asks.add(self._next_attempt(search, local.number))
                 self._deadlines.add(first, search.deadline)
                 try:
@@ -175,18 +194,13 @@ class Router:
                 finally:
                     self._deadlines.remove(first)
             if reply.status == "moved":
-                async with asyncio.timeout_at(None if timeout_s is None else search.deadline):
+                deadline = None if timeout_s is None else search.deadline
+                async with asyncio.timeout_at(deadline):
                     reply = await self._deliver(search)
         except TimeoutError:
             if timeout_s is None:
                 raise
-            doing = (
-                self.connection.failure and f"the store is unavailable: {self.connection.failure}"
-            )
-            late = AskTimeout(name, type(message).__name__, timeout_s, 0, doing or search.doing)
-            what = f"{name} did not reply to {late.message_type} within {timeout_s:g} s"
-            late.args = (f"{what} ({late.doing}); it may still be applied",)
-            raise late from None
+            raise self._timeout_error(search, type(message).__name__, timeout_s) from None
         if reply.status == "error":
             raise load_error(reply.data)
         if recent is not None:
@@ -195,16 +209,28 @@ class Router:
             mark.note_reply(name)
         return load_with_refs(reply.data, self._engine)
 
+    def _timeout_error(self, search: _Search, message_type: str, timeout_s: float) -> AskTimeout:
+        doing = search.doing
+        if self.connection.failure:
+            doing = f"the store is unavailable: {self.connection.failure}"
+        error = AskTimeout(search.name, message_type, timeout_s, 0, doing)
+        summary = f"{search.name} did not reply to {error.message_type} within {timeout_s:g} s"
+        error.args = (f"{summary} ({error.doing}); it may still be applied",)
+        return error
+
     async def _deliver(self, search: _Search) -> Reply:
         """Make attempts until one has a reply."""
         name = search.name
         attempts = 0
         if self.host is not None and self.host.rejects_asks_of(asking_entity()):
             return _deadlock_of_hooks(name)
-        if (lookup := self._lookups.get(name)) is not None:
-            await lookup.wait()  # its result is likely to serve this ask too
+        lookup = self._lookups.get(name)
+        if lookup is not None:
+            # The route that another ask is looking up is likely to serve this one too.
+            await lookup.wait()
         while True:
-            if self.host is not None and (local := self.host.find(name)) is not None:
+            local = None if self.host is None else self.host.find(name)
+            if local is not None:
                 reply = await local.asks.add(self._next_attempt(search, local.number))
                 if reply.status != "moved":
                     return reply
@@ -212,20 +238,23 @@ class Router:
                 if local.is_closing and not await self._wait_closed(local):
                     return _deadlock_of_hooks(name)
                 continue
-            found = self._routes.get(name) or await self._look_up(search)
-            if isinstance(found, _Route):
-                ask = self._next_attempt(search, found.activation)
-                found = await self._call(search, found.host, ask)
-            if found.status != "moved":
-                return found
+            route_or_reply = self._routes.get(name) or await self._look_up(search)
+            if isinstance(route_or_reply, _Route):
+                ask = self._next_attempt(search, route_or_reply.activation)
+                reply = await self._call(search, route_or_reply.host, ask)
+            else:
+                reply = route_or_reply
+            if reply.status != "moved":
+                return reply
             self._routes.pop(name, None)
             if attempts:
                 await asyncio.sleep(backoff_s(attempts, 0.005, POLL_S, "exponential"))
             attempts += 1
 
     async def _wait_closed(self, local: Activation) -> bool:
-        """Wait until an activation is closed. Returns False if that waits for the caller."""
-        if (asking := asking_entity()) is None:
+        """Wait until an activation is closed. Returns False if its closing waits for the caller."""
+        asking = asking_entity()
+        if asking is None:
             await quiet_shield(local.closed)
             return True
         is_stopping = local.host.is_stopping
@@ -238,6 +267,7 @@ class Router:
         token = self._new_token(remaining_s) if last is None else last.token
         number = 0 if last is None else last.attempt + 1
         trace = current_trace.get()
+        digest, wire_digest = search.digests
         search.last = AskEntity(
             search.name.type,
             search.name.key,
@@ -247,7 +277,7 @@ class Router:
             number,
             remaining_s,
             search.id,
-            search.digests[0],
+            digest,
             search.job,
             search.sender,
             search.after_sends,
@@ -255,7 +285,7 @@ class Router:
             search.version,
             len(search.lost),
             None if trace is None else trace._parts(),
-            search.digests[1],
+            wire_digest,
         )
         return search.last
 
@@ -276,10 +306,14 @@ class Router:
                 del self._lookups[search.name]
 
     async def _find(self, search: _Search) -> _Route | Reply:
-        """Return the route to an entity's activation, which is made if there is none."""
+        """Return the route to an entity's activation, and have it activated if there is none.
+        Returns a reply instead if an earlier attempt was applied, or if the activation fails.
+        """
         name = search.name
         last = search.last
-        marks = [] if last is None else [last.token if last.id is None else name.id_key(last.id)]
+        marks = []
+        if last is not None:
+            marks.append(last.token if last.id is None else name.id_key(last.id))
         ranges = [keys.only(name.head), keys.under(keys.LEASES), *map(keys.only, marks)]
         snapshot = await self.connection.read(ranges)
         heads, leases, *applied = snapshot.rows
@@ -301,13 +335,15 @@ class Router:
             if chosen is None and self.host is not None and asking_entity() is not None:
                 # This entity host drains, and no other one is left.
                 chosen = hosts.by_engine.get(self.host.id)
-            reply = MOVED if chosen is None else await self._call(search, chosen, Activate(*name))
-            if chosen is None or reply.status != "ok":
+            if chosen is None:
+                return MOVED
+            reply = await self._call(search, chosen, Activate(*name))
+            if reply.status != "ok":
                 return reply
             route = _Route(chosen, reply.activation)
         if not self._is_local(route.host):
             self._routes[name] = route
-            if len(self._routes) > _REMEMBERED:
+            if len(self._routes) > _ROUTES_REMEMBERED:
                 del self._routes[next(iter(self._routes))]
         return route
 
@@ -322,11 +358,14 @@ class Router:
         search.doing = "no running engine hosts it"
         search.without_host_since = search.without_host_since or self.connection.local_time()
         waited_s = self.connection.local_time() - search.without_host_since
-        limit_s = max(search.wait_limit_s, _EXPIRED_LEASE_S if able else 0)
+        limit_s = search.wait_limit_s
+        if able:  # These hosts have an expired lease, which they may be about to renew.
+            limit_s = max(limit_s, _EXPIRED_LEASE_S)
         if waited_s < limit_s and self.connection.has_other_engines:
             return
         if search.has_tried(head.activation):
-            return  # its owner may only be frozen, and still apply the last attempt
+            # The owner may only be frozen, and may still apply the last attempt.
+            return
         if alive:
             reason = f"it has version {head.version}, and no running engine has that version"
             raise StateUnreadable(head.type, head.key, None, reason)
@@ -339,10 +378,12 @@ class Router:
 
         def is_doubtful(host: HostInfo) -> bool:
             is_unreachable = host.address is None or host.engine in search.unreachable
-            return not self._is_local(host) and (is_unreachable or host.until <= now)
+            may_be_gone = is_unreachable or host.until <= now
+            return not self._is_local(host) and may_be_gone
 
-        if sure := [host for host in ranked if not is_doubtful(host)]:
-            return sure[0]
+        reliable = [host for host in ranked if not is_doubtful(host)]
+        if reliable:
+            return reliable[0]
         return self.connection.rng.choice(ranked) if ranked else None
 
     def _is_local(self, host: HostInfo) -> bool:
@@ -356,9 +397,8 @@ class Router:
         if host.address is not None:
             call = _ask_host(self._system().ref(host.address), request)
             response = await self._remote_calls.response(host.engine, call)
-            if isinstance(request, AskEntity) and (
-                response is MOVED or type(response) is not Reply
-            ):
+            is_lost = response is MOVED or type(response) is not Reply
+            if is_lost and isinstance(request, AskEntity):
                 search.lost.add(host.engine)
             if isinstance(response, Reply):
                 return response
@@ -375,7 +415,8 @@ class Router:
         if row is None:
             return
         lease = Lease.of(row.value)
-        # Half of the time between two renewals more, so that one in flight does not count.
+        # Wait for one and a half renewals of the lease, so that a renewal which was already in
+        # flight does not count as a sign of life.
         wait_limit_s = max(lease.lease_s * 0.375, search.wait_limit_s)
         if lease.until > search.unreachable.setdefault(engine, lease.until) + wait_limit_s:
             raise NodeUnreachable(search.name, f"{reason}; that engine is running, so send() works")
@@ -423,10 +464,12 @@ class Router:
         connection = self.connection
         key = None if message_id is None else name.id_key(message_id)
         while True:
-            snapshot = await connection.read([] if key is None else [keys.only(key)])
+            ranges = [] if key is None else [keys.only(key)]
+            snapshot = await connection.read(ranges)
             stored.sent_at = connection.ordered(snapshot.now)
             if key is not None and snapshot.rows[0]:
-                if not UsedId.of(snapshot.rows[0][0].value).is_for(used.digest, used.wire_digest):
+                (id_row,) = snapshot.rows[0]
+                if not UsedId.of(id_row.value).is_for(used.digest, used.wire_digest):
                     raise reused(message_id or "")
                 return
             row_version = connection.new_row_version()
@@ -441,8 +484,10 @@ class Router:
         for sent in options.sent:
             sent.note(sent_at)
         sender = asking_entity()
-        if sender is not None and self.host is not None and (own := self.host.find(sender)):
-            own.note_send(name, sent_at)
+        if sender is not None and self.host is not None:
+            activation = self.host.find(sender)
+            if activation is not None:
+                activation.note_send(name, sent_at)
 
     async def history(self, name: Name, after: int) -> AsyncIterator[tuple[int, Any]]:
         """See `EntityRef.history`."""
@@ -465,7 +510,8 @@ async def _ask_host(host: ActorRef[Any], request: Activate | AskEntity) -> Reply
         return await host.ask(sendable(request), float("inf"))
     except NodeUnreachable as error:
         return error
-    except (ActorStopped, MailboxFull):  # of the link; that of an entity is in a `Reply`
+    except (ActorStopped, MailboxFull):
+        # These errors are about the link or the host. Those of an entity come in a `Reply`.
         return MOVED
 
 

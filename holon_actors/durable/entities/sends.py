@@ -1,5 +1,11 @@
-"""Encodes sends, and remembers them so that later asks come after them. Only such an ask has the
-inbox read.
+"""Encodes sends, and remembers them so that later asks are handled after them.
+
+A send is stored in the inbox, while an ask goes straight to the owner and could overtake it.
+Reading the inbox before every ask would be slow. So callers remember to which entities they have
+sent, and only an ask that follows a send has the inbox read first.
+
+`OwnSends` has the sends of one task or entity, which its asks always wait for. `RecentSends` has
+those of all tasks of an engine, which an ask waits for only briefly; see `owner/asks.py`.
 """
 
 from __future__ import annotations
@@ -14,14 +20,17 @@ from holon_actors.durable.rows import Name, Stored
 from holon_actors.trace_context import current_trace
 
 _REMEMBERED = 10_000
-_ENGINES_REMEMBERED = 8  # for one task
-_OWN_REMEMBERED = 32  # entities, for one task or entity
+# The engines for which one task remembers its sends.
+_ENGINES_REMEMBERED = 8
+# The recipients that one task or entity remembers one by one.
+_OWN_REMEMBERED = 32
 
 
 def stored_message(message: object, version: int) -> Stored:
     """Return a message for an inbox, without its time. Raises `CodecError`."""
     stored = Stored(values.dump(message), 0.0, version=version)
-    if (trace := current_trace.get()) is not None:
+    trace = current_trace.get()
+    if trace is not None:
         stored.trace = trace._parts()
     return stored
 
@@ -41,7 +50,9 @@ class Sent:
         self.until = until
         self.count = 0
         self.in_flight = 0
-        self.followed: set[Name] = set()  # the entities that have replied since
+        # The entities that have replied to an ask since the last send, so they need no further
+        # check.
+        self.followed: set[Name] = set()
         self.merged_into: Sent | None = None
 
     def note(self, sent_at: float) -> None:
@@ -69,7 +80,9 @@ class SendMark(NamedTuple):
 class OwnSends(NamedTuple):
     """The sends of one task or entity. A task inherits those that its parent has started."""
 
-    by_name: dict[Name, Sent]  # never changed
+    # This dict is never changed, because tasks share it through copies of their context.
+    by_name: dict[Name, Sent]
+    # The sends to all entities that `by_name` has no room for.
     others: Sent
 
     def mark(self, name: Name) -> SendMark | None:
@@ -86,16 +99,19 @@ class OwnSends(NamedTuple):
             return self, sent
         earlier = self.mark(name)
         by_name = {key: value for key, value in self.by_name.items() if key != name}
-        sent = by_name[name] = Sent(0.0 if earlier is None else earlier.until)
+        until = 0.0 if earlier is None else earlier.until
+        sent = by_name[name] = Sent(until)
         if len(by_name) > _OWN_REMEMBERED:
-            oldest = by_name.pop(oldest_name := next(iter(by_name)))
+            oldest_name = next(iter(by_name))
+            oldest = by_name.pop(oldest_name)
             oldest.merged_into = self.others
             if oldest_name not in oldest.followed:
                 self.others.note(oldest.until)
         return OwnSends(by_name, self.others), sent
 
 
-# By the id of the engine for whose asks they count, or None for all.
+# The sends of the current task, by the `id()` of the engine whose asks wait for them. Under None
+# are those that the asks through any engine wait for.
 _of_task: ContextVar[dict[int | None, OwnSends] | None] = ContextVar("holon_sends", default=None)
 
 
@@ -107,7 +123,7 @@ def start_send_of_task(name: Name, engine: object = None) -> Sent:
     by_engine = dict(_of_task.get() or {})
     by_engine[key], sent = by_engine.pop(key, OwnSends({}, Sent())).with_send(name)
     if len(by_engine) > _ENGINES_REMEMBERED:
-        del by_engine[next(each for each in by_engine if each is not None)]
+        del by_engine[next(engine_id for engine_id in by_engine if engine_id is not None)]
     _of_task.set(by_engine)
     sent.in_flight += 1
     return sent
@@ -115,10 +131,11 @@ def start_send_of_task(name: Name, engine: object = None) -> Sent:
 
 def marks_of_task(name: Name, engine: object) -> list[SendMark]:
     """Return the sends of the current task that an ask through an engine has to come after."""
-    if (by_engine := _of_task.get()) is None:
+    by_engine = _of_task.get()
+    if by_engine is None:
         return []
-    found = (by_engine[key].mark(name) for key in (None, id(engine)) if key in by_engine)
-    return [mark for mark in found if mark is not None]
+    marks = (by_engine[key].mark(name) for key in (None, id(engine)) if key in by_engine)
+    return [mark for mark in marks if mark is not None]
 
 
 class RecentSends:
@@ -128,7 +145,9 @@ class RecentSends:
         # The number of the last send, or None once an ask has followed it.
         self._last: dict[Name, int | None] = {}
         self._count = 0
-        self._forgotten: int | None = None  # stands for the last send to all other entities
+        # Once `_last` has overflowed, this number stands for the last send to every entity not in
+        # it.
+        self._forgotten: int | None = None
         self._lock = threading.Lock()
 
     def note(self, name: Name) -> None:

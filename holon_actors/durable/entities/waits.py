@@ -1,4 +1,9 @@
-"""Interrupts waiting asks: at their deadlines, when an entity host is lost, and in a deadlock."""
+"""Interrupts asks that wait, for three reasons.
+
+`Deadlines` times out the asks to local activations, with one timer for all of them. `ClosingWaits`
+breaks a deadlock among entities that are being passivated. `RemoteCalls` gives up on an entity host
+that has lost its lease.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +28,8 @@ class Deadlines:
 
     def __init__(self, connection: StoreConnection) -> None:
         self._loop = connection.loop
-        # Not the context of a caller. In a simulation it selects the clock.
+        # The timer runs in the connection's context, not in a caller's. In a simulation the context
+        # selects the clock.
         self._context = connection._context
         self._waiting: dict[asyncio.Future[Reply], float] = {}
         self._timer: asyncio.TimerHandle | None = None
@@ -43,13 +49,13 @@ class Deadlines:
         """Cancel the timer, unless an ask needs it."""
         self._set_timer(min(self._waiting.values(), default=inf))
 
-    def _set_timer(self, at: float) -> None:
+    def _set_timer(self, deadline: float) -> None:
         if self._timer is not None:
             self._timer.cancel()
         self._timer = None
-        self._timer_at = at
-        if at != inf:
-            self._timer = self._loop.call_at(at, self._expire, context=self._context.copy())
+        self._timer_at = deadline
+        if deadline != inf:
+            self._timer = self._loop.call_at(deadline, self._expire, context=self._context.copy())
 
     def _expire(self) -> None:
         now = max(self._loop.time(), self._timer_at)
@@ -76,12 +82,12 @@ class ClosingWaits:
         closed: asyncio.Future[None],
         is_stopping: Callable[[Name], bool],
     ) -> bool:
-        """Wait for `closed`. If entities wait for each other, it returns False early in one of them
-        that is in its `stopped` hook.
+        """Wait for `closed`, and return True. If entities wait for each other in a cycle, the call
+        of one that is in its `stopped` hook returns False early.
         """
         abandoned: asyncio.Future[None] = closed.get_loop().create_future()
-        own = self._waits.setdefault(asking, {})
-        own[abandoned] = asked
+        waits_of_caller = self._waits.setdefault(asking, {})
+        waits_of_caller[abandoned] = asked
         try:
             for entity, wait in self._cycle(asking):
                 if is_stopping(entity):
@@ -90,8 +96,8 @@ class ClosingWaits:
             await asyncio.wait([closed, abandoned], return_when=asyncio.FIRST_COMPLETED)
             return closed.done()
         finally:
-            del own[abandoned]
-            if not own:
+            del waits_of_caller[abandoned]
+            if not waits_of_caller:
                 del self._waits[asking]
 
     def _cycle(self, first: Name) -> list[tuple[Name, asyncio.Future[None]]]:
@@ -117,7 +123,8 @@ class RemoteCalls:
 
     def __init__(self, connection: StoreConnection) -> None:
         self._connection = connection
-        self._calls: dict[asyncio.Timeout, str] = {}  # with the engine that is called
+        # The timeout of each call, with the engine that it calls.
+        self._calls: dict[asyncio.Timeout, str] = {}
         self._check: asyncio.TimerHandle | asyncio.Task[None] | None = None
 
     async def response(self, engine: str, call: Awaitable[T]) -> T | Reply:
@@ -146,7 +153,8 @@ class RemoteCalls:
         self._check = self._connection.loop.create_task(self._check_leases())
 
     async def _check_leases(self) -> None:
-        earlier = dict(self._calls)  # the entity host of a later call may be newer than the read
+        # Only the calls so far are judged, as the host of a later call may be newer than the read.
+        earlier = dict(self._calls)
         snapshot = await self._connection.read([keys.under(keys.LEASES)])
         (rows,) = snapshot.rows
         alive = Hosts(Lease.of(row.value) for row in rows).by_engine

@@ -1,8 +1,13 @@
-"""An entity in the memory of its owner. Its actor takes one ask, or one check of the inbox, at a
-time.
+"""An *activation*: one period in which an entity is in the memory of its owner.
 
-A turn changes the write buffer at once, and its reply waits in `Commits`. So a plain handler
-continues with the next message while a commit is in flight.
+Each activation has an actor, which takes one ask, or one check of the inbox, at a time. A turn
+changes the `WriteBuffer` at once, and its reply waits in `Commits`. So a plain handler continues
+with the next message while a commit is in flight.
+
+An activation has *lost* its entity, or is *fenced*, once it finds that another one has written the
+entity's row. It then writes nothing more, and its callers look up the owner again.
+
+`CrashGuard` finds the message whose handler crashes the process.
 """
 
 from __future__ import annotations
@@ -38,6 +43,7 @@ if TYPE_CHECKING:
     from holon_actors.durable.entities.owner.host import EntityHost
 
 
+# The interval at which a turn that runs alone is checked for waiting on another entity.
 _ASKING_S = 2.0
 
 T = TypeVar("T")
@@ -45,11 +51,7 @@ T = TypeVar("T")
 _log = logging.getLogger("holon_actors.durable")
 
 
-# Finds the stored message, reminder or ask whose handler crashes the process.
-#
-# The rules are those of jobs, see `claiming.slots`. An activation that finds stored work counts a
-# crash in advance, and takes it back when it has got past the point of the last one. The crashes of
-# an ask are counted by its caller.
+# --- finding the message that crashes the process ---
 
 
 class GuardHost(Protocol):
@@ -63,7 +65,7 @@ class GuardHost(Protocol):
 
 
 def count_activation(head: EntityHead, *, has_work: bool, has_lost_owner: bool) -> None:
-    """Set the number of crashes that the next owner finds if this one crashes too."""
+    """Count a crash in advance, for the next owner to find if this activation crashes."""
     if has_work:
         head.crashes = max(head.crashes, has_lost_owner) + 1
     else:
@@ -72,7 +74,15 @@ def count_activation(head: EntityHead, *, has_work: bool, has_lost_owner: bool) 
 
 
 class CrashGuard:
-    """The crashes of one entity. A crash loses up to `uncommitted_max` of its turns."""
+    """Finds the stored message, reminder or ask whose handler crashes the process.
+
+    The rules are those of jobs, see `claiming.slots`. An activation that finds stored work counts a
+    crash in advance. A crash loses up to `uncommitted_max` turns, so after that many the activation
+    has got past the cause, and resets the count. The crashes of an ask are counted by its caller.
+
+    After repeated crashes each message is a *suspect*, and runs `alone`. A crash during such a turn
+    is a *blame* for its message.
+    """
 
     def __init__(
         self, host: GuardHost, buffer: WriteBuffer, commits: Commits, uncommitted_max: int
@@ -92,10 +102,13 @@ class CrashGuard:
     def blames_of(self, key: bytes) -> int:
         """Return the number of crashes during which this message or reminder has run alone."""
         blamed = self._buffer.head.blamed
-        return blamed[1] if blamed is not None and blamed[0] == key else 0
+        if blamed is None:
+            return 0
+        blamed_key, blames, *_ = blamed
+        return blames if blamed_key == key else 0
 
     def blame(self, key: bytes, blames: int) -> None:
-        """Set that number."""
+        """Set the number of crashes during which a message or a reminder has run alone."""
         self._buffer.head.blamed = [key, blames] if blames else None
         self._buffer.is_changed = True
 
@@ -122,8 +135,9 @@ class CrashGuard:
         """Run a turn while no other suspect does. `blame` puts its number of blames into the write
         buffer. Yields False if the entity is lost.
         """
-        slot = [await self._host.crashed_code.enter(blames)]
-        watch = self._host.tasks.spawn(self._free_while_asking(slot))
+        # The list is emptied by whoever frees the slot first, so that it is freed only once.
+        releases = [await self._host.crashed_code.enter(blames)]
+        watch = self._host.tasks.spawn(self._free_while_asking(releases))
         try:
             blame(blames + 1)
             yield await self._commits.durable()
@@ -131,15 +145,15 @@ class CrashGuard:
             await self._commits.durable()
         finally:
             watch.cancel()
-            if slot:
-                slot.pop()()
+            if releases:
+                releases.pop()()
 
-    async def _free_while_asking(self, slot: list[Release]) -> None:
+    async def _free_while_asking(self, releases: list[Release]) -> None:
         """Free the slot of a turn that waits for another entity, which may need it."""
-        while slot:
+        while releases:
             await asyncio.sleep(_ASKING_S)
-            if slot and self._host.is_asking(self._buffer.name):
-                slot.pop()()
+            if releases and self._host.is_asking(self._buffer.name):
+                releases.pop()()
 
 
 class Passivate(DeadLetterSuppression):
@@ -163,17 +177,18 @@ class Activation:
         self.held_asks = self.asks.held
         self.inbox = Inbox(self)
         self.used_ids = UsedIds(self.commits, lambda: self.asks.last_admitted)
-        self.crash_guard = CrashGuard(
-            host, buffer, self.commits, 1 if self.turns.is_async else PAGE
-        )
+        uncommitted_max = 1 if self.turns.is_async else PAGE
+        self.crash_guard = CrashGuard(host, buffer, self.commits, uncommitted_max)
         self.sends = OwnSends({}, Sent(buffer.head.sent_at))
         self.actor: ActorRef[Any] | None = None
         self.used_at = host.connection.local_time()
         self.is_closing = False
         self.closed: asyncio.Future[None] = host.connection.loop.create_future()
-        self._wanted: Wanted | None = None  # of the next owner, as this one lacks the code
+        # What the next owner must have, if this one lacks the code for a message.
+        self._wanted: Wanted | None = None
         self._is_released = False
-        self._awaited: object = None  # the user's code that is in flight
+        # The handler or hook that is being awaited now, and the one that was at the last poll.
+        self._awaited: object = None
         self._awaited_at_poll: object = None
 
     @property
@@ -238,8 +253,8 @@ class Activation:
             self._awaited = self._awaited_at_poll = None
 
     def note_poll(self) -> None:
-        """Check the ownership if one turn has lasted since the last poll. Its message may have
-        been dropped.
+        """Check that the entity is still owned if one turn has lasted since the last poll. An
+        operator may have dropped the message of that turn, which takes the entity from its owner.
         """
         if self._awaited is not None and self._awaited is self._awaited_at_poll:
             self.commits.after_commit(lambda is_owner: None)
@@ -257,7 +272,7 @@ class Activation:
             buffer.set_state(self.turns.state, self.kind.version)
         if effects:
             buffer.apply(effects, connection.now(), connection.due_in(0))
-            for to in dict.fromkeys(each.to for each in effects.messages):
+            for to in dict.fromkeys(message.to for message in effects.messages):
                 self.note_send(to, buffer.head.sent_at)
         return True
 
@@ -275,8 +290,8 @@ class Activation:
         dead_letter = DeadLetter(*self.name, kind, stored.packed(), data, attempts, now)
         self.buffer.add_dead_letter(dead_letter)
         self.host.dead_letters[self.name.type] += 1
-        what = "an ask" if kind == "ask" else f"a stored {kind}"
-        _log.error("%s: %s is now a dead letter: %r", self.name, what, error_text(data))
+        described = "an ask" if kind == "ask" else f"a stored {kind}"
+        _log.error("%s: %s is now a dead letter: %r", self.name, described, error_text(data))
 
     # --- messages for other code ---
 
@@ -303,21 +318,21 @@ class Activation:
         """
         if not self.is_unreadable(load, error):
             return False
-        wanted = Wanted.of(self.buffer.head)
-        return await self._move_to(wanted._replace(avoided=[*wanted.avoided, self.host.code]))
+        needed = Wanted.of(self.buffer.head)
+        return await self._move_to(needed._replace(avoided=[*needed.avoided, self.host.code]))
 
-    async def _move_to(self, wanted: Wanted) -> bool:
+    async def _move_to(self, needed: Wanted) -> bool:
         hosts = await self.host.read_hosts()
-        if not any(map(wanted.accepts(self.name.type), hosts.able(self.buffer.head))):
+        if not any(map(needed.accepts(self.name.type), hosts.able(self.buffer.head))):
             return False
-        self._wanted = wanted
+        self._wanted = needed
         self.passivate()
         return True
 
     # --- passivation ---
 
     def passivate(self) -> None:
-        """Release the entity after the asks that wait now, unless they must move."""
+        """Release the entity. The asks that wait now are handled first, unless they `must_move`."""
         if not self.is_closing:
             self.is_closing = True
             self.tell(Passivate())
@@ -334,19 +349,23 @@ class Activation:
         return not self.is_closing or bool(self.held_asks)
 
     def leave_inbox(self) -> bool:
-        """Move the held asks that must. Returns whether stored messages are left to the next owner
-        too.
+        """During a release, pass on the held asks that `must_move`. Returns whether the stored
+        messages are left to the next owner too.
         """
         if not self.is_closing:
             return False
         for turn in self.held_asks.take(self.must_move):
             self.asks.send_reply(turn, MOVED)
-        return self._wanted is not None or (self.host.is_draining and not self.held_asks)
+        if self._wanted is not None:
+            return True
+        return self.host.is_draining and not self.held_asks
 
     async def release(self) -> None:
         """Call `stopped`, and release the entity."""
         asks = self.asks
-        if (not self.leave_inbox() and asks.held) or asks.last_taken < asks.last_admitted:
+        waits_for_inbox = not self.leave_inbox() and bool(asks.held)
+        if waits_for_inbox or asks.last_taken < asks.last_admitted:
+            # Try again behind the asks that are still to be handled.
             self.tell(Passivate())
             return
         replied: asyncio.Future[bool] = self.host.connection.loop.create_future()
@@ -356,7 +375,7 @@ class Activation:
         if await self.commits.durable():
             await self.turns.stop()
             self.crash_guard.note_release()
-            self.buffer.release(self._wanted and [*self._wanted])
+            self.buffer.release(None if self._wanted is None else [*self._wanted])
             self._is_released = True
             await self.commits.durable()
         self.drop()

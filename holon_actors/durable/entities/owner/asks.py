@@ -1,4 +1,12 @@
-"""The asks of one activation, from their arrival to their reply."""
+"""The asks of one activation, from their arrival to their reply.
+
+An ask that has to come after stored messages is first *held* (`HeldAsks`). It is then *admitted* to
+the mailbox of the entity's actor, *taken* from there for its turn, and answered once that turn is
+committed.
+
+A caller may make several attempts of one ask. So an applied ask leaves a row with its reply, and an
+ask that may be a repetition looks that row up before it runs.
+"""
 
 from __future__ import annotations
 
@@ -28,35 +36,40 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
+# For this long, a backlog of stored messages holds up the asks of all callers.
 _SHORT_BACKLOG_S = 1.0
-_SENDERS_AHEAD_S = 1.0  # of the store's clock
+# How far the clock of a sender is assumed to be ahead of the store's clock at most.
+_SENDERS_AHEAD_S = 1.0
 
 ASKS_MAX = 10_000
 _RETRIES_REMEMBERED = 10_000
-# The blames of an ask. It has fewer attempts than a stored message, as they follow each other at
-# once, on hosts that are still running.
+# The numbers of blames (see `CrashGuard`) at which an ask is rejected, and at which it has been
+# stored as a dead letter. An ask gets fewer tries than a stored message, because its attempts
+# follow each other at once, on hosts that are still running.
 _POISON = 1
 _DEAD_LETTER = 2
 
 
-# Decides when an ask may be handled that comes after stored messages. No I/O, and no clock.
-#
-# An ask always waits for the sends of its own caller. It waits for other messages only during the
-# first second of a backlog, so that a program sees what its other tasks have just sent.
-
-
 @dataclass(slots=True)
-class _WaitingJob(Generic[T]):
+class _HeldAsk(Generic[T]):
     ask: T
-    sent_until: float  # infinite until the first read, if the caller does not know it
+    # The time of the caller's last send. If the caller does not know it, it is infinite until the
+    # next read of the inbox.
+    sent_until: float
     first_read: int  # the number of the first read that has all sends of its caller
 
 
 class HeldAsks(Generic[T]):
-    """The asks that wait for the inbox of one entity. `now` is always the local time."""
+    """Decides when an ask may be handled that comes after stored messages.
+
+    An ask always waits for the sends of its own caller. It waits for other messages only during the
+    first second of a backlog, so that a program sees what its other tasks have just sent.
+
+    The class does no I/O and reads no clock. `now` is always the local time.
+    """
 
     def __init__(self) -> None:
-        self._held: list[_WaitingJob[T]] = []
+        self._held: list[_HeldAsk[T]] = []
         self._reads = 0
         self._backlog_since: float | None = None
 
@@ -69,7 +82,7 @@ class HeldAsks(Generic[T]):
 
     def add(self, ask: T, sent_until: float) -> None:
         """Hold an ask whose caller has sent messages up to this time of the store, or none (0)."""
-        self._held.append(_WaitingJob(ask, sent_until, self._reads + 1))
+        self._held.append(_HeldAsk(ask, sent_until, self._reads + 1))
 
     def start_read(self, now: float) -> None:
         """Note that a read of the inbox starts."""
@@ -84,24 +97,27 @@ class HeldAsks(Generic[T]):
         overtakes = not has_more or self.is_backlog_long(now)
         if not has_more:
             self._backlog_since = None
-        for each in self._held:
-            if each.sent_until == inf and each.first_read <= self._reads:
-                each.sent_until = read_at + _SENDERS_AHEAD_S
+        for held in self._held:
+            if held.sent_until == inf and held.first_read <= self._reads:
+                held.sent_until = read_at + _SENDERS_AHEAD_S
         return self._take(
-            lambda each: overtakes and each.first_read <= self._reads and each.sent_until < next_at
+            lambda held: overtakes and held.first_read <= self._reads and held.sent_until < next_at
         )
 
     def take(self, is_wanted: Callable[[T], bool]) -> list[T]:
         """Remove some asks, whatever they wait for."""
-        return self._take(lambda each: is_wanted(each.ask))
+        return self._take(lambda held: is_wanted(held.ask))
 
-    def _take(self, is_wanted: Callable[[_WaitingJob[T]], bool]) -> list[T]:
-        taken: list[_WaitingJob[T]] = []
-        kept: list[_WaitingJob[T]] = []
-        for each in self._held:
-            (taken if is_wanted(each) else kept).append(each)
-        self._held = kept
-        return [each.ask for each in taken]
+    def _take(self, is_wanted: Callable[[_HeldAsk[T]], bool]) -> list[T]:
+        taken: list[_HeldAsk[T]] = []
+        remaining: list[_HeldAsk[T]] = []
+        for held in self._held:
+            if is_wanted(held):
+                taken.append(held)
+            else:
+                remaining.append(held)
+        self._held = remaining
+        return [held.ask for held in taken]
 
 
 def _first_reply(ask: AskEntity, used: UsedId) -> Reply:
@@ -115,14 +131,19 @@ def _first_reply(ask: AskEntity, used: UsedId) -> Reply:
 
 @dataclass(slots=True, eq=False)
 class Turn(DeadLetterSuppression):
-    """An ask that waits."""
+    """An ask that waits for its turn or for its reply."""
 
     ask: AskEntity
     deadline: float | None  # by the local clock
+    # One future for each attempt that waits for the reply.
     waiting: list[asyncio.Future[Reply]]
-    is_for_turn: bool  # a turn on this host waits for it
-    number: int = 0  # in the mailbox
-    id_key: bytes | None = None  # the row that shows whether it was applied, if it may have been
+    # Whether the caller is a turn of another entity on this host.
+    is_for_turn: bool
+    # The position in the order in which asks were admitted to the mailbox.
+    number: int = 0
+    # If the ask may have been applied before: the key of the row that would show so, and the read
+    # of that row.
+    id_key: bytes | None = None
     lookup: asyncio.Future[Snapshot] | None = None
 
     def __repr__(self) -> str:
@@ -130,25 +151,28 @@ class Turn(DeadLetterSuppression):
 
 
 class Asks:
-    """The asks without a reply. Each is held for the inbox, in the mailbox, or being committed."""
+    """The asks that have no reply yet. Each is held, in the mailbox, or being committed."""
 
     def __init__(self, activation: Activation) -> None:
         self.by_token: dict[bytes, Turn] = {}
         self.held = HeldAsks[Turn]()
-        self.holds_all = False  # for the messages that the activation has found
+        # True while every ask has to wait for the messages that were stored before the activation.
+        self.holds_all = False
         self.last_admitted = 0
         self.last_taken = 0
         self._activation = activation
         self._host = activation.host
-        self._retried: dict[bytes, int] = {}  # the last attempt of asks that had several
+        # By token: the number of the latest attempt, for the asks that had several.
+        self._retried: dict[bytes, int] = {}
 
     # --- arrival ---
 
     def add(self, ask: AskEntity) -> asyncio.Future[Reply]:
         """Take an attempt of an ask."""
         future: asyncio.Future[Reply] = self._host.connection.loop.create_future()
-        if (known := self.by_token.get(ask.token)) is not None:
-            known.waiting.append(future)
+        turn = self.by_token.get(ask.token)
+        if turn is not None:
+            turn.waiting.append(future)
         elif self._activation.is_closing or ask.attempt < self._retried.get(ask.token, 0):
             future.set_result(MOVED)
             return future
@@ -181,10 +205,10 @@ class Asks:
         ask = turn.ask
         if ask.id is not None or ask.attempt:
             turn.id_key = ask.token if ask.id is None else self._activation.name.id_key(ask.id)
-            wanted = [turn.id_key]
+            row_keys = [turn.id_key]
             if ask.crashes >= CRASHES_TO_ISOLATE:
-                wanted.append(entity_layouts.blames_of_ask(ask.token))
-            turn.lookup = self._host.reads.read(*map(keys.only, wanted))
+                row_keys.append(entity_layouts.blames_of_ask(ask.token))
+            turn.lookup = self._host.reads.read(*map(keys.only, row_keys))
         turn.number = self.last_admitted = self.last_admitted + 1
         self._activation.tell(turn)
 
@@ -200,7 +224,9 @@ class Asks:
         is_usual = not turn.ask.crashes and turn.ask.version <= activation.kind.version
         if turns.is_async or not turns.is_started or not is_ready or not is_usual:
             return self._take_later(turn)
-        return None if self._settle_without_turn(turn) else self._run(turn)
+        if self._settle_without_turn(turn):
+            return None
+        return self._run(turn)
 
     async def _take_later(self, turn: Turn) -> None:
         activation = self._activation
@@ -215,7 +241,9 @@ class Asks:
             await self._run_alone(turn)
 
     def _settle_without_turn(self, turn: Turn) -> bool:
-        """Reply to an ask that must not run, and return whether it is one."""
+        """Reply to an ask that has moved, is abandoned or was applied before. Returns whether it
+        has replied.
+        """
         activation = self._activation
         is_moved = activation.is_closing and activation.must_move(turn)
         if is_moved or activation.commits.is_fenced or self._is_abandoned(turn):
@@ -231,13 +259,16 @@ class Asks:
 
     def _is_abandoned(self, turn: Turn) -> bool:
         """Return whether the caller has stopped waiting."""
-        if turn.waiting[-1].done() and all(each.done() for each in turn.waiting):
+        if turn.waiting[-1].done() and all(attempt.done() for attempt in turn.waiting):
             return True
         if turn.deadline is None:
             return False
-        # An attempt may be delayed until the row of an earlier one has expired.
-        if turn.lookup is not None and turn.lookup.result().now >= keys.time_of(turn.ask.token[1:]):
-            return True
+        # An attempt may be delayed until the row that recorded an earlier one has expired. It must
+        # not run then, or the ask could be applied twice. The token holds the time of that expiry.
+        if turn.lookup is not None:
+            expires_at = keys.time_of(turn.ask.token[1:])
+            if turn.lookup.result().now >= expires_at:
+                return True
         return turn.deadline <= self._host.connection.local_time()
 
     async def _run_alone(self, turn: Turn) -> None:
@@ -246,8 +277,8 @@ class Asks:
         activation = self._activation
         ask = turn.ask
         key = entity_layouts.blames_of_ask(ask.token)
-        rows = turn.lookup.result().rows[1]
-        blames = unpack(rows[0].value)[0] if rows else 0
+        _, blame_rows = turn.lookup.result().rows
+        blames = unpack(blame_rows[0].value)[0] if blame_rows else 0
 
         def blame(number: int) -> None:
             activation.buffer.put(key, pack(number) if number else None)
@@ -271,15 +302,20 @@ class Asks:
 
     async def _start_and_run(self, turn: Turn) -> None:
         activation = self._activation
-        if not activation.turns.is_started and (error := await activation.start()) is not None:
-            self._reply(turn, failed(error))
-        elif (rest := self._run(turn)) is not None:
+        if not activation.turns.is_started:
+            error = await activation.start()
+            if error is not None:
+                self._reply(turn, failed(error))
+                return
+        rest = self._run(turn)
+        if rest is not None:
             await rest
 
     def _run(self, turn: Turn) -> Awaitable[None] | None:
         activation = self._activation
         load = partial(load_ask, turn.ask.data, activation.kind.cls)
-        if (tracer := self._host.system._tracer) is None:
+        tracer = self._host.system._tracer
+        if tracer is None:
             outcome = activation.turns.handle(load, turn.ask.sender, has_caller=True)
         else:
             span = TurnSpan(tracer, activation.name, "ask", turn.ask.trace)

@@ -17,7 +17,8 @@ from holon_actors.durable.entities.owner.write_buffer import WriteBuffer
 from holon_actors.durable.rows import keys
 from holon_actors.storage.store import Row
 
-Callback = Callable[[bool], None]  # gets False if another activation owns the entity
+# The argument is False if another activation owns the entity.
+Callback = Callable[[bool], None]
 
 
 class CommitHost(Protocol):
@@ -44,6 +45,7 @@ class Commits:
         self._host = host
         self._buffer = buffer
         self._on_fenced = on_fenced
+        # The callbacks that wait for the next operation, and for the one that is in flight.
         self._next: list[Callback] = []
         self._in_flight: list[Callback] | None = None
         self._is_writing = False
@@ -105,7 +107,8 @@ class Commits:
         self._is_scheduled = False
         buffer = self._buffer
         host = self._host
-        if self.is_fenced or self._in_flight is not None or not (self._next or buffer.is_changed):
+        has_work = self._next or buffer.is_changed
+        if self.is_fenced or self._in_flight is not None or not has_work:
             return
         self._in_flight = self._next
         self._next = []

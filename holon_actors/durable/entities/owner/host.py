@@ -1,4 +1,11 @@
-"""Hosts entities in an engine: activates them, takes asks for them, and passivates them."""
+"""Hosts entities in an engine: activates them, takes asks for them, and passivates them.
+
+To activate an entity, a host reads its rows and then writes itself into the entity's row, the
+*head*, as the owner. That write is conditional, so only one of several hosts succeeds.
+
+A host passivates an entity that is idle, that exceeds `max_active`, or that belongs on another host
+(a *handover*). A *drain* passivates all entities before the engine stops.
+"""
 
 from __future__ import annotations
 
@@ -51,27 +58,34 @@ from holon_actors.runtime.workload import CommonResources
 from holon_actors.storage.store import ABSENT
 from holon_actors.util.loops.asyncio_private import quiet_shield
 
+# The interval, or *tick*, at which entities are examined for passivation.
 _TICK_S = 0.21
-_HANDOVERS = 10  # in a tick, so at most 50 in any second
-_EXAMINED = 1_000  # activations in a tick
+# The handovers in one tick, which makes at most 50 in any second.
+_HANDOVERS_PER_TICK = 10
+# The activations that are examined in one tick.
+_EXAMINED_PER_TICK = 1_000
 _UNREADABLE_REMEMBERED = 10_000
-_DRAIN_ROUNDS = 8  # in which `stopped` hooks may activate entities again
-_LAST_HOOKS_S = 1.0  # for `stopped`, after the timeout of a drain
-_FIRST_ASK_S = 1.0  # in which the caller who has had an entity activated sends its ask
+# The rounds of a drain in which `stopped` hooks may activate entities again.
+_DRAIN_ROUNDS = 8
+# The time that `stopped` hooks still get after the timeout of a drain.
+_LAST_HOOKS_S = 1.0
+# The time in which a caller who has had an entity activated is expected to send its ask.
+_FIRST_ASK_S = 1.0
 
 _log = logging.getLogger("holon_actors.durable")
 
 
 def types_of(classes: Iterable[type[Entity[Any]]]) -> dict[str, EntityType]:
     """Return entity classes by their names. Raises `ConfigError`."""
-    found: dict[str, EntityType] = {}
-    for cls in [classes] if isinstance(classes, type) else classes:
+    types: dict[str, EntityType] = {}
+    listed: Iterable[Any] = [classes] if isinstance(classes, type) else classes
+    for cls in listed:
         kind = EntityType(cls)
-        if found.setdefault(kind.name, kind).cls is not cls:
+        if types.setdefault(kind.name, kind).cls is not cls:
             raise ConfigError(
                 f"two entity classes have the name {kind.name!r}: give one of them another name="
             )
-    return found
+    return types
 
 
 class EntityGateway(Actor):
@@ -137,8 +151,10 @@ class EntityHost:
         self.reads = SharedReads(connection, tasks.spawn)
         # By type, and then by key with the one that was used last at the end.
         self.active: dict[str, OrderedDict[str, Activation]] = {n: OrderedDict() for n in types}
-        self.unreadable: dict[Name, int] = {}  # with the version of the entity's row
-        self.counts: Counter[tuple[str, str]] = Counter()  # of turns, by type and outcome
+        # The entities whose state could not be loaded, with the version that their row had then.
+        self.unreadable: dict[Name, int] = {}
+        # The number of turns, by entity type and outcome.
+        self.counts: Counter[tuple[str, str]] = Counter()
         self.dead_letters: Counter[str] = Counter()
         self.asking: Counter[Name] = Counter()  # the asks in flight, by the entity that waits
         self.is_draining = False
@@ -146,9 +162,11 @@ class EntityHost:
         self.after_turn: AfterTurn | None = None
         self.poller = EntityPoller(self)
         self._drain_rounds = 0
-        self._last_start_at = math.inf  # of a turn in a drain
+        # The local time after which a drain starts no further turn; see `is_leaving`.
+        self._last_start_at = math.inf
         self._is_aborted = False
-        self._lost: dict[Name, asyncio.Task[None]] = {}  # each calls the `stopped` of an activation
+        # The tasks that call the `stopped` hooks of lost activations.
+        self._lost: dict[Name, asyncio.Task[None]] = {}
         retention = partial(delete_expired, connection, self.retention_s, self._is_newest)
         self._polling = PeriodicTask("entities", self.poller.poll, topics.ENTITIES)
         self.periodic_tasks = [
@@ -207,9 +225,14 @@ class EntityHost:
     @property
     def is_busy(self) -> bool:
         """True while an entity is being activated or released, or something waits for one."""
-        activations = (each for of_type in self.active.values() for each in of_type.values())
-        is_changing = bool(self._activating or self._lost)
-        return is_changing or any(each.is_busy or each.is_closing for each in activations)
+        if self._activating or self._lost:
+            return True
+        return any(
+            activation.is_busy or activation.is_closing for activation in self._activations()
+        )
+
+    def _activations(self) -> list[Activation]:
+        return [activation for of_type in self.active.values() for activation in of_type.values()]
 
     # --- for activations ---
 
@@ -217,13 +240,14 @@ class EntityHost:
         """Return the resources of a hook, by parameter."""
         resources = self._resources
         needed = kind.needs[hook].items()
-        return {name: await resources.get_async(each, kind.name) for name, each in needed}
+        return {name: await resources.get_async(resource, kind.name) for name, resource in needed}
 
     def open_resources(self, kind: EntityType) -> dict[str, Any]:
         """Return the resources of `receive`, which are open."""
         resources = self._resources
         return {
-            name: resources.get(each, kind.name) for name, each in kind.needs["receive"].items()
+            name: resources.get(resource, kind.name)
+            for name, resource in kind.needs["receive"].items()
         }
 
     def _is_newest(self) -> bool:
@@ -256,12 +280,15 @@ class EntityHost:
     def touch(self, activation: Activation) -> float:
         """Note that an entity is used now, and return the local time."""
         entity_type, key = activation.name
-        if key in (of_type := self.active[entity_type]):
+        of_type = self.active[entity_type]
+        if key in of_type:
             of_type.move_to_end(key)
         return self.connection.local_time()
 
     def call_soon(self, callback: Callable[[], None]) -> None:
-        """Like that of the event loop, but all activations share one of its callbacks."""
+        """Call back in the next iteration of the event loop. All activations share one callback of
+        the loop.
+        """
         if not self._soon:
             self.connection.loop.call_soon(self._call_all, context=self.context)
         self._soon.append(callback)
@@ -312,8 +339,8 @@ class EntityHost:
         return future
 
     def activate(self, name: Name, *, is_for_turn: bool = False) -> asyncio.Future[Reply]:
-        """Own an entity, unless another entity host does. One that drains does so only for one of
-        its turns in flight, which could not finish otherwise.
+        """Own an entity, unless another entity host does. A host that drains activates only for one
+        of its turns in flight (`is_for_turn`), which could not finish otherwise.
         """
         future: asyncio.Future[Reply] = self.connection.loop.create_future()
         if name not in self._activating:
@@ -326,7 +353,7 @@ class EntityHost:
         reply = MOVED
         try:
             reply = await self._activate(name, is_for_turn)
-        except Exception as error:  # noqa: BLE001  # raised in the callers
+        except Exception as error:  # noqa: BLE001
             reply = failed(error)
         finally:
             for future in self._activating.pop(name):
@@ -334,33 +361,39 @@ class EntityHost:
                     future.set_result(reply)
 
     async def _activate(self, name: Name, is_for_turn: bool) -> Reply:
-        if (found := self.find(name)) is not None:
-            if not found.is_closing:
-                return Reply("ok", activation=found.number)
-            await quiet_shield(found.closed)
-        if (stopping := self._lost.get(name)) is not None:
+        existing = self.find(name)
+        if existing is not None:
+            if not existing.is_closing:
+                return Reply("ok", activation=existing.number)
+            await quiet_shield(existing.closed)
+        stopping = self._lost.get(name)
+        if stopping is not None:
             await asyncio.wait([stopping])
         kind = self.types.get(name.type)
-        if kind is None or (self.is_draining and not is_for_turn) or not self.leases.is_held:
+        is_refused = self.is_draining and not is_for_turn
+        if kind is None or is_refused or not self.leases.is_held:
             return MOVED
         rows = map(keys.only, (name.head, name.large_state, name.last_deleted_event))
-        wanted = (*rows, keys.under(name.reminders), keys.under(name.inbox, 1))
-        snapshot = await self.reads.read(*wanted)
+        ranges = (*rows, keys.under(name.reminders), keys.under(name.inbox, 1))
+        snapshot = await self.reads.read(*ranges)
         heads, large, deleted_events, reminders, inbox = snapshot.rows
         head = EntityHead.of(heads[0].value) if heads else EntityHead(*name)
         if not await self._may_own(kind, head):
             return MOVED
         await self.time_slice.wait()
         row_version = heads[0].stamp if heads else ABSENT
-        loaded = self._load(kind, head, row_version, large[0].value if large else head.state)
+        state = large[0].value if large else head.state
+        loaded = self._load(kind, head, row_version, state)
+        last_deleted_event = unpack(deleted_events[0].value)[0] if deleted_events else 0
         buffer = WriteBuffer(
             head,
             row_version,
             (Reminder.of(row.value) for row in reminders),
             self.connection.new_row_version,
-            unpack(deleted_events[0].value)[0] if deleted_events else 0,
+            last_deleted_event,
         )
-        has_work = bool(inbox) or (head.wake_at is not None and head.wake_at <= snapshot.now)
+        is_due = head.wake_at is not None and head.wake_at <= snapshot.now
+        has_work = bool(inbox) or is_due
         count_activation(head, has_work=has_work, has_lost_owner=head.owner not in (None, self.id))
         buffer.own(self.id)
         activation = Activation(self, kind, buffer, loaded)
@@ -370,7 +403,8 @@ class EntityHost:
         return Reply("ok", activation=activation.number)
 
     async def _may_own(self, kind: EntityType, head: EntityHead) -> bool:
-        if head.version > kind.version:  # since the caller has read it
+        # Newer code has upgraded the state since the caller chose this host.
+        if head.version > kind.version:
             return False
         if head.wanted is not None:
             able = (await self.read_hosts()).able(head)
@@ -379,20 +413,25 @@ class EntityHost:
                 return False
         if head.owner is None or head.owner == self.id:
             return True
-        return not (await self.reads.read(keys.only(keys.lease(head.owner)))).rows[0]
+        snapshot = await self.reads.read(keys.only(keys.lease(head.owner)))
+        owner_has_lease = bool(snapshot.rows[0])
+        return not owner_has_lease
 
     async def _claim(self, buffer: WriteBuffer) -> bool:
-        """Write the entity's row, with a row version that it can never have again.
+        """Write this host into the entity's row as its owner. Returns whether that has succeeded.
 
-        The row of an entity without state is deleted on release. A late copy of the write that has
-        created it would then restore its row version, and a write of this activation would pass.
+        The row of an entity without state is deleted on release. If a commit has failed on the way,
+        a late copy of the write that created the row could then restore it with its row version,
+        and a write of this activation would pass. So in that case the row is written once more,
+        which gives it a row version that it can never have again.
         """
         connection = self.connection
         is_new = buffer.row_version == ABSENT
         while True:
             failed_commits = connection.failed_commits
             is_owner = await connection.write(buffer.write())
-            if not (is_owner and is_new) or connection.failed_commits == failed_commits:
+            has_created_row = is_owner and is_new
+            if not has_created_row or connection.failed_commits == failed_commits:
                 return is_owner
 
     def _load(self, kind: EntityType, head: EntityHead, row_version: int, data: bytes) -> Loaded:
@@ -401,7 +440,8 @@ class EntityHost:
             return kind.load(name, data, head.version) if head.version else kind.new_state()
         except StateUnreadable as error:
             if self.unreadable.get(name) != row_version:
-                _log.error("%s", error)  # the message has all details
+                # The error's message has all details, so no traceback is logged.
+                _log.error("%s", error)
             self.unreadable[name] = row_version
             if len(self.unreadable) > _UNREADABLE_REMEMBERED:
                 del self.unreadable[next(iter(self.unreadable))]
@@ -428,7 +468,9 @@ class EntityHost:
             self._closing += 1
             activation.closed.add_done_callback(closed, context=self.context)
             activation.passivate()
-            self.touch(activation)  # so that the search for the next one does not find it first
+            # Move it to the end, so that the search for the next idle entity does not start with
+            # it.
+            self.touch(activation)
 
     def _passivate_excess(self) -> None:
         """Passivate the entities that were idle longest. One whose first ask is still in flight
@@ -436,21 +478,24 @@ class EntityHost:
         """
         new_since = self.connection.local_time() - _FIRST_ASK_S
         for _ in range(self.active_count - self._closing - self._max_active):
-            oldest = (
-                next((a for a in each.values() if not a.is_closing), None)
-                for each in self.active.values()
+            oldest_of_types = (
+                next((entity for entity in of_type.values() if not entity.is_closing), None)
+                for of_type in self.active.values()
             )
-            found = min(filter(None, oldest), key=lambda each: each.used_at, default=None)
-            if found is None or (not found.is_used and found.used_at > new_since):
+            candidates = filter(None, oldest_of_types)
+            oldest = min(candidates, key=lambda entity: entity.used_at, default=None)
+            if oldest is None:
                 return
-            self._passivate(found)
+            if not oldest.is_used and oldest.used_at > new_since:
+                return
+            self._passivate(oldest)
 
     async def _passivate_some(self) -> Idle:
         """Passivate idle entities, and hand over those that belong on another entity host."""
         now = self.connection.local_time()
         for entity_type, of_type in self.active.items():
             idle_since = now - self.types[entity_type].idle_timeout_s
-            for _ in range(min(len(of_type), _EXAMINED)):
+            for _ in range(min(len(of_type), _EXAMINED_PER_TICK)):
                 oldest = next(iter(of_type.values()))
                 if oldest.used_at > idle_since:
                     break
@@ -464,24 +509,30 @@ class EntityHost:
             for entity_type, of_type in self.active.items()
             if of_type
         ]
-        has_work = self._to_examine or self.active_count > self._max_active
-        return Idle(_TICK_S, 0.0 if has_work else min(idle_deadlines, default=math.inf) - now)
+        if self._to_examine or self.active_count > self._max_active:
+            return Idle(_TICK_S, 0.0)
+        return Idle(_TICK_S, min(idle_deadlines, default=math.inf) - now)
 
     def _rebalance(self) -> None:
+        """Hand over some of the entities that another host is preferred for."""
         hosts = self.hosts
-        others = [each[:4] for each in hosts.by_engine.values() if each.engine != self.id]
-        if others != self._balanced_for:
-            self._balanced_for = others
-            activations = (each for of_type in self.active.values() for each in of_type.values())
-            self._to_examine = deque(activations if others else ())
+        # The time of a lease is left out, as it changes with each renewal.
+        peers = [
+            (host.engine, host.address, host.versions, host.is_draining)
+            for host in hosts.by_engine.values()
+            if host.engine != self.id
+        ]
+        if peers != self._balanced_for:
+            self._balanced_for = peers
+            self._to_examine = deque(self._activations() if peers else ())
         handed_over = 0
-        for _ in range(min(len(self._to_examine), _EXAMINED)):
+        for _ in range(min(len(self._to_examine), _EXAMINED_PER_TICK)):
             activation = self._to_examine.popleft()
             ranked = hosts.ranked(activation.buffer.head)
             if ranked and ranked[0].engine != self.id and ranked[0].address is not None:
                 handed_over += not activation.is_closing
                 self._passivate(activation)
-            if handed_over == _HANDOVERS:
+            if handed_over == _HANDOVERS_PER_TICK:
                 return
 
     # --- shutdown ---
@@ -489,13 +540,20 @@ class EntityHost:
     @property
     def has_successors(self) -> bool:
         """True if other entity hosts can take all types of this one."""
-        others = [h for h in self.hosts.by_engine.values() if h.engine != self.id and h.address]
-        able = {name for host in others if not host.is_draining for name in host.versions}
-        return able.issuperset(self.types)
+        peers = [
+            host
+            for host in self.hosts.by_engine.values()
+            if host.engine != self.id and host.address
+        ]
+        hosted_elsewhere = {
+            name for host in peers if not host.is_draining for name in host.versions
+        }
+        return hosted_elsewhere.issuperset(self.types)
 
     def is_leaving(self, head: EntityHead, *, is_for_turn: bool) -> bool:
-        """Return whether a drain starts no further ask of an entity. The last host continues for
-        half of its time, so that the rest is left for the turns in flight.
+        """Return whether a drain leaves the further asks of an entity to the next owner. The last
+        host continues for half of the drain's time, so that the rest is left for the turns in
+        flight.
         """
         if not self.is_draining:
             return False
@@ -505,8 +563,8 @@ class EntityHost:
 
     def is_stopping(self, name: Name | None) -> bool:
         """Return whether an entity is in the `stopped` hook of its passivation."""
-        found = None if name is None else self.find(name)
-        return found is not None and found.is_closing and found.turns.is_stopping
+        activation = None if name is None else self.find(name)
+        return activation is not None and activation.is_closing and activation.turns.is_stopping
 
     def rejects_asks_of(self, name: Name | None) -> bool:
         """Return True for a `stopped` hook late in a drain. Hooks that ask each other would keep
@@ -521,10 +579,11 @@ class EntityHost:
             self._last_start_at = self.connection.local_time() + max(timeout_s, POLL_S) / 2
         self._announce()
         self.leases.renew_soon()
+        limit_s = None if timeout_s is None else max(timeout_s, POLL_S)
         with suppress(TimeoutError):
-            async with asyncio.timeout(None if timeout_s is None else max(timeout_s, POLL_S)):
+            async with asyncio.timeout(limit_s):
                 while self.active_count or self._activating:
-                    activations = [each for of in self.active.values() for each in of.values()]
+                    activations = self._activations()
                     self._drain_rounds += bool(activations)
                     for activation in activations:
                         activation.passivate()
@@ -537,12 +596,13 @@ class EntityHost:
             await asyncio.wait(list(self._lost.values()), timeout=_LAST_HOOKS_S)
 
     def _drop_all(self) -> None:
-        for activation in [each for of in self.active.values() for each in of.values()]:
+        for activation in self._activations():
             activation.drop()
 
     def drop_without_hooks(self) -> None:
         """Forget all entities as a crash does, but keep hosting."""
-        was_aborted, self._is_aborted = self._is_aborted, True
+        was_aborted = self._is_aborted
+        self._is_aborted = True
         self._drop_all()
         self._is_aborted = was_aborted
 

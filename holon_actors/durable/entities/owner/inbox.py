@@ -1,4 +1,12 @@
-"""Hands an entity its stored messages and reminders, in the order of their times."""
+"""Hands an entity its stored messages and reminders, in the order of their times.
+
+The *inbox* is the stored messages of an entity. It is read a *page* at a time, and asks get their
+turns between two pages. A sender also writes a *marker*, a row that the hosts poll for, to announce
+its message. The markers are deleted once the inbox is empty.
+
+A message whose handler fails is retried later, and holds up those behind it. After its last attempt
+it becomes a dead letter.
+"""
 
 from __future__ import annotations
 
@@ -28,13 +36,17 @@ if TYPE_CHECKING:
     from holon_actors.durable.entities.owner.activation import Activation
 
 
-PAGE = 64  # turns, after which the inbox is read again
-_FIRST_PAGE = 4  # messages, which show how large those of a backlog are
+# The number of turns after which the inbox is read again.
+PAGE = 64
+# The first page is short, because the size of a backlog's messages is not known yet.
+_FIRST_PAGE = 4
 _PAGE_BYTES = 8 * 1024 * 1024
+# The time after which a page is cut short, without and with asks that wait.
 _PAGE_S = 1.0
 _PAGE_WITH_ASKS_S = 0.05
 _MARKERS_MAX = 1_000
-_DEFAULT_RETENTION_S = 7 * 86_400  # a sender that has it leaves the choice to the host
+# A sender that has the default retention leaves the choice of the retention to the host.
+_DEFAULT_RETENTION_S = 7 * 86_400
 
 _log = logging.getLogger("holon_actors.durable")
 
@@ -59,8 +71,11 @@ class _Page(NamedTuple):
     """The start of an inbox."""
 
     now: float
-    messages: deque[_Due]  # that are left
-    later_at: float  # the earliest time of a message behind them
+    # The messages of the page that are not handled yet.
+    messages: deque[_Due]
+    # No message behind the page was sent before this time. It is infinite if there is none.
+    later_at: float
+    # By key: the result of reading the row of each id that the messages have.
     id_rows: dict[bytes, Sequence[Row]]
 
 
@@ -69,21 +84,22 @@ def message_of(stored: Stored, entity_class: type | None = None) -> Any:
     if stored.update is None:
         return load_ask(stored.data, entity_class)
     job_id, status, error = stored.update
-    return JobUpdate(
-        job_id, status, values.load_as(stored.data, Any) if stored.data else None, error
-    )
+    result = values.load_as(stored.data, Any) if stored.data else None
+    return JobUpdate(job_id, status, result, error)
 
 
 class Inbox:
     """The stored messages and the reminders of one activation."""
 
     def __init__(self, activation: Activation) -> None:
-        self.is_busy = False  # a check is in the mailbox, or is running
+        # True while a check is in the mailbox, or is running.
+        self.is_busy = False
         self._activation = activation
         self._buffer = activation.buffer
         self._host = activation.host
         self._page_size = _FIRST_PAGE
-        self._markers: dict[bytes, None] = {}  # deleted once all that they announce is handled
+        # The keys of the markers, which are deleted once all that they announce is handled.
+        self._markers: dict[bytes, None] = {}
 
     def check_soon(self, key: bytes | None = None) -> None:
         """Have the inbox checked. `key` is that of an inbox marker, which announces a message."""
@@ -97,7 +113,8 @@ class Inbox:
         """Handle one page, and come back for the next one behind the asks that wait."""
         activation = self._activation
         self._merge_markers()
-        if not await activation.commits.durable():  # or the read would find handled messages
+        # Without this wait, the read would find messages that are already handled.
+        if not await activation.commits.durable():
             return
         activation.used_ids.forget_before(activation.asks.last_taken + 1)
         markers = list(self._markers)
@@ -110,14 +127,21 @@ class Inbox:
             activation.crash_guard.note_idle()
             self._delete_markers(markers)
         activation.commits.flush_soon()
-        next_at = page.messages[0].stored.sent_at if page.messages else page.later_at
-        activation.admit_held_asks(page.now, next_at if has_more else inf, has_more=has_more)
+        if not has_more:
+            next_at = inf
+        elif page.messages:
+            next_at = page.messages[0].stored.sent_at
+        else:
+            next_at = page.later_at
+        activation.admit_held_asks(page.now, next_at, has_more=has_more)
         self.is_busy = False
         if has_more or self._markers or activation.held_asks:
             self.check_soon()
 
     def _merge_markers(self) -> None:
-        """Replace many markers by one. Those of 0.2.0 are not deleted with their messages."""
+        """Replace many markers by one. Markers that version 0.2.0 wrote are not deleted with their
+        messages, so they can pile up.
+        """
         if len(self._markers) > _MARKERS_MAX:
             self._delete_markers(list(self._markers))
             self._buffer.put_inbox_marker()
@@ -133,26 +157,33 @@ class Inbox:
         name = self._buffer.name
         failure = self._buffer.head.failure
         ranges = [keys.only(name.head), keys.under(name.inbox, self._page_size)]
-        if failure is not None and failure[0].startswith(name.inbox):
-            ranges.append(keys.only(failure[0]))
+        failed_key = None if failure is None else failure[0]
+        if failed_key is not None and failed_key.startswith(name.inbox):
+            ranges.append(keys.only(failed_key))
         snapshot = await self._host.reads.read(*ranges)
         heads, rows, *failed = snapshot.rows
-        if not self._activation.commits.confirm(heads):  # it may not know all reminders
+        # If another activation has owned the entity, this one may not know all reminders.
+        if not self._activation.commits.confirm(heads):
             return None
-        first = [row for found in failed for row in found]
+        # A message that has failed is retried first, even if an earlier one has arrived since.
+        first = [row for failed_rows in failed for row in failed_rows]
         ordered = [*first, *(row for row in rows if row not in first)]
         messages = deque(_Due(row.key, Stored.of(row.value)) for row in ordered)
-        later_at, fitting = inf, _FIRST_PAGE
+        later_at = inf
+        fitting = _FIRST_PAGE
         if len(rows) == self._page_size:
             later_at = messages[-1].stored.sent_at
             fitting = _PAGE_BYTES // max(len(row.value) for row in rows)
         self._page_size = max(1, min(PAGE, fitting))
-        id_keys = [name.id_key(each.stored.id[0]) for each in messages if each.stored.id]
-        id_rows = (await self._host.reads.read(*map(keys.only, id_keys))).rows if id_keys else ()
+        stored_ids = [due.stored.id for due in messages if due.stored.id]
+        id_keys = [name.id_key(message_id) for message_id, *_ in stored_ids]
+        id_rows: Sequence[Sequence[Row]] = ()
+        if id_keys:
+            id_rows = (await self._host.reads.read(*map(keys.only, id_keys))).rows
         return _Page(snapshot.now, messages, later_at, dict(zip(id_keys, id_rows, strict=True)))
 
     async def _handle_page(self, page: _Page) -> bool:
-        """Returns whether more may be due."""
+        """Run the turns of a page. Returns whether more may be due."""
         activation = self._activation
         local_time = self._host.connection.local_time
         started = local_time()
@@ -176,20 +207,26 @@ class Inbox:
         buffer = self._buffer
         failure = buffer.head.failure
         reminder = buffer.first_reminder()
-        if failure is not None and failure[2] > page.now:
-            return None
+        failed_key = None
+        if failure is not None:
+            failed_key, _, retry_at, *_ = failure
+            if retry_at > page.now:
+                return None
         message = page.messages[0] if page.messages else None
         if reminder is not None and reminder.due <= page.now:
             key = buffer.key_of(reminder.name)
-            is_first = message is None or reminder.due < message.stored.sent_at
-            if is_first if failure is None else failure[0] == key:
+            if failed_key is None:
+                is_next = message is None or reminder.due < message.stored.sent_at
+            else:
+                is_next = failed_key == key
+            if is_next:
                 return _Due(key, Stored(reminder.data, reminder.due, [*buffer.name]), reminder)
         return message
 
     # --- one message ---
 
     async def _take(self, due: _Due, page: _Page) -> bool:
-        """Returns False if the message is left to the next owner."""
+        """Handle a message or a reminder. Returns False if it is left to the next owner."""
         activation = self._activation
         guard = activation.crash_guard
         if activation.leave_inbox() or await activation.moves_to_version(due.stored.version):
@@ -209,12 +246,17 @@ class Inbox:
     async def _run(self, due: _Due, page: _Page) -> bool:
         activation = self._activation
         load = partial(message_of, due.stored, activation.kind.cls)
-        outcome: Any = None if activation.turns.is_started else await activation.start()
-        if outcome is None and (tracer := self._host.system._tracer) is not None:
-            span = TurnSpan(tracer, activation.name, due.kind, (due.reminder or due.stored).trace)
-            outcome = span.handle(activation.turns, load, due.stored.sender)
-        elif outcome is None:
-            outcome = activation.turns.handle(load, due.stored.sender, has_caller=False)
+        outcome: Any = None
+        if not activation.turns.is_started:
+            outcome = await activation.start()  # The error of `started`, or None.
+        if outcome is None:
+            tracer = self._host.system._tracer
+            if tracer is None:
+                outcome = activation.turns.handle(load, due.stored.sender, has_caller=False)
+            else:
+                trace = (due.reminder or due.stored).trace
+                span = TurnSpan(tracer, activation.name, due.kind, trace)
+                outcome = span.handle(activation.turns, load, due.stored.sender)
         if not isinstance(outcome, TurnOutcome):
             outcome = await activation.finish(outcome)
         if isinstance(outcome, Handled):
@@ -235,30 +277,35 @@ class Inbox:
 
     # --- ids ---
 
-    def _skip_if_applied(self, due: _Due, given: SendId, page: _Page) -> bool:
-        """Remove a message whose id has taken effect. Its sender could not see an ask in flight."""
-        key = self._buffer.name.id_key(given.id)
+    def _skip_if_applied(self, due: _Due, send_id: SendId, page: _Page) -> bool:
+        """Remove a message whose id has already taken effect, and return whether it has. The sender
+        checks the id too, but cannot see an ask with the same id that is in flight.
+        """
+        key = self._buffer.name.id_key(send_id.id)
         used = self._activation.used_ids.find(key, page.id_rows[key])
-        if used is None or (used.reply is None and not used.is_applied):
+        if used is None:
+            return False
+        if used.reply is None and not used.is_applied:  # The row is that of this very send.
             return False
         without_id = due._replace(stored=replace(due.stored, id=None))
-        if used.is_for(given.digest, due.stored.wire_digest):
+        if used.is_for(send_id.digest, due.stored.wire_digest):
             self._consume(without_id, page, is_applied=False)
         else:
-            self._give_up(without_id, page, reused(given.id), attempts=1)
-        if given.expires_at is not None:
-            self._buffer.put(entity_layouts.id_expiry(key, given.expires_at), None)
+            self._give_up(without_id, page, reused(send_id.id), attempts=1)
+        if send_id.expires_at is not None:
+            self._buffer.put(entity_layouts.id_expiry(key, send_id.expires_at), None)
         return True
 
-    def _renew_id(self, given: SendId, stored: Stored, *, is_applied: bool) -> None:
+    def _renew_id(self, send_id: SendId, stored: Stored, *, is_applied: bool) -> None:
         """Keep the id for the retention of this host, or a longer one that its sender has set."""
-        key = self._buffer.name.id_key(given.id)
-        if given.expires_at is not None:
-            self._buffer.put(entity_layouts.id_expiry(key, given.expires_at), None)
-        used = UsedId(given.digest, None, given.job, is_applied, stored.wire_digest)
-        until = given.expires_at or 0.0
+        key = self._buffer.name.id_key(send_id.id)
+        if send_id.expires_at is not None:
+            self._buffer.put(entity_layouts.id_expiry(key, send_id.expires_at), None)
+        used = UsedId(send_id.digest, None, send_id.job, is_applied, stored.wire_digest)
+        until = send_id.expires_at or 0.0
         is_default = round(until - stored.sent_at) == _DEFAULT_RETENTION_S
-        self._activation.use_id(key, used, 0.0 if is_default else until)
+        at_least_until = 0.0 if is_default else until
+        self._activation.use_id(key, used, at_least_until)
 
     # --- failures ---
 
@@ -279,7 +326,8 @@ class Inbox:
     def _give_up_poison(self, due: _Due, page: _Page) -> None:
         crashes = CRASHES_TO_ISOLATE + POISON_BLAMES
         error = PoisonMessage(*self._buffer.name, due.kind, crashes)
-        if due.reminder is not None:  # or it would crash hosts in each interval
+        # A periodic reminder is ended, or it would crash hosts again in each interval.
+        if due.reminder is not None:
             due = due._replace(reminder=replace(due.reminder, every_s=None))
         self._activation.crash_guard.blame(due.key, 0)
         self._give_up(due, page, error, crashes)
@@ -287,6 +335,7 @@ class Inbox:
     def _give_up(self, due: _Due, page: _Page, error: Exception, attempts: int) -> None:
         self._consume(due, page, is_applied=False)
         stored = due.stored
-        if stored.id is not None:  # a replay renews it
+        # The id gets a new expiry if the dead letter is replayed.
+        if stored.id is not None:
             stored = replace(stored, id=[*SendId(*stored.id)._replace(expires_at=None)])
         self._activation.add_dead_letter(due.kind, stored, error, attempts)

@@ -1,5 +1,10 @@
-"""Polls for the work of entities that no caller brings: stored messages, reminders and the
-outbox.
+"""Polls for the work of entities that no caller brings: stored messages, reminders and jobs.
+
+A *timer row* says that an entity has work at some time: a reminder, a retry, or a stored message,
+whose timer row is called a marker. The poller activates the entities whose timer rows are due.
+
+The *outbox* has the jobs that turns have submitted. A turn commits only the outbox row, and the job
+is created in a later write, which removes that row.
 """
 
 from __future__ import annotations
@@ -27,40 +32,51 @@ from holon_actors.durable.rows import (
 )
 from holon_actors.jobs import FINISHED
 from holon_actors.serving.errors import KeyReused
-from holon_actors.storage.store import Row, Write
+from holon_actors.storage.store import Range, Row, Write
 
 if TYPE_CHECKING:
     from holon_actors.durable.entities.owner.host import EntityHost
 
 
-_ROWS = 256  # of each kind in one poll
-_FEW_HOSTS = 3  # for which it is cheap that each looks at everything
-_BURST_S = 0.6  # by which polls that find nothing may be ahead of an even pace
+# The rows of each kind that one poll reads.
+_ROWS = 256
+# With this many hosts or fewer, it is cheap for each to examine every row.
+_FEW_HOSTS = 3
+# Polls that find nothing may run this far ahead of an even pace before they are paused.
+_BURST_S = 0.6
 
 _log = logging.getLogger("holon_actors.durable")
 
 
 class EntityPoller:
-    """Finds the work of one entity host. When idle, it is one read.
+    """Finds the work of one entity host. A poll that finds nothing is one read.
 
-    Among many hosts, one leaves a row to the host that is likely to take it until it has seen the
-    row for a poll, and notifications do not make it poll much more often than when it is idle.
+    Among many hosts, a host leaves a row to the one that is likely to take it, until the row has
+    been there for a whole poll interval. Its polls are also paced, so that notifications do not
+    make it poll much more often than when it is idle.
     """
 
     def __init__(self, host: EntityHost) -> None:
         self._host = host
         self._connection = host.connection
-        self._from: dict[str, bytes] = {}  # by type: behind the timer rows for other engines
-        self._due: float | None = None  # a reminder that comes before the next poll
+        # By entity type: the key at which the next poll continues after a full page. The rows
+        # before it may be for other engines.
+        self._continue_at: dict[str, bytes] = {}
+        # The time of a reminder that comes before the next regular poll.
+        self._due: float | None = None
         self._starting: dict[bytes, asyncio.Task[None]] = {}  # by the key in the outbox
-        self._seen: dict[bytes, float] = {}  # the rows of the last poll, and since when
-        self._paced_until = 0.0  # when the polls that found nothing would be over at an even pace
+        # The keys of the rows in the last poll, each with the time at which it was first seen.
+        self._first_seen: dict[bytes, float] = {}
+        # The time at which the polls that found nothing would be over at an even pace.
+        self._paced_until = 0.0
         self.paused_until = 0.0  # by the local clock
 
-    def note_due(self, at: float) -> None:
+    def note_due(self, due_at: float) -> None:
         """Poll at a time, if that is before the next regular poll."""
-        if at < self._connection.now() + POLL_S and (self._due is None or at < self._due):
-            self._due = at
+        is_before_poll = due_at < self._connection.now() + POLL_S
+        is_first = self._due is None or due_at < self._due
+        if is_before_poll and is_first:
+            self._due = due_at
             self._host.poll_soon()
 
     async def poll(self) -> float | Idle:
@@ -68,72 +84,82 @@ class EntityPoller:
         host = self._host
         connection = self._connection
         started = connection.local_time()
-        if 1e-3 < (pause_s := self.paused_until - started) <= POLL_S:
+        pause_s = self.paused_until - started
+        if 1e-3 < pause_s <= POLL_S:
             return pause_s
         types = [] if host.is_draining else list(host.types)
-        ranges = [keys.under(entity_layouts.OUTBOX, _ROWS)]
-        for each in types:
-            due = keys.until(entity_layouts.timers(each), connection.in_seconds(0), _ROWS)
-            ranges.append(due._replace(start=self._from.get(each, due.start)))
+        ranges = [keys.under(entity_layouts.OUTBOX, _ROWS), *map(self._due_timers, types)]
         orphans = host.leases.orphan_ranges(entity_layouts.EMPTY_HEADS)
         snapshot = await connection.read([*ranges, *orphans])
         outbox, *rest = snapshot.rows
+        orphan_rows = [row for rows in rest[len(types) :] for row in rows]
         has_more = len(outbox) == _ROWS
-        found = (row.key for rows in snapshot.rows for row in rows)
-        seen = self._seen = {key: self._seen.get(key, started) for key in found}
+        row_keys = (row.key for rows in snapshot.rows for row in rows)
+        first_seen = {key: self._first_seen.get(key, started) for key in row_keys}
+        self._first_seen = first_seen
         hosts = len(host.hosts.by_engine)
-        takes_all = hosts <= _FEW_HOSTS or self._from or len(self._seen) >= _ROWS
+        takes_all = hosts <= _FEW_HOSTS or bool(self._continue_at) or len(first_seen) >= _ROWS
 
         def is_due_here(row: Row, name: Name) -> bool:
-            is_late = abs(started - seen[row.key]) >= POLL_S
-            is_own = takes_all or is_late or host.find(name) is not None
-            return bool(is_own) or self._is_for_this_host(name, None)
+            is_late = abs(started - first_seen[row.key]) >= POLL_S
+            if takes_all or is_late or host.find(name) is not None:
+                return True
+            return self._is_for_this_host(name, None)
 
         outbox = [row for row in outbox if is_due_here(row, Name(*Submitted.of(row.value).sender))]
         has_work = bool(outbox)
-        for each, rows in zip(types, rest, strict=False):
-            self._from.pop(each, None)
+        for entity_type, rows in zip(types, rest, strict=False):
+            self._continue_at.pop(entity_type, None)
             if len(rows) == _ROWS:
-                self._from[each] = _key_behind(each, rows[-1])
+                self._continue_at[entity_type] = _key_behind(entity_type, rows[-1])
                 has_more = True
-            own = [row for row in rows if is_due_here(row, Name(each, unpack(row.value)[0]))]
-            has_work |= await self._take_timers(each, own)
+            due = [row for row in rows if is_due_here(row, Name(entity_type, unpack(row.value)[0]))]
+            has_work |= await self._take_timers(entity_type, due)
         await self._start_jobs(outbox)
         if not (takes_all or has_work or self._due):
             paced = min(max(self._paced_until, started), started + _BURST_S)
             self._paced_until = paced + min(hosts / 100, POLL_S)
             self.paused_until = self._paced_until - _BURST_S
-        if any(rest[len(types) :]):
+        if orphan_rows:
             host.leases.expect_orphans()
-        await self._delete_empty_heads([row for rows in rest[len(types) :] for row in rows])
+        await self._delete_empty_heads(orphan_rows)
         if self._due is not None and self._due < snapshot.now:
             self._due = None
         soon_s = POLL_S if self._due is None else max(self._due - connection.now(), 0) + 1e-3
-        timers = [entity_layouts.timers(each) for each in types]
+        timers = [entity_layouts.timers(entity_type) for entity_type in types]
         return 0.0 if has_more else Idle(min(soon_s, POLL_S), timers=timers)
 
+    def _due_timers(self, entity_type: str) -> Range:
+        """Return the range of the next page of a type's timer rows that are due."""
+        due = keys.until(entity_layouts.timers(entity_type), self._connection.in_seconds(0), _ROWS)
+        return due._replace(start=self._continue_at.get(entity_type, due.start))
+
     async def _take_timers(self, entity_type: str, rows: Sequence[Row]) -> bool:
-        """Returns whether some are for this host."""
+        """Activate the entities of some timer rows, and have them check their inboxes. Returns
+        whether any of them is for this host.
+        """
         host = self._host
         of_inboxes = entity_layouts.inbox_markers(entity_type)
         by_name: dict[Name, list[bytes | None]] = {}
         for row in rows:
             name = Name(entity_type, unpack(row.value)[0])
-            by_name.setdefault(name, []).append(row.key if row.key.startswith(of_inboxes) else None)
+            marker = row.key if row.key.startswith(of_inboxes) else None
+            by_name.setdefault(name, []).append(marker)
         absent = [name for name in by_name if host.find(name) is None]
         heads = await self._connection.get([name.head for name in absent])
-        own = [
+        to_activate = [
             name
             for name, row in zip(absent, heads, strict=True)
             if self._is_for_this_host(name, row)
         ]
-        await asyncio.gather(*map(host.activate, own))
+        await asyncio.gather(*map(host.activate, to_activate))
         for name, timers in by_name.items():
-            if (activation := host.find(name)) is not None:
+            activation = host.find(name)
+            if activation is not None:
                 activation.note_poll()
                 for key in timers:
                     activation.inbox.check_soon(key)
-        return bool(own) or len(absent) < len(by_name)
+        return bool(to_activate) or len(absent) < len(by_name)
 
     def _is_for_this_host(self, name: Name, row: Row | None) -> bool:
         host = self._host
@@ -178,10 +204,13 @@ class EntityPoller:
         job.put(row.key, None)
         if await self._host.create_job(job):
             return
-        wanted = [keys.only(keys.head(job.head.id)), keys.only(keys.outcome(job.head.id))]
-        snapshot = await connection.read(wanted)
+        ranges = [keys.only(keys.head(job.head.id)), keys.only(keys.outcome(job.head.id))]
+        snapshot = await connection.read(ranges)
         heads, outcomes = snapshot.rows
-        if not heads or (other := Head.of(heads[0].value)).nonce == job.head.nonce:
+        if not heads:
+            return
+        other = Head.of(heads[0].value)
+        if other.nonce == job.head.nonce:  # This very outbox row has already become the job.
             return
         name = Name(*submitted.sender)
         error = _conflict(job, other)
@@ -205,13 +234,23 @@ class EntityPoller:
         heads = await connection.get([name.head for name in names])
         writes = []
         lease_keys = []
-        for row, found in zip(rows, heads, strict=True):
-            if found is None or (head := EntityHead.of(found.value)).owner is None:
+        for row, head_row in zip(rows, heads, strict=True):
+            if head_row is None:
+                continue
+            head = EntityHead.of(head_row.value)
+            if head.owner is None:
                 continue
             prefix = entity_layouts.EMPTY_HEADS + keys.text(head.owner)
             if head.is_empty and row.key.startswith(prefix):
                 writes.append(
-                    Write(found.key, found.stamp, connection.new_row_version(), None, (), [row.key])
+                    Write(
+                        head_row.key,
+                        head_row.stamp,
+                        connection.new_row_version(),
+                        None,
+                        (),
+                        [row.key],
+                    )
                 )
                 lease_keys.append(keys.lease(head.owner))
         leases = await connection.get(lease_keys)
@@ -241,5 +280,7 @@ def _conflict(job: NewJob, stored: Head) -> KeyReused | None:
 def _update_of(head: Head, outcomes: Sequence[Row], now: float) -> Stored:
     """Return the `JobUpdate` of a job that has finished or paused."""
     result = Outcome.of(outcomes[0].value).data if head.status == "done" else b""
-    error = f"{head.pause_reason}: {head.error}" if head.status == "paused" else head.error or None
+    error = head.error or None
+    if head.status == "paused":
+        error = f"{head.pause_reason}: {head.error}"
     return Stored(result, now, None, [head.id, head.status, error])

@@ -15,8 +15,8 @@ Delivery = Literal["ask", "message", "reminder"]
 
 
 class TurnSpan:
-    """One turn in the trace of its message. A reminder may fire for years, so it starts a trace,
-    which links to the turn that has set it.
+    """The span of one turn, in the trace of its message. A reminder may fire for years, so each
+    firing starts a new trace, which links to the turn that has set the reminder.
     """
 
     def __init__(
@@ -25,18 +25,19 @@ class TurnSpan:
         self._tracer = tracer
         self._entity = entity
         self._delivery = delivery
-        self._name = entity.type  # and that of the message's class, once it is decoded
+        # The name of the message's class is appended once the message is decoded.
+        self._name = entity.type
         self._started_at = tracer.clock()
         self._parent_id = ""
         self._links: tuple[tuple[str, str], ...] = ()
         cause = TraceContext._of_parts(trace)
         if cause is None or delivery == "reminder":
-            self._own = tracer.draw()
+            self._context = tracer.draw()
             if cause is not None and cause.sampled:
                 self._links = ((cause.trace_id, cause.span_id),)
         else:
-            self._own = cause.child(tracer.rng)
-            self._own.sampled = cause.sampled and tracer.admits(cause)
+            self._context = cause.child(tracer.rng)
+            self._context.sampled = cause.sampled and tracer.admits(cause)
             self._parent_id = cause.span_id
 
     def handle(
@@ -50,7 +51,7 @@ class TurnSpan:
             return message
 
         context = copy_context()
-        context.run(current_trace.set, self._own)
+        context.run(current_trace.set, self._context)
         context.run(current_tracer.set, self._tracer)
         has_caller = self._delivery == "ask"
         outcome = context.run(turns.handle, load_and_name, sender, has_caller=has_caller)
@@ -59,24 +60,27 @@ class TurnSpan:
     async def _wait(self, handler: Awaitable[TurnOutcome]) -> TurnOutcome:
         try:
             outcome = await handler
-        except BaseException:  # the entity is lost
+        except BaseException:
+            # The handler is cancelled because the entity is lost.
             self._record("cancelled")
             raise
         return self._finish(outcome)
 
     def _finish(self, outcome: TurnOutcome) -> TurnOutcome:
         if isinstance(outcome, Handled):
-            outcome.effects.trace = self._own._parts()
-        self._record(None if isinstance(outcome, Handled) else outcome)
+            outcome.effects.trace = self._context._parts()
+            self._record(None)
+        else:
+            self._record(outcome)
         return outcome
 
     def _record(self, error: Exception | str | None) -> None:
-        if not self._own.sampled:
+        if not self._context.sampled:
             return
         entity = self._entity
         attributes = {"entity": entity.type, "key": entity.key, "delivery": self._delivery}
         self._tracer.record(
-            self._own,
+            self._context,
             self._parent_id,
             self._name,
             "message",

@@ -1,11 +1,13 @@
 """Runs the user's code of one entity: its hooks, and its handler as a transaction.
 
-Each turn and each hook runs in its own copy of the context, as an entity serves many callers.
+Each turn and each hook runs in its own copy of the context, as an entity serves many callers. A
+failed turn is rolled back by loading the last state again into a new instance.
 
-A change of the state outside a turn is undone with a warning. Finding one takes a serialization,
-so before a turn that is done only if code of the instance may have run since the last one: after
-an async turn, or while a task or a callback has a copy of the context of a turn or a hook. It is
-always done before `stopped`.
+A change of the state outside a turn, for example by a task that a handler has left running, is
+undone with a warning. Finding such a change costs a serialization. So before a turn the state is
+checked only if code of the instance may have run since the last turn: after an async turn, or while
+a task or a callback has a copy of the context of a turn or a hook (see `_Marker`). It is always
+checked before `stopped`.
 """
 
 from __future__ import annotations
@@ -46,6 +48,7 @@ from holon_actors.util.loops.eager_tasks import steps_in
 
 _SLOW_TURN_S = 30.0
 _STOPPED_S = 10.0
+# Replies of these classes are common, and skip the slower `isawaitable`.
 _NOT_AWAITABLE = frozenset({int, str, bool, float, list, dict, tuple, type(None)})
 
 _log = logging.getLogger("holon_actors.durable")
@@ -73,7 +76,8 @@ class TurnHost(Protocol):
     connection: StoreConnection
     common_resources: CommonResources
     name_of_flow: Callable[[object], str | None]
-    on_turn: Callable[[Name, type], None] | None  # gets the class of each message that is handled
+    # Called with the class of each message that is handled.
+    on_turn: Callable[[Name, type], None] | None
     after_turn: AfterTurn | None
 
     async def resources_of(self, kind: EntityType, hook: str) -> dict[str, Any]:
@@ -84,8 +88,10 @@ class TurnHost(Protocol):
 
 
 class _Marker:
-    """Exists as long as a task or a callback that an instance has created. asyncio gives each of
-    those a copy of the context, whose `current_turn` refers to the marker.
+    """Shows that a task or a callback which an instance has created still exists.
+
+    asyncio gives each task and callback a copy of the context, whose `current_turn` refers to the
+    marker. `Turns` has only a weak reference, which dies with the last of them.
     """
 
     __slots__ = ("__weakref__", "last_check")
@@ -103,6 +109,8 @@ def _references(handled: Handled) -> int:
     return getrefcount(handled.effects)
 
 
+# The reference count of effects that no context refers to. A higher one after a turn shows that the
+# handler has left a task or a callback behind.
 _WITHOUT_CONTEXT = _references(Handled(b"", None, _Effects.__new__(_Effects)))
 
 
@@ -124,7 +132,8 @@ class _LastCheck:
 def _differs(kind: EntityType, instance: Entity[Any], unknown: Fields, expected: bytes) -> bool:
     try:
         return kind.dump(instance.state, unknown, max_bytes=inf) != expected
-    except Exception:  # noqa: BLE001  # it could be serialized before
+    except Exception:  # noqa: BLE001
+        # The state could be serialized before, so it must have changed.
         return True
 
 
@@ -151,8 +160,10 @@ class Turns:
         durable: Callable[[], Awaitable[bool]],
     ) -> None:
         self.is_async = iscoroutinefunction(kind.cls.receive)
-        self.is_stopping = False  # in `stopped`
-        self.state = kind.dump(*loaded, max_bytes=inf)  # after the last turn that succeeded
+        # True while the `stopped` hook runs.
+        self.is_stopping = False
+        # The bytes of the state after the last turn that succeeded.
+        self.state = kind.dump(*loaded, max_bytes=inf)
         self._host = host
         self._kind = kind
         self._name = name
@@ -161,13 +172,16 @@ class Turns:
         self._loaded: Loaded | None = loaded
         self._unknown = loaded.unknown
         self._instance: Entity[Any] | None = None
-        self._retired: Entity[Any] | None = None  # takes no more turns, and awaits its `stopped`
+        # An instance that takes no more turns, and whose `stopped` is still to be called.
+        self._retired: Entity[Any] | None = None
         # The instance's state between turns. After a reload its bytes may differ from `state`,
         # for example in the order of a set.
         self._expected = self.state
-        self._attributes: AttributeValues = {}  # of that state, which are no fields
+        # The attributes of that state that are not fields.
+        self._attributes: AttributeValues = {}
         self._marker: Callable[[], _Marker | None] = _no_marker
-        self._needs_check = False  # the state may have been changed since the last turn
+        # Whether the state may have been changed since the last turn.
+        self._needs_check = False
 
     @property
     def is_started(self) -> bool:
@@ -180,7 +194,8 @@ class Turns:
         return await steps_in(copy_context(), self._start_instance())
 
     async def _start_instance(self) -> Exception | None:
-        loaded, self._loaded = self._loaded, None
+        loaded = self._loaded
+        self._loaded = None
         try:
             instance = self._kind.cls()
             instance.key = self._name.key
@@ -192,7 +207,8 @@ class Turns:
             await self._hook(
                 instance, "started", await self._host.resources_of(self._kind, "started")
             )
-            await self._host.resources_of(self._kind, "receive")  # opens them
+            # Open these resources now, so that a plain handler gets them without waiting.
+            await self._host.resources_of(self._kind, "receive")
             self._attributes = self._kind.attributes.values_in(instance.state)
         except BaseException as error:  # noqa: BLE001
             return self._error_of(error, "started")
@@ -226,7 +242,8 @@ class Turns:
             self._check_after_last_task(instance)
 
     def _check_after_last_task(self, instance: Entity[Any]) -> None:
-        marker, self._marker = self._marker(), _no_marker
+        marker = self._marker()
+        self._marker = _no_marker
         if marker is not None:
             marker.last_check = _LastCheck(
                 self._name, self._kind, instance, self._unknown, self._expected
@@ -237,7 +254,8 @@ class Turns:
             return
         effects = self._start_turn(None)
         self._mark(effects)
-        # Django and Sentry apply to hooks too, but the resources of calls are for messages.
+        # The integrations for Django and Sentry apply to hooks too. Resources that are opened for
+        # each call are only for messages, so they are left out.
         calls = CommonResources((), self._host.common_resources.instances).function_calls()
         method = partial(getattr(instance, hook), **resources)
         try:
@@ -247,7 +265,8 @@ class Turns:
         finally:
             effects.is_open = False
         if hook == "started":
-            self._retired = instance  # in case the rest of the start fails
+            # The instance is due its `stopped` even if the rest of the start fails.
+            self._retired = instance
         self._undo_change(instance, f"{hook}()")
 
     def _undo_change(self, instance: Entity[Any], cause: str) -> None:
@@ -274,7 +293,8 @@ class Turns:
         outcome = context.run(self._handle, load, sender, has_caller)
         if type(outcome) is not Handled:
             return outcome if isinstance(outcome, TurnOutcome) else steps_in(context, outcome)
-        del context  # now only its copies refer to the effects
+        # Afterwards only copies of the context, in tasks or callbacks, refer to the effects.
+        del context
         if _references(outcome) > _WITHOUT_CONTEXT:
             self._mark(outcome.effects)
         return outcome
@@ -298,15 +318,15 @@ class Turns:
                 self._undo_change(instance, "code outside a turn")
             message = load()
             allow_reply(message.__class__)
-            ref = sender and bound_ref(sender[0], sender[1], self._host.owner)
-            resources = self._kind.needs["receive"] and self._host.open_resources(self._kind)
+            ref = bound_ref(sender[0], sender[1], self._host.owner) if sender else None
+            resources = {}
+            if self._kind.needs["receive"]:
+                resources = self._host.open_resources(self._kind)
             calls = self._host.common_resources.function_calls()
             if calls is PLAIN_CALLS:
-                reply = instance.receive(message, ref or None, **resources)
+                reply = instance.receive(message, ref, **resources)
             else:
-                reply = self._call(
-                    calls, partial(instance.receive, message, ref or None, **resources)
-                )
+                reply = self._call(calls, partial(instance.receive, message, ref, **resources))
             if type(reply) not in _NOT_AWAITABLE and isawaitable(reply):
                 self._mark(effects)
                 return self._finish_later(instance, effects, reply, type(message), has_caller)
@@ -340,36 +360,43 @@ class Turns:
         instance: Entity[Any],
         effects: Effects,
         reply: Awaitable[Any],
-        handled: type,
+        message_class: type,
         has_caller: bool,
     ) -> TurnOutcome:
         warning = self._host.connection.loop.call_later(
-            _SLOW_TURN_S, self._warn_of_slow_turn, handled
+            _SLOW_TURN_S, self._warn_of_slow_turn, message_class
         )
         try:
-            # A plain `def`, such as that of a decorator, may have returned the coroutine.
+            # A plain `def`, such as that of a decorator, may have returned the coroutine. Like any
+            # async handler, it starts only when the earlier turns are committed.
             if not self.is_async and iscoroutine(reply) and not await self._durable():
                 reply.close()
                 return self._roll_back(instance, effects, HandlerCancelled(self._name, "receive"))
-            return self._finish(instance, effects, await reply, handled, has_caller)
+            return self._finish(instance, effects, await reply, message_class, has_caller)
         except BaseException as error:  # noqa: BLE001
             return self._roll_back(instance, effects, error)
         finally:
             warning.cancel()
 
-    def _warn_of_slow_turn(self, handled: type) -> None:
+    def _warn_of_slow_turn(self, message_class: type) -> None:
         text = "%s has been handling one message (%s) for %g s, and the others wait"
-        _log.warning(text, self._name, handled.__name__, _SLOW_TURN_S)
+        _log.warning(text, self._name, message_class.__name__, _SLOW_TURN_S)
 
     def _finish(
-        self, instance: Entity[Any], effects: Effects, reply: Any, handled: type, has_caller: bool
+        self,
+        instance: Entity[Any],
+        effects: Effects,
+        reply: Any,
+        message_class: type,
+        has_caller: bool,
     ) -> Handled:
-        if (isgenerator(reply) or isasyncgen(reply)) and reply.__name__ != "<genexpr>":
+        is_generator = isgenerator(reply) or isasyncgen(reply)
+        if is_generator and reply.__name__ != "<genexpr>":
             raise TypeError(f"{self._name}: {reply.__name__}() has not run, as it has a `yield`")
         instance._effects = None
         effects.is_open = False
         if self._host.on_turn is not None:
-            self._host.on_turn(self._name, handled)
+            self._host.on_turn(self._name, message_class)
         data = values.dump(reply if has_caller else None, any_class=True)
         if effects.is_deleted:
             self._loaded = self._kind.new_state()
@@ -409,10 +436,14 @@ class Turns:
         if self._instance is instance:
             self._instance = None
             self._retired = instance
-        with suppress(Exception):  # the next `start` reports it
+        # If the state cannot be loaded, the next `start` reports the error.
+        with suppress(Exception):
             self._reload(instance)
 
     def _error_of(self, error: BaseException, hook: str) -> Exception:
+        """Return what the caller gets for an error of the user's code. An interrupt, or a
+        cancellation of the running task, is raised instead.
+        """
         if isinstance(error, Exception):
             return error
         if isinstance(error, SystemExit):

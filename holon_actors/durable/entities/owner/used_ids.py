@@ -1,4 +1,8 @@
-"""The ids that one activation has used, as far as a read of the store may have missed them."""
+"""Remembers the message ids that an activation has just used.
+
+An ask reads the row of its id when it arrives. That read misses an id that an earlier turn has used
+but not yet committed, so such ids are also kept in memory.
+"""
 
 from __future__ import annotations
 
@@ -27,6 +31,7 @@ class UsedIds:
         self._commits = commits
         self._last_ask = last_ask
         self._ids: dict[bytes, UsedId] = {}
+        # For each committed id: the number of the last ask at the time of the commit, and its key.
         self._committed: deque[tuple[int, bytes]] = deque()
 
     def add(self, key: bytes, used: UsedId) -> None:
@@ -35,10 +40,19 @@ class UsedIds:
         self._commits.after_commit(lambda _: self._committed.append((self._last_ask(), key)))
 
     def forget_before(self, next_ask: int) -> None:
-        """Forget the ids that the reads of this ask and of all later ones have."""
-        while self._committed and self._committed[0][0] < next_ask:
-            self._ids.pop(self._committed.popleft()[1], None)
+        """Forget the ids that were committed before the ask with this number arrived. The reads of
+        that ask and of all later ones find them in the store.
+        """
+        while self._committed:
+            last_ask, key = self._committed[0]
+            if last_ask >= next_ask:
+                return
+            self._committed.popleft()
+            self._ids.pop(key, None)
 
     def find(self, key: bytes, rows: Sequence[Row]) -> UsedId | None:
         """Return the use of an id, given the result of reading its row."""
-        return self._ids.get(key) or (UsedId.of(rows[0].value) if rows else None)
+        used = self._ids.get(key)
+        if used is None and rows:
+            return UsedId.of(rows[0].value)
+        return used

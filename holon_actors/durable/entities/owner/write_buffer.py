@@ -1,4 +1,12 @@
-"""The rows of one entity: applies turns to them, and collects the next write. No I/O, no clock."""
+"""Applies turns to the rows of one entity in memory, and collects the changes for the next write.
+
+The entity's own row is its *head*. Each write is conditional on the head's row version, so it fails
+if another activation has written since. Two kinds of *index rows* follow from the head: a timer row
+at the time when the entity next has work, and a row that lists an owned entity without state, so
+that it can be deleted if its owner dies.
+
+The module does no I/O and reads no clock.
+"""
 
 from __future__ import annotations
 
@@ -22,9 +30,11 @@ from holon_actors.durable.rows import (
 from holon_actors.flows.retrying import RetryWait
 from holon_actors.storage.store import ABSENT, Write
 
-# Between the five attempts of a stored message or a reminder: five minutes in all.
+# The delays between the five attempts of a stored message or a reminder: five minutes in all.
 RETRY_DELAYS_S = (5.0, 25.0, 90.0, 180.0)
-_INLINE_MAX = 1_024  # bytes; a larger state is not read by callers who look up the owner
+# A state with more bytes gets a row of its own, so that callers who look up the owner in the head
+# need not read it.
+_INLINE_MAX = 1_024
 
 
 class WriteBuffer:
@@ -42,13 +52,17 @@ class WriteBuffer:
     ) -> None:
         self.head = head
         self.name = Name(head.type, head.key)
-        self.row_version = row_version  # of the entity's row after the last write
-        self.reminders = {each.name: each for each in reminders}
-        self._times: list[tuple[float, int, Reminder]] = []  # a heap, with outdated entries
+        # The version of the entity's row after the last write.
+        self.row_version = row_version
+        self.reminders = {reminder.name: reminder for reminder in reminders}
+        # A heap of (time, sequence number, reminder). The entries of replaced or cancelled
+        # reminders stay until they reach the top.
+        self._times: list[tuple[float, int, Reminder]] = []
         self._time_count = 0
         self._index_times()
         self.is_changed = False
-        self.has_work_for_hosts = False  # a write has had messages or jobs
+        # Whether a turn has sent messages or submitted jobs, which the hosts should poll for.
+        self.has_work_for_hosts = False
         self.submitted: list[bytes] = []  # the outbox rows of the last turn that had effects
         self._key = self.name.head
         self._new_row_version = new_row_version
@@ -81,8 +95,11 @@ class WriteBuffer:
         """Replace the state. Version 0 stands for none."""
         head = self.head
         is_large = len(data) > _INLINE_MAX
-        if is_large or (head.version and not head.state):
-            self.put(self.name.large_state, data if is_large else None)
+        was_large = head.version and not head.state
+        if is_large:
+            self.put(self.name.large_state, data)
+        elif was_large:
+            self.put(self.name.large_state, None)
         head.state = b"" if is_large else data
         head.version = version
         self.is_changed = True
@@ -127,7 +144,9 @@ class WriteBuffer:
         self._plan_wake()
 
     def _delete_history(self) -> None:
-        """Later events continue its numbers, or a reader who follows them would miss some."""
+        """Delete the events. Later events continue their numbers, or a reader who follows the
+        history would miss some.
+        """
         name = self.name
         last = self.head.events
         self._rows = {
@@ -161,21 +180,28 @@ class WriteBuffer:
 
     def first_reminder(self) -> Reminder | None:
         """Return the reminder that has failed, or else the one that is due first."""
-        failed = self.head.failure and self.head.failure[0]
-        if failed and failed.startswith(self.name.reminders):
-            return next(
-                each for each in self.reminders.values() if self.key_of(each.name) == failed
-            )
+        if self.head.failure:
+            failed_key = self.head.failure[0]
+            if failed_key.startswith(self.name.reminders):
+                reminders = self.reminders.values()
+                return next(
+                    reminder for reminder in reminders if self.key_of(reminder.name) == failed_key
+                )
         return self._earliest()
 
     def _earliest(self) -> Reminder | None:
-        times = self._times
-        while times and self.reminders.get(times[0][2].name) is not times[0][2]:
-            heappop(times)
-        return times[0][2] if times else None
+        while self._times:
+            _, _, reminder = self._times[0]
+            if self.reminders.get(reminder.name) is reminder:
+                return reminder
+            heappop(self._times)
+        return None
 
     def _index_times(self) -> None:
-        self._times = [(each.due, at, each) for at, each in enumerate(self.reminders.values())]
+        self._times = [
+            (reminder.due, number, reminder)
+            for number, reminder in enumerate(self.reminders.values())
+        ]
         self._time_count = len(self._times)
         heapify(self._times)
 
@@ -205,12 +231,15 @@ class WriteBuffer:
         elif reminder.every_s is None:
             self._set_reminder(reminder.name, None)
         else:
-            step_s = max(reminder.every_s, 1e-6)  # less would not change a time, or would overflow
+            # A smaller step would not change a time, or would overflow the count.
+            step_s = max(reminder.every_s, 1e-6)
             intervals = floor((now - reminder.due) / step_s) + 1
             due = reminder.due + max(intervals, 1) * step_s
             later = Reminder(reminder.name, reminder.data, due, reminder.every_s, reminder.trace)
             self._set_reminder(reminder.name, later)
-        if had_failed:  # its inbox markers are gone, and later messages may not all be handled now
+        # The markers of the waiting messages are gone, and those messages may not all be handled
+        # now.
+        if had_failed:
             self.put_inbox_marker()
         if had_failed or reminder is not None:
             self._plan_wake()
@@ -225,7 +254,10 @@ class WriteBuffer:
         asked: RetryWait | None = None,
     ) -> int | None:
         """Count a failed attempt. Returns the number of attempts if it was the last one."""
-        attempts: int = (self.head.failure[1] if self.head.failure else 0) + 1
+        attempts = 1
+        if self.head.failure:
+            _, earlier_attempts, *_ = self.head.failure
+            attempts += earlier_attempts
         if is_final or attempts > len(RETRY_DELAYS_S):
             return attempts
         delay_s = RETRY_DELAYS_S[attempts - 1] if asked is None else asked.seconds_from(latest)
@@ -242,10 +274,14 @@ class WriteBuffer:
         )
 
     def _plan_wake(self) -> None:
+        """Set the time at which the entity next has work: a retry, or else a reminder."""
         head = self.head
         first = self._earliest()
-        due = None if first is None else first.due
-        head.wake_at = due if head.failure is None else head.failure[2]
+        if head.failure is not None:
+            _, _, retry_at, *_ = head.failure
+            head.wake_at = retry_at
+        else:
+            head.wake_at = None if first is None else first.due
 
     # --- writing ---
 
@@ -266,13 +302,15 @@ class WriteBuffer:
         head = self.head
         rows = self._rows
         self._rows = {}
-        before, self._indexed = self._indexed, self._index_rows()
+        before = self._indexed
+        self._indexed = self._index_rows()
         if before != self._indexed:
             rows.update({key: None for key in before if key not in self._indexed})
             rows.update({key: value for key, value in self._indexed.items() if key not in before})
         clears = [keys.under(self.name.history)[:2]] if self._clears_history else []
         self.is_changed = self._clears_history = False
-        expected, self.row_version = self.row_version, self._new_row_version()
+        expected = self.row_version
+        self.row_version = self._new_row_version()
         value = None if head.owner is None and head.is_empty else head.packed()
         puts = [(key, value) for key, value in rows.items() if value is not None]
         deletes = [key for key, value in rows.items() if value is None]

@@ -20,7 +20,7 @@ from holon_actors.durable.entities.state.shared_objects import Contents, content
 
 
 class Attribute(NamedTuple):
-    """An attribute that is no field. It refers to its owner, so no other object gets that id."""
+    """An attribute that is not a field. Holding `owner` keeps its id from being reused."""
 
     owner: Any
     name: str
@@ -40,7 +40,8 @@ class Attributes:
         self.known = set(self.fields)
         self._derived: set[str] = set()  # the public attributes that a constructor has set
         self._has_nested = False  # whether an object in a state has had a public attribute
-        self.exist = False  # whether there are any, so that turns need a check
+        # Whether the states have any public attributes besides fields, so that turns need a check.
+        self.exist = False
 
     def note_constructed(self, state: Any) -> None:
         """Note the attributes of a state that its constructor has just returned."""
@@ -114,8 +115,8 @@ class Attributes:
 
 
 class _Digests:
-    """Digests each value once, as many objects may refer to their parent. The values have to
-    outlive it.
+    """Digests each value only once, as many objects may refer to the same parent. The cache is by
+    `id()`, so the values have to outlive it.
     """
 
     def __init__(self) -> None:

@@ -84,7 +84,8 @@ STATE_BYTES_MAX = 1024 * 1024
 
 # Modules and addresses in the text of a hint, which change without the hint changing.
 _INCIDENTAL = re.compile(r"(?<![\w.])[A-Za-z_][\w.<>]*\.(?=\w)| at 0x[0-9a-f]+")
-_SHARED, _NOT_SET = "shared/1", "unset/1"
+_SHARED = "shared/1"
+_NOT_SET = "unset/1"
 _COPIES = (
     "the state refers to an object twice, and is loaded with two copies, so a change to one misses"
     " the other: store it once and refer to it by a key"
@@ -126,11 +127,14 @@ class _Load:
     """One load of a state, and what its upgrade has done."""
 
     entity: Name
-    old: Fields  # as they are stored
+    # The fields as they are stored, before any upgrade.
+    old: Fields
     is_exact: bool
     is_upgraded: bool
-    returned: dict[str, Any] = dataclasses.field(default_factory=dict)  # by the upgrade
-    has_replaced_classes: bool = False  # the upgrade has changed a field that had objects
+    # The fields that the upgrade has returned.
+    returned: dict[str, Any] = dataclasses.field(default_factory=dict)
+    # Whether the upgrade has changed a field that held objects.
+    has_replaced_classes: bool = False
     leaves: StoredLeaves = dataclasses.field(default_factory=StoredLeaves)
     kept_places: set[str] = dataclasses.field(default_factory=set)  # see `with_untouched`
 
@@ -142,14 +146,17 @@ def plain_state(data: bytes) -> Any:
     fields, _ = _contents_of(data)
     plain = {}
     for name, (checksum, stored) in fields.items():
-        plain[name] = (
-            MASK if _is_hidden(checksum) else loaded_form(stored, values.load_for_operator)
-        )
+        if _is_hidden(checksum):
+            plain[name] = MASK
+        else:
+            plain[name] = loaded_form(stored, values.load_for_operator)
     return plain
 
 
 class EntityType:
-    """A subclass of `Entity`, checked. Raises `ConfigError`."""
+    """A subclass of `Entity`, and the codec of its state. The constructor checks the class, and
+    raises `ConfigError`.
+    """
 
     def __init__(self, cls: Any) -> None:
         if not (isinstance(cls, type) and issubclass(cls, Entity)):
@@ -211,12 +218,15 @@ class EntityType:
             self.attributes.check_added(state)
         items: list[Any] = []
         extra = getattr(state, "__pydantic_extra__", None) or {}
-        fields = {**extra}  # those that may hold objects
+        # The fields that may hold objects, and so have to be searched for shared ones.
+        fields = {**extra}
         try:
             for name, checksum in self._checksums.items():
                 value: Any = getattr(state, name, _UNSET)
                 if type(value) in INLINE or (type(value) is int and value.bit_length() < 64):
-                    items += name, checksum, value  # as `stored_form` does, without two calls
+                    # This repeats `stored_form` inline, which saves two calls for each field and
+                    # turn.
+                    items += name, checksum, value
                 elif value is not _UNSET:  # a field with init=False may not be set yet
                     fields[name] = _field_of(state, name)
                     items += name, checksum, values.dump(fields[name])
@@ -300,7 +310,8 @@ class EntityType:
         value = self._field(entity, name, checksum, stored, is_upgraded=load.is_upgraded)
         if load.has_replaced_classes and checksum == _NO_HINT:
             self._check_classes_known(entity, name, value, stored)
-            if load.is_exact and (reason := _lost_subclass(name, old, stored, value)):
+            reason = _lost_subclass(name, old, stored, value) if load.is_exact else None
+            if reason:
                 raise StateUnreadable(*entity, None, reason)
         if abs(checksum) not in self._valid_for[name]:
             if checksum == _NO_HINT and name in load.returned:
@@ -334,7 +345,9 @@ class EntityType:
     def _restorer(
         self, name: str, plain: Any, leaves: StoredLeaves | None, old: Fields
     ) -> Restorer:
-        """Without the `leaves` of an upgrade that has changed the field, only its hint is new."""
+        """Return what puts the stored leaves back into a field. `leaves` is None if no upgrade has
+        changed the field, so that only its hint is new.
+        """
         if leaves is None:
             leaves = StoredLeaves()
             leaves.add(plain, (name,))
@@ -347,7 +360,8 @@ class EntityType:
         """Return a validated field without the changes that validation has repeated."""
         once = _UNSET
         twice = object()
-        with suppress(Exception):  # of a validator, too
+        # The user's validators may raise anything.
+        with suppress(Exception):
             once = plain_of(validated)
             if are_equal(plain, once):
                 return validated
@@ -406,14 +420,13 @@ class EntityType:
             typed = loaded_form(stored, values.load_exact)
             if is_same and all(map(is_found_by_name, self._classes[name])):
                 return typed
-            with suppress(Exception):  # of a validator, too
+            # The user's validators may raise anything.
+            with suppress(Exception):
                 validated = self._validated(name, typed)
                 if validated == typed:
                     return with_dict_classes(validated, typed)
-                if (
-                    lost_field(loaded_form(stored, values.load_untyped), plain_of(validated))
-                    is None
-                ):
+                plain = loaded_form(stored, values.load_untyped)
+                if lost_field(plain, plain_of(validated)) is None:
                     return with_dict_classes(validated, typed)
         except CodecError as error:  # a class is unknown here, or has changed
             failure = error
@@ -460,7 +473,9 @@ def _is_hidden(checksum: float) -> bool:
 
 
 def _contents_of(data: bytes) -> tuple[Fields, dict[str, Any]]:
-    """Return the fields of a stored state, and the items before them by their format."""
+    """Return the fields of a stored state, and the notes before them, such as "shared/1", by their
+    names. An entry for an ordinary field may be among the notes, and is ignored.
+    """
     try:
         items = unpack(data)
         triples = zip(items[::3], items[1::3], items[2::3], strict=True)
@@ -473,11 +488,14 @@ def _contents_of(data: bytes) -> tuple[Fields, dict[str, Any]]:
 
 
 def _field_of(state: Any, name: str) -> Any:
-    """Return a field. An iterator of pydantic is replaced, or the next handler would empty it."""
+    """Return the value of a field. A lazy iterator of pydantic is first replaced with its items, or
+    the next handler would empty it.
+    """
     value = getattr(state, name)
     if not is_lazy(type(value)):
         return value
-    values.dump(state, any_class=True)  # replaces it, or raises `CodecError`
+    # Dumping the state replaces the iterator, or raises `CodecError`.
+    values.dump(state, any_class=True)
     return getattr(state, name)
 
 
@@ -495,7 +513,8 @@ def _take_extra_fields(fields: Fields) -> dict[str, Any]:
     """Remove the stored fields that can be loaded, and return their values."""
     extra = {}
     for name, (_, stored) in tuple(fields.items()):
-        with suppress(CodecError):  # it stays unknown
+        # A field that cannot be loaded stays in `fields`, and is written back as it is.
+        with suppress(CodecError):
             extra[name] = loaded_form(stored, values.load_exact)
             del fields[name]
     return extra
@@ -505,8 +524,12 @@ def _new_names(old: Fields, new: Fields, hints: dict[str, Any]) -> dict[str, str
     """Return the name that each stored field has after an upgrade, or None if that may have changed
     its value. Removed fields are left out.
     """
-    unchanged = {was: name for was, name in product(old, new) if new[name] is old[was]}
-    names: dict[str, str | None] = {was: name for was, name in unchanged.items() if name in hints}
+    unchanged = {
+        old_name: name for old_name, name in product(old, new) if new[name] is old[old_name]
+    }
+    names: dict[str, str | None] = {
+        old_name: name for old_name, name in unchanged.items() if name in hints
+    }
     if len(unchanged) < len(new):
         names |= dict.fromkeys(old.keys() - unchanged.keys())
     return names
@@ -552,7 +575,8 @@ def _has_classes(stored: Any) -> bool:
 def _classes_in(value: Any) -> Counter[type]:
     """Return the number of objects of each class in a value, at any depth."""
     parts = [value]
-    for part in parts:  # which grows
+    # The list grows while the loop runs.
+    for part in parts:
         if isinstance(part, dict):
             parts += [*part, *part.values()]
         elif isinstance(part, list | tuple | set | frozenset | deque):
@@ -595,7 +619,9 @@ def _alike_classes(hint: Any) -> Iterator[tuple[type, type]]:
         for cls in choices_of(part):
             if cls not in classes or issubclass(cls, Enum):
                 continue
-            fields = frozenset((name, _text_of(h)) for name, h in hints_by_field(cls).items())
+            fields = frozenset(
+                (name, _text_of(field_hint)) for name, field_hint in hints_by_field(cls).items()
+            )
             first = by_fields.setdefault(fields, cls)
             if first is not cls:
                 yield first, cls
@@ -620,7 +646,8 @@ def _checksum(hint: Any) -> int:
             f"{name}: {_text_of(field_hint)}" for name, field_hint in hints_by_field(cls).items()
         ]
         classes.append(" ".join([cls.__name__, *fields, *getattr(cls, "__members__", ())]))
-    return crc32(";".join([_text_of(hint), *sorted(classes)]).encode()) or 1
+    description = ";".join([_text_of(hint), *sorted(classes)])
+    return crc32(description.encode()) or 1  # 0 is `_NO_HINT`.
 
 
 def _may_reorder(hint: Any) -> bool:
@@ -688,7 +715,7 @@ def _applied(hint: Any, arguments: dict[Any, Any]) -> Any:
     return hint[tuple(arguments.get(variable, variable) for variable in variables)]
 
 
-def _check_call(what: str, wanted: str, function: Any, count: int = 0) -> None:
+def _check_call(subject: str, parameters: str, function: Any, count: int = 0) -> None:
     """Raise `ConfigError` unless a function can be called with `count` arguments."""
     try:
         needed = {} if isinstance(function, type) else needs_of(function)
@@ -696,7 +723,7 @@ def _check_call(what: str, wanted: str, function: Any, count: int = 0) -> None:
         resources = {name: None for name in needed if name in signature.parameters}
         signature.bind(*[None] * count, **resources)
     except TypeError as error:
-        raise ConfigError(f"{what} must take {wanted}: {error}") from None
+        raise ConfigError(f"{subject} must take {parameters}: {error}") from None
 
 
 def _needs(where: str, hook: Callable[..., Any]) -> dict[str, Resource[Any]]:
@@ -740,7 +767,8 @@ def _named_in(cls: type) -> tuple[list[Any], list[Flow[Any, Any]]]:
     classes: dict[Any, None] = {}
     flows: list[Flow[Any, Any]] = []
     functions: set[FunctionType] = set()
-    for value in pending:  # which grows
+    # The list grows while the loop runs.
+    for value in pending:
         if issubclass(type(value), type):  # `isinstance` would load a lazy proxy
             classes[value] = None
         elif issubclass(type(value), Flow):
@@ -756,7 +784,8 @@ def _used_by(function: FunctionType) -> list[Any]:
     names = list(names_in(function.__code__))
     used = globals_named(names, function.__globals__)
     for cell in function.__closure__ or ():
-        with suppress(ValueError):  # it is empty
+        # An empty cell raises `ValueError`.
+        with suppress(ValueError):
             used.append(cell.cell_contents)
     for module in [value for value in used if type(value) is ModuleType]:
         used += globals_named(names, vars(module))

@@ -1,8 +1,13 @@
 """Keeps a validator from changing a stored value again, as one that hashes a password would.
 
-An upgrade that changes a field has all of it validated. Its *leaves*, such as strings and numbers,
-are the stored objects themselves unless the upgrade has replaced them, wherever it has moved them.
-Telling them by their identity is a guess, and frozen for the reasons in `upgraded_dicts.py`.
+When an upgrade changes a field, the whole field is validated, including the parts that were valid
+before. This module puts the stored values of those parts back.
+
+A *leaf* is a value without parts, such as a string or a number. Wherever an upgrade has moved a
+leaf, it is still the same Python object unless the upgrade has replaced it. Telling leaves by their
+identity is a guess, and frozen for the reasons in `upgraded_dicts.py`.
+
+The *plain* form of a value has dicts in place of the user's classes.
 """
 
 from __future__ import annotations
@@ -44,7 +49,8 @@ def _has_field(value: Any, name: Any) -> bool:
 
 
 class _Leaf(NamedTuple):
-    value: Any  # which keeps its id
+    # Holding the value keeps another object from reusing its id.
+    value: Any
     paths: set[Path]
 
 
@@ -104,20 +110,24 @@ def are_equal(first: Any, second: Any) -> bool:
 
 @dataclass
 class Restorer:
-    """Puts stored leaves back into one validated field, where their hints have not changed. What a
-    second validation leaves as it is stays, such as an order or a sum.
+    """Puts stored leaves back into one validated field, where their hints have not changed. A
+    result that a second validation leaves as it is, such as an order or a sum, is not undone.
     """
 
     leaves: StoredLeaves
     alike: Collection[str] = ()  # the stored fields that had the hint of this one
-    field: str | None = None  # its name, if the fields of its classes count as unchanged
+    # The name of this field, if the fields of the classes in it count as unchanged.
+    field: str | None = None
     has_typed_dict: bool = False
-    may_reorder: bool = False  # a validator, so that positions may be wrong
-    has_doubt: bool = False  # another stored leaf may have changed
+    # Whether a validator may reorder a sequence, so that positions may be wrong.
+    may_reorder: bool = False
+    # Set if validation may have changed a stored leaf that could not be put back.
+    has_doubt: bool = False
 
     def restored(self, value: Any, forms: Forms, path: Path, named: tuple[int, ...] = ()) -> Any:
-        """Return a validated value with the stored leaves. `named` are the steps of `path` that
-        decide the hint, unlike a position in a list.
+        """Return a validated value with the stored leaves put back. `named` has the indexes of
+        those steps of `path` that decide the hint: a field's name does, and a position in a list
+        does not.
         """
         original = forms.given
         cls = type(value)
@@ -221,7 +231,8 @@ def with_untouched(
     derived are added to `kept_places`, as "Class.field".
     """
     once = twice = earlier = object()
-    with suppress(Exception):  # of a validator; the upgrade may be what makes the value valid
+    # A validator may raise anything, and the value may be valid only after the upgrade.
+    with suppress(Exception):
         once = plain_of(validated)
         if not are_equal(after, once):
             twice = plain_of(validate(plain_of(validated)))
@@ -234,7 +245,9 @@ def with_untouched(
 def _untouched_in(
     validated: Any, before: Forms, after: Forms, place: str, kept_places: set[str]
 ) -> Any:
-    """`place` names the nearest field of a class around the value."""
+    """Do the work of `with_untouched` for one part of a value. `place` names the nearest field of a
+    class around that part.
+    """
     old = before.given
     new = after.given
     if isinstance(old, dict) and isinstance(new, dict):
@@ -279,7 +292,8 @@ def _untouched_field(
     validated = getattr(owner, name)
     old = before.given
     place = f"{type(owner).__name__}.{name}"
-    is_validated = type(after.once) is not object  # see `Forms.part`
+    # A bare `object()` stands for a form that is missing; see `Forms.part`.
+    is_validated = type(after.once) is not object
     if is_validated and are_equal(old, after.given) and not are_equal(old, after.once):
         if isinstance(validated, Enum):
             old = next(

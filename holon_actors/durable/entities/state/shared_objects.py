@@ -34,7 +34,8 @@ class Contents(NamedTuple):
     """What some values contain at any depth, apart from scalars."""
 
     objects: dict[type, list[Any]]  # by class, once for each reference
-    public_names: dict[type, list[str]]  # of the attributes that are no fields, if there are any
+    # By class: the names of its public attributes that are not fields, if it has any.
+    public_names: dict[type, list[str]]
 
 
 class _Layout(NamedTuple):
@@ -133,7 +134,8 @@ def shared_paths(fields: dict[str, Any], contents: Contents) -> list[list[Path]]
 
     paths_by_id: dict[int, list[Path]] = {}
     pending: list[tuple[Path, Any]] = [((name,), value) for name, value in fields.items()]
-    for path, value in pending:  # which grows, so the walk is breadth-first
+    # The list grows while the loop runs, so the walk is breadth-first.
+    for path, value in pending:
         if _layout_of(cast("Any", type(value))).is_mutable:
             paths_by_id.setdefault(id(value), []).append(path)
         for step, part in _steps_from(value, contents):
@@ -165,22 +167,23 @@ def join(fields: dict[str, Any], paths: list[Path]) -> bool:
     try:
         # A trail has the objects along a path, from the fields to the copy.
         trails = [list(accumulate(path, _part_of, initial=fields)) for path in paths]
-    except (LookupError, AttributeError, TypeError):  # such as the member of a set
+    except (LookupError, AttributeError, TypeError):
+        # A path cannot be followed into a set, for example.
         return False
     if len({values.dump(trail[-1], any_class=True) for trail in trails}) > 1:
         return False
     fixed_copies = [trail[-1] for trail in trails if _is_fixed(trail)]
-    kept = fixed_copies[0] if fixed_copies else trails[0][-1]
-    if any(copy is not kept for copy in fixed_copies):
+    survivor = fixed_copies[0] if fixed_copies else trails[0][-1]
+    if any(copy is not survivor for copy in fixed_copies):
         return False
     for path, trail in zip(paths, trails, strict=True):
         *_, parent, copy = trail
-        if copy is kept:
+        if copy is survivor:
             continue
         if type(parent) in _CONTAINERS:
-            parent[path[-1]] = kept
+            parent[path[-1]] = survivor
         else:
-            object.__setattr__(parent, path[-1], kept)
+            object.__setattr__(parent, path[-1], survivor)
     return True
 
 

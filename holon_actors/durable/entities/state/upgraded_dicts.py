@@ -32,20 +32,24 @@ Origin = tuple[Any, Any]  # a stored value without its classes and with them, or
 
 
 class _Key(NamedTuple):
-    text: str  # which keeps its id
-    owner_id: int  # of its dict
+    # Holding the string keeps another object from reusing its id.
+    text: str
+    # The id of the dict that has this key.
+    owner_id: int
 
 
 class Origins:
-    """Finds the stored classes of the dicts and lists that an upgrade has got, by identity.
+    """Finds the stored classes of the dicts and lists that an upgrade was given, by identity.
 
-    Each dict gets keys that no other has, although they are equal. A copy of it has those too,
-    and stands for it if it replaces it with all its keys.
+    Each dict gets its own string objects as keys, equal to the original ones. A copy of the dict
+    shares these objects, so it can be traced back. The copy stands for the dict if it has all of
+    its keys and the dict itself is no longer in the result.
     """
 
     def __init__(self, kept_places: set[str]) -> None:
         self._kept_places = kept_places  # see `with_untouched`
-        # Each value itself, so that no other gets its id; an unchanged copy; and its typed form.
+        # By id: the value itself, so that no other object reuses its id; an unchanged plain copy of
+        # it; and its form with the stored classes.
         self._by_id: dict[int, tuple[Any, Any, Any]] = {}
         self._by_key: dict[int, _Key] = {}
         self._remaining: set[int] = set()  # the ids of all that the upgrade has returned
@@ -66,7 +70,9 @@ class Origins:
             self._by_id[id(argument)] = argument, plain, typed
 
     def _own_key(self, key: Any, owner: Any) -> Any:
-        if type(key) is str and len(key) > 1:  # Python has one object for each character
+        # Python shares one object among all equal strings of a single character.
+        if type(key) is str and len(key) > 1:
+            # This makes an equal string that is a new object.
             key = f"{key} "[:-1]
             self._by_key[id(key)] = _Key(key, id(owner))
         return key
@@ -116,7 +122,8 @@ class Origins:
         if not isinstance(value, dict):
             return type(value)(parts.values())
         if issubclass(type(typed), hinted):
-            with suppress(Exception):  # of a validator, too
+            # The user's validators may raise anything.
+            with suppress(Exception):
                 check = _check_of_class(typed.__class__)
                 validated = check(parts)
                 if lost_field(plain_of(value), plain_of(validated)) is None:
@@ -129,7 +136,8 @@ class Origins:
 def _keep_attributes(validated: Any, stored: Any, before: Any, after: Any) -> None:
     """Give a changed object what was stored beside its fields, unless validation derives that."""
     derived = None
-    with suppress(Exception):  # of a validator; the upgrade may be what makes the value valid
+    # A validator may raise anything, and the value may be valid only after the upgrade.
+    with suppress(Exception):
         derived = _check_of_class(stored.__class__)(plain_of(before))
     for name, item in record_of(stored.__class__).stored_attributes(stored).items():
         is_derived = hasattr(derived, name) and are_equal(getattr(derived, name), item)
@@ -181,7 +189,8 @@ def with_dict_classes(validated: Any, stored: Any) -> Any:
     template = stored if type(validated) is dict else validated
     result = template.copy()
     result.clear()
-    for key, item in items.items():  # the `update` of a `Counter` would add
+    # `update` is no use here, because that of a `Counter` would add.
+    for key, item in items.items():
         result[key] = item
     return result
 
