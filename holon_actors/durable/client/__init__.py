@@ -1,4 +1,11 @@
-"""What callers do with the jobs of a store: submit, await, read, cancel, terminate and resume."""
+"""What callers do with the jobs of a store: submit, await, read, cancel, terminate and resume.
+
+None of this needs an engine that runs jobs. `JobClient` has the public methods, and passes them to
+the `JobStore` of the running event loop, which ties the other modules together.
+
+A job's own row is its *head*, and its *records* are the rows of its steps, waits and children. Its
+*nonce* is a random value that tells it from an earlier or later job with the same id.
+"""
 
 from holon_actors.durable.client.deletion import Deletion
 from holon_actors.durable.client.drivers import Driver, open_driver, set_open_driver

@@ -1,9 +1,9 @@
 """Deletes finished jobs, in writes of a bounded size.
 
-A small job goes in one write. A large one, or one that takes its descendants with it, is first
-marked, which removes it from all lists and prevents `resume`. Its own row goes last, as it keeps a
-new job with that id from finding old records. After a crash any engine continues, since the mark is
-an expiry at time 0.
+A small job is deleted in one write. A large one, or one that takes its descendants with it, is
+first *marked*, which removes it from all lists and prevents `resume`. Its head is deleted last,
+because as long as that exists no new job with the same id can find the old records. The mark is an
+expiry at time 0, so after a crash any engine continues the deletion.
 """
 
 from __future__ import annotations
@@ -18,16 +18,21 @@ from holon_actors.durable.rows import Head, JobRecord, JobRows, child_nonce, exp
 from holon_actors.jobs import FINISHED
 from holon_actors.storage.store import Range, Row, Snapshot, Write
 
-_WRITE_ROWS = 100  # of one write, apart from index rows and the large results of records
-_COMMIT_ROWS = 1_000  # of the writes that are queued together
-_LARGE_ROWS = 32  # that one read has, if their values may be large
+# The rows that one write deletes, apart from index rows and the large results of records.
+_WRITE_ROWS = 100
+# The rows of all writes that are queued together.
+_COMMIT_ROWS = 1_000
+# The rows that one read fetches, if their values may be large.
+_LARGE_ROWS = 32
+# The records that are searched for a child. A job with more is assumed to have one.
 _FEW_RECORDS = 32
-_CHILDREN = 200  # that are deleted together
+# The children that are deleted together.
+_CHILDREN = 200
 
 
 class Deletion:
     """Deletes jobs. For a caller, each read and write has a time limit. Background work has none,
-    and retries all errors. `changed` gets the nonce of each job that it has deleted or marked.
+    and retries all errors. `changed` collects the nonces of the jobs that were deleted or marked.
     """
 
     def __init__(self, connection: StoreConnection, unreadable: Unreadable) -> None:
@@ -39,10 +44,11 @@ class Deletion:
         """Delete jobs with their finished descendants. The result for a job is False if another
         writer has changed or deleted it.
         """
+        # Version 0.2.0 does not set `has_children`, so the records have to show it.
         unsure = [job.head for job in jobs if job.head.has_started and not job.head.has_children]
         ranges = [keys.under(keys.records(head.id), _FEW_RECORDS) for head in unsure]
-        found = (await self._read(ranges)).rows if ranges else ()
-        for head, rows in zip(unsure, found, strict=True):  # 0.2.0 does not set `has_children`
+        first_records = (await self._read(ranges)).rows if ranges else ()
+        for head, rows in zip(unsure, first_records, strict=True):
             has_child = any(JobRecord.of(row.value).child for row in rows)
             head.has_children = has_child or len(rows) == _FEW_RECORDS
         for job in jobs:
@@ -50,7 +56,7 @@ class Deletion:
         return await self.delete(jobs)
 
     async def delete(self, jobs: Sequence[JobRows]) -> list[bool]:
-        """Like `delete_trees`, but only a job that was marked there takes its descendants."""
+        """Delete jobs. Only one that `delete_trees` has marked takes its descendants with it."""
         await self._forget_unique([job.head for job in jobs if job.head.is_unique])
         sizes = await self._small_jobs(jobs)
         await self._forget_events([job.head for job in jobs if job.head.deletes_descendants])
@@ -76,7 +82,7 @@ class Deletion:
             for prefix in (keys.job(job.head.id), keys.inbox(job.head.id, job.head.nonce))
         ]
         counts = (await self._read([], counted)).counts if single else ()
-        sizes = {job: counts[2 * at] + counts[2 * at + 1] for at, job in enumerate(single)}
+        sizes = {job: counts[2 * index] + counts[2 * index + 1] for index, job in enumerate(single)}
         return {job: size for job, size in sizes.items() if size <= _WRITE_ROWS}
 
     async def _delete_marked(self, job: JobRows) -> bool:
@@ -85,23 +91,26 @@ class Deletion:
             async for children in self._children_of(head):
                 await self._delete_children(children)
         prefix = keys.job(head.id)
-        own = keys.head(head.id)
+        head_key = keys.head(head.id)
         pages = (
             keys.under(keys.records(head.id), _COMMIT_ROWS),
             keys.under(keys.inbox(head.id, head.nonce), _WRITE_ROWS),
-            Range(prefix, own, _LARGE_ROWS),
-            Range(keys.after(own), keys.after(prefix), _LARGE_ROWS),
+            Range(prefix, head_key, _LARGE_ROWS),
+            Range(keys.after(head_key), keys.after(prefix), _LARGE_ROWS),
         )
         for page in pages:
             while True:
-                heads, rows = (await self._read([keys.only(own), page])).rows
-                if not heads or heads[0].stamp != job.row_version:  # the rows may be a new job's
+                heads, rows = (await self._read([keys.only(head_key), page])).rows
+                # If the head has changed, the rows may belong to a new job with the same id.
+                if not heads or heads[0].stamp != job.row_version:
                     return False
                 if not rows:
                     break
-                pieces = [rows[at : at + _WRITE_ROWS] for at in range(0, len(rows), _WRITE_ROWS)]
+                pieces = [
+                    rows[start : start + _WRITE_ROWS] for start in range(0, len(rows), _WRITE_ROWS)
+                ]
                 new_version = self._connection.new_row_version
-                writes = [_deletion_of(each, head.id, new_version()) for each in pieces]
+                writes = [_deletion_of(piece, head.id, new_version()) for piece in pieces]
                 if not all(await self._write(writes)):
                     return False
                 page = page._replace(start=rows[-1].key)
@@ -111,23 +120,24 @@ class Deletion:
     # --- descendants ---
 
     async def _children_of(self, head: Head) -> AsyncIterator[dict[str, bytes]]:
-        """Yield the nonces of children by their ids. The records lack the children of finished
-        iterations, and those that 0.2.0 has started are only in the records.
+        """Yield the nonces of a job's children by their ids. Two sources are needed: the records
+        lack the children of finished iterations, and the rows of children lack those that version
+        0.2.0 has started.
         """
         async for rows in self._scan(keys.children(head.id, head.nonce)):
             yield dict(unpack(row.value)[:2] for row in rows)
         async for rows in self._scan(keys.records(head.id)):
             ids = (JobRecord.of(row.value).child for row in rows)
-            yield {each: child_nonce(head, each) for each in ids if each is not None}
+            yield {
+                child_id: child_nonce(head, child_id) for child_id in ids if child_id is not None
+            }
 
     async def _delete_children(self, nonces: dict[str, bytes]) -> None:
         while nonces:
-            rows = await self._get([keys.head(each) for each in nonces])
-            jobs = [
-                job
-                for job in map(self._unreadable.job_of, rows)
-                if job and job.head.nonce == nonces[job.head.id] and job.head.status in FINISHED
-            ]
+            rows = await self._get([keys.head(child_id) for child_id in nonces])
+            stored = filter(None, map(self._unreadable.job_of, rows))
+            children = [job for job in stored if job.head.nonce == nonces[job.head.id]]
+            jobs = [job for job in children if job.head.status in FINISHED]
             deleted = await self.delete_trees(jobs)
             left = (job.head for job, is_gone in zip(jobs, deleted, strict=True) if not is_gone)
             nonces = {head.id: head.nonce for head in left}
@@ -136,25 +146,29 @@ class Deletion:
 
     async def _forget_unique(self, heads: Sequence[Head]) -> None:
         """Delete the rows that name these jobs for `if_queued`, unless they name later ones."""
-        wanted = {
+        row_keys = {
             keys.unique_job(head.flow, head.key or "", caller): None
             for head in heads
             for caller in (head.caller, None)
         }
         ids = {head.id for head in heads}
-        rows = [row for row in await self._get([*wanted]) if row and unpack(row.value)[0] in ids]
-        await self._delete_rows(rows)
+        rows = filter(None, await self._get([*row_keys]))
+        await self._delete_rows([row for row in rows if unpack(row.value)[0] in ids])
 
     async def _forget_events(self, heads: Sequence[Head]) -> None:
         """Delete the expiries of the rows by which a repeated write of an event is recognized."""
+        if not heads:
+            return
         prefixes = [keys.event_keys(head.id, head.nonce) for head in heads]
-        firsts = (
-            (await self._read([keys.under(each, 1) for each in prefixes])).rows if heads else ()
-        )
-        for prefix in (each for each, rows in zip(prefixes, firsts, strict=True) if rows):
+        snapshot = await self._read([keys.under(prefix, 1) for prefix in prefixes])
+        for prefix, first_rows in zip(prefixes, snapshot.rows, strict=True):
+            if not first_rows:
+                continue
             async for marks in self._scan(prefix):
-                expiries = [expiry_of(row.key, at)[0] for row in marks for at in unpack(row.value)]
-                await self._delete_rows([row for row in await self._get(expiries) if row])
+                expiry_keys = []
+                for mark in marks:
+                    expiry_keys += [expiry_of(mark.key, due)[0] for due in unpack(mark.value)]
+                await self._delete_rows([row for row in await self._get(expiry_keys) if row])
 
     # --- the store ---
 
@@ -165,9 +179,9 @@ class Deletion:
         async with self._time_limit():
             return await self._connection.read(ranges, counted)
 
-    async def _get(self, wanted: Sequence[bytes]) -> list[Row | None]:
+    async def _get(self, row_keys: Sequence[bytes]) -> list[Row | None]:
         async with self._time_limit():
-            return await self._connection.get(wanted)
+            return await self._connection.get(row_keys)
 
     async def _scan(self, prefix: bytes) -> AsyncIterator[Sequence[Row]]:
         page = keys.under(prefix, _CHILDREN)
@@ -179,7 +193,7 @@ class Deletion:
 
     async def _write(self, writes: Sequence[Write]) -> list[bool]:
         async with self._time_limit():
-            applied = [self._connection.write(each) for each in writes]
+            applied = [self._connection.write(write) for write in writes]
             return await asyncio.gather(*applied)
 
     async def _delete_rows(self, rows: Sequence[Row]) -> None:

@@ -1,4 +1,9 @@
-"""The open `TestEngine`, as the other engines of the process see it. They are its clients."""
+"""Lets the open `TestEngine` take over the other engines of the process.
+
+Application code under test often has its own `DurableEngine`, only to submit jobs. While a
+`TestEngine` is open, such engines use its store instead of their own. `Driver` is what they see of
+it, so that this package need not import the testing package.
+"""
 
 from __future__ import annotations
 

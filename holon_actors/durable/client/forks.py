@@ -1,7 +1,8 @@
-"""Makes a new job from the records that another one had when one of its steps started.
+"""*Forks* a job: makes a new one from the records that it had when one of its steps started.
 
-Starts and results are numbered in one sequence, so the results below the number of a start are a
-state that the code has been in. The new job replays them, as after a crash.
+The starts and the results of steps are numbered in one sequence. So the results with a lower number
+than a start are a state that the code has really been in. The new job replays them, as after a
+crash, and runs the rest anew.
 """
 
 from __future__ import annotations
@@ -30,35 +31,43 @@ async def fork_job(
 ) -> Head:
     """Store a fork in one write, unless it is stored. See `DurableEngine.fork`."""
     require("fork(id)", job_id, isinstance(job_id, str), "a string")
-    is_step = isinstance(before, str) or (type(before) is int and abs(before) < 2**63)
+    is_position = type(before) is int and abs(before) < 2**63
+    is_step = isinstance(before, str) or is_position
     require("fork(before)", before, is_step, "the name or the position of a step")
     connection = jobs.connection
-    new_id = connection.rng.randbytes(16).hex() if new_id is None else new_id
+    if new_id is None:
+        new_id = connection.rng.randbytes(16).hex()
     check_id("fork(new_id)", new_id)
     history = await read_history(connection, job_id)
-    original, rows = history.head, history.rows
+    original = history.head
+    rows = history.rows
     head = _new_head(original, before, new_id, connection.rng.randbytes(16))
     job = NewJob(head, JobInput.of(rows[keys.job_input(job_id)]))
-    # So that no local engine starts it without reading its records.
+    # Write directly, so that no local engine starts the job without reading its records.
     job.writer = lambda _, write: connection.write(write)
     async with connection.time_limit(new_id):
         (row,) = await connection.get([keys.head(new_id)])
-        if row is not None and not (stored := Head.of(row.value)).is_being_deleted:
+        stored = None if row is None else Head.of(row.value)
+        if stored is not None and not stored.is_being_deleted:
             job.check_same_as(stored)
             return stored
         prefix = keys.records(job_id)
         records = [JobRecord.of(value) for key, value in rows.items() if key.startswith(prefix)]
         start = _start_of(job_id, records, before)
-        repeated = [each for each in records if not _is_kept(each, start)]
-        if not force and (risk := await _risk_in(connection, original, repeated)):
+        repeated = [record for record in records if not _is_kept(record, start)]
+        risk = "" if force else await _risk_in(connection, original, repeated)
+        if risk:
             raise only_with_force(f"job {job_id!r}: {risk}; fork it with force to run that again")
-        kept = _with_new_keys([each for each in records if _is_kept(each, start)], head.nonce)
-        _continue_behind(head, original, kept)
-        copied = await _receipts(connection, original, head, kept)
-        for record in kept:
+        inherited = _with_new_keys(
+            [record for record in records if _is_kept(record, start)], head.nonce
+        )
+        _continue_behind(head, original, inherited)
+        copied = await _receipts(connection, original, head, inherited)
+        for record in inherited:
             number = keys.number(record.seq)
             copied[keys.records(new_id) + number] = record.packed()
-            if result := rows.get(keys.results(job_id) + number):
+            result = rows.get(keys.results(job_id) + number)
+            if result:
                 copied[keys.results(new_id) + number] = result
         job.further_rows = [(keys.forked_from(new_id), pack(job_id)), *copied.items()]
         return await jobs.create(job, SubmitOptions(timeout_s=original.timeout_s))
@@ -82,22 +91,25 @@ def _new_head(original: Head, before: str | int, new_id: str, nonce: bytes) -> H
     )
 
 
-def _continue_behind(head: Head, original: Head, kept: Sequence[JobRecord]) -> None:
+def _continue_behind(head: Head, original: Head, inherited: Sequence[JobRecord]) -> None:
     """Put a fork with records into the state of a resumed job, or of one in its cleanup."""
-    if kept:
+    if inherited:
         head.started_at = original.started_at or original.created_at  # for `flows.now`
-        head.stopping = next((each.name for each in kept if each.kind == "stop"), None)
+        head.stopping = next((record.name for record in inherited if record.kind == "stop"), None)
         head.has_started = True
         head.starts_again = head.stopping is None
-        done = (each for each in kept if each.status == "done")
-        head.steps_done = sum(each.kind in ("step", "event", "child") for each in done)
+        done = (record for record in inherited if record.status == "done")
+        head.steps_done = sum(record.kind in ("step", "event", "child") for record in done)
 
 
 def _start_of(job_id: str, records: Sequence[JobRecord], before: str | int) -> JobRecord:
-    """Return the first record of a step. For a name, a loop stands for its finished iterations."""
+    """Return the first record of a step. If `before` names a step within the finished iterations of
+    a loop, that is the record of the loop.
+    """
     steps: dict[str, JobRecord] = {}
     named: dict[str, JobRecord] = {}
-    loops: dict[int, JobRecord] = {}  # for a record, the outermost such loop around it
+    # By the number of a record: the outermost loop with finished iterations around it.
+    loops: dict[int, JobRecord] = {}
     for record in records:
         if record.loop in loops or _has_iterations(record):
             loops[record.seq] = loops.get(record.loop, record)
@@ -111,9 +123,9 @@ def _start_of(job_id: str, records: Sequence[JobRecord], before: str | int) -> J
         return named[before]
     if isinstance(before, int) and -len(steps) <= before < len(steps):
         return list(steps.values())[before]
-    known = ", ".join(map(repr, list(named)[:_NAMES_SHOWN])) or "none"
+    names = ", ".join(map(repr, list(named)[:_NAMES_SHOWN])) or "none"
     more = " and more" if len(named) > _NAMES_SHOWN else ""
-    raise ConfigError(f"job {job_id!r} has no step {before!r}; its steps: {known}{more}")
+    raise ConfigError(f"job {job_id!r} has no step {before!r}; its steps: {names}{more}")
 
 
 def _has_iterations(record: JobRecord) -> bool:
@@ -128,43 +140,48 @@ def _is_kept(record: JobRecord, start: JobRecord) -> bool:
     return is_given_up and record.finished_at is not None and record.finished_at < start.started_at
 
 
-def _with_new_keys(kept: Sequence[JobRecord], nonce: bytes) -> list[JobRecord]:
-    """Return the records for the fork, whose further attempts and iterations derive their keys from
-    these. A step that is done keeps its key, so that a `retry` around it cannot repeat its effect.
+def _with_new_keys(inherited: Sequence[JobRecord], nonce: bytes) -> list[JobRecord]:
+    """Return copies of the records with new idempotency keys, from which the fork's further
+    attempts and iterations derive theirs. A step that is done keeps its key, so that a `retry`
+    around it cannot repeat its effect.
     """
-    done = {each.key for each in kept if each.kind == "step" and each.status == "done"}
+    done = {record.key for record in inherited if record.kind == "step" and record.status == "done"}
     done.add("")  # the timers of asyncio have no key
 
     def renewed(key: str) -> str:
         return key if key in done else blake2b(key.encode(), key=nonce, digest_size=16).hexdigest()
 
-    copies = [replace(each, key=renewed(each.key), exhaustion=None) for each in kept]
-    for each in copies:
-        if each.dropped_starts:
-            each.dropped_starts = {renewed(key): n for key, n in each.dropped_starts.items()}
+    copies = [replace(record, key=renewed(record.key), exhaustion=None) for record in inherited]
+    for record in copies:
+        if record.dropped_starts:
+            record.dropped_starts = {
+                renewed(key): starts for key, starts in record.dropped_starts.items()
+            }
     return copies
 
 
 async def _receipts(
-    connection: StoreConnection, original: Head, head: Head, kept: Sequence[JobRecord]
+    connection: StoreConnection, original: Head, head: Head, inherited: Sequence[JobRecord]
 ) -> dict[bytes, bytes]:
-    """Return copies of the receipts by which such a `retry` finds what a step has committed."""
-    new_keys = {
-        keys.receipt(original.id, original.nonce, r.key): keys.receipt(head.id, head.nonce, r.key)
-        for r in kept
-        if r.has_receipt or is_submission(r)
-    }
+    """Return copies of the receipts by which a `retry` finds what a step has committed."""
+    new_keys = {}
+    for record in inherited:
+        if record.has_receipt or is_submission(record):
+            old_key = keys.receipt(original.id, original.nonce, record.key)
+            new_keys[old_key] = keys.receipt(head.id, head.nonce, record.key)
     return {new_keys[row.key]: row.value for row in await connection.get([*new_keys]) if row}
 
 
 async def _risk_in(connection: StoreConnection, head: Head, repeated: Sequence[JobRecord]) -> str:
     """Return why these records may be repeated only with `force`, or an empty string."""
-    unsure = [each for each in repeated if each.child and each.at_most_once]
+    unsure = [record for record in repeated if record.child and record.at_most_once]
     children = await children_of(connection, head, unsure)
     for record in repeated:
         if record in children:
             child = children[record].head
-            if risk := await _risk_in(connection, child, await read_records(connection, child.id)):
+            child_records = await read_records(connection, child.id)
+            risk = await _risk_in(connection, child, child_records)
+            if risk:
                 return f"in child {record.name!r}, {risk}"
         elif record.at_most_once and record.kind == "step":
             return f"step {record.name!r} has idempotent=False"

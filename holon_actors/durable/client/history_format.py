@@ -22,8 +22,10 @@ from holon_actors.errors import ConfigError
 
 _FORMAT_NAME = "holon.history"
 _FORMAT = 1
-_DECODED_MAX = 100_000  # bytes of a value that is described
-_SHOWN_MAX = 2_000  # characters of it
+# A value with more bytes than this is not decoded for the reader.
+_DECODED_MAX = 100_000
+# The description of a value is cut off after this many characters.
+_SHOWN_MAX = 2_000
 _NOTE = "The members named 'stored' have all of the job's values. Editing others has no effect."
 _SECRET = "<not shown, as the flow takes secrets, but they are in 'stored'>"  # noqa: S105
 _AGAIN = "export the job again"
@@ -55,7 +57,8 @@ def _escaped(character: str) -> str:
 
 
 def _document(history: History) -> dict[str, Any]:
-    head, rows = history.head, history.rows
+    head = history.head
+    rows = history.rows
     prefix = keys.records(head.id)
     outcome = rows.get(keys.outcome(head.id))
     return {
@@ -78,7 +81,7 @@ def _job(head: Head, row: bytes) -> dict[str, Any]:
         "status": head.status,
         "error": _shortened(head.error),
         "submitted_at": submitted_at,
-        "parent": head.parent and head.parent[0],
+        "parent": head.parent[0] if head.parent else None,
         "key": head.key,
         "tags": head.tags,
         "caller": head.caller,
@@ -87,11 +90,12 @@ def _job(head: Head, row: bytes) -> dict[str, Any]:
 
 
 def _input(row: bytes, *, takes_secrets: bool) -> dict[str, Any]:
-    given = JobInput.of(row)
-    is_masked = takes_secrets and not values.is_validated(given.value)
-    described = {"value": _SECRET if is_masked else _shown(given.value)}
-    if given.context is not None:
-        described["context"] = _shown(given.context)
+    job_input = JobInput.of(row)
+    is_masked = takes_secrets and not values.is_validated(job_input.value)
+    value = _SECRET if is_masked else _shown(job_input.value)
+    described = {"value": value}
+    if job_input.context is not None:
+        described["context"] = _shown(job_input.context)
     return described | _stored(row)
 
 
@@ -99,14 +103,17 @@ def _step(history: History, row: bytes) -> dict[str, Any]:
     record = JobRecord.of(row)
     large = history.rows.get(_result_key(history.head, record))
     step: dict[str, Any] = {"kind": record.kind, "name": record.name, "status": record.status}
-    if (attempts := record.attempts + record.dropped_attempts) > 1:
+    attempts = record.attempts + record.dropped_attempts
+    if attempts > 1:
         step["attempts"] = attempts
     if record.child is not None:
         step["child"] = record.child
+    data = large or record.inline
     if record.error:
         step["error"] = _shortened(record.error)
-    elif data := large or record.inline:
-        step["seconds" if record.kind == "sleep" else "result"] = _shown(data)
+    elif data:
+        member = "seconds" if record.kind == "sleep" else "result"
+        step[member] = _shown(data)
     step |= _stored(row)
     if large is not None:
         step["large_result"] = _stored(large)
@@ -163,15 +170,18 @@ def parse_history(content: bytes) -> History:
     if not text.strip():
         raise ConfigError("it is empty")
     try:
-        document = json.loads(text, parse_int=str)  # `int` has a limit of digits
+        # Integers stay strings, because `int` rejects those with thousands of digits.
+        document = json.loads(text, parse_int=str)
     except (json.JSONDecodeError, RecursionError) as error:
         if _FORMAT_NAME in text:
             raise ConfigError(f"it is truncated or damaged ({error}): {_AGAIN}") from None
         raise ConfigError(f"it is not valid JSON ({error})") from None
-    _check_format(document.get("format") if isinstance(document, dict) else None)
+    format_name = document.get("format") if isinstance(document, dict) else None
+    _check_format(format_name)
     try:
         history = _history_in(document)
-    except ConfigError:  # about a row of a store
+    except ConfigError:
+        # The error's text is about a row of a store, and would mislead here.
         raise ConfigError(f"it is damaged, or needs a newer Holon: upgrade, or {_AGAIN}") from None
     except (KeyError, TypeError, ValueError, AttributeError, OverflowError):
         raise ConfigError(f"a member is missing or damaged: {_AGAIN}") from None
@@ -181,12 +191,13 @@ def parse_history(content: bytes) -> History:
 
 
 def _check_format(name: object) -> None:
-    found = re.fullmatch(rf"{re.escape(_FORMAT_NAME)}/([1-9][0-9]{{0,8}})", str(name))
-    if found is None:
+    match = re.fullmatch(rf"{re.escape(_FORMAT_NAME)}/([1-9][0-9]{{0,8}})", str(name))
+    if match is None:
         raise ConfigError("it was not written by `export` or `holon jobs export`")
-    if int(found[1]) > _FORMAT:
+    number = int(match.group(1))
+    if number > _FORMAT:
         raise ConfigError(
-            f"it has format {found[1]}, and this version of Holon reads format {_FORMAT}:"
+            f"it has format {number}, and this version of Holon reads format {_FORMAT}:"
             " upgrade Holon"
         )
 

@@ -1,4 +1,8 @@
-"""The methods of a `DurableEngine` that need only the store."""
+"""The methods of a `DurableEngine` that need only the store, and the `DurableJob` that they return.
+
+`JobClient` checks the arguments and sets the time limits. The work is done by a `JobStore`, of
+which each event loop has its own. `DirectSubmits` is a shortcut for the blocking API.
+"""
 
 from __future__ import annotations
 
@@ -58,6 +62,7 @@ from holon_actors.storage.store import BlockingConnection, Store
 from holon_actors.typed_values.setting_checks import check_integer, require
 from holon_actors.util.loops.loop_states import LoopStates
 
+# For this long after a commit, `DirectSubmits` may estimate the store's time instead of reading it.
 _CLOCK_VALID_S = 60.0
 
 T = TypeVar("T")
@@ -66,7 +71,10 @@ CANCEL_WAIT_S = 3.0
 
 
 class DirectSubmits:
-    """Handles only what succeeds at once. Retries, taken ids and the submits of concurrent threads
+    """Stores a job in the calling thread, which saves a blocking caller the switch to an event
+    loop.
+
+    It handles only what succeeds at once. Retries, taken ids and the submits of concurrent threads
     are left to an event loop, where they share their commits.
     """
 
@@ -79,11 +87,14 @@ class DirectSubmits:
         self._throttle = topics.Throttle()
 
     def submit(self, job: NewJob, options: SubmitOptions) -> Head | None:
-        """Return the stored job's row, or None. The job may then be stored or not."""
+        """Return the stored job's row, or None if the caller has to submit it on an event loop.
+        After None the job may or may not be stored.
+        """
         run_here = getattr(self._store, "run_here", None)
         if run_here is None or options.if_queued != "append" or schedule_of(job.head.id):
             return None
-        if job.head.key is not None and options.start_at is not None:  # it needs a rank
+        # Such a job needs a rank in its queue, which only `KeyedSubmits` gives.
+        if job.head.key is not None and options.start_at is not None:
             return None
         head: Head | None = run_here(partial(self._store_job, job, options))
         return head
@@ -98,9 +109,12 @@ class DirectSubmits:
         is_applied, store_time = connection.commit_one(write)
         self._read_at = self._local_time()
         self._clock.observe(started, self._read_at, store_time)
-        if is_applied and (signals := self._throttle.signals_for(topics.JOBS, self._read_at)):
+        if not is_applied:
+            return None
+        signals = self._throttle.signals_for(topics.JOBS, self._read_at)
+        if signals:
             connection.notify(signals)
-        return job.head if is_applied else None
+        return job.head
 
     def _time_for(
         self, head: Head, options: SubmitOptions, connection: BlockingConnection
@@ -109,7 +123,8 @@ class DirectSubmits:
         local = self._local_time()
         has_timer = options.delay_s or options.start_at is not None or options.timeout_s
         if head.key is None and not has_timer and local - self._read_at < _CLOCK_VALID_S:
-            return self._clock.earliest(local)  # after a slow commit, `latest` is far ahead
+            # `latest` is no use here, because it is far ahead after a slow commit.
+            return self._clock.earliest(local)
         ranges = [] if head.key is None else [last_in_queue(head)]
         snapshot = connection.read(ranges, ())
         self._clock.observe(local, self._local_time(), snapshot.now)
@@ -143,8 +158,10 @@ class DurableJob(Generic[T]):
     @property
     def progress(self) -> Progress:
         """The number of finished steps, as last seen by this object."""
-        info = self._head and info_of(self._head)
-        return Progress(info.done, info.total) if info else Progress(0, None)
+        if self._head is None:
+            return Progress(0, None)
+        info = info_of(self._head)
+        return Progress(info.done, info.total)
 
     def cancel(self) -> asyncio.Task[JobInfo]:
         """Cancel the job, as `DurableEngine.cancel` does. You need not await the result."""
@@ -162,8 +179,10 @@ class DurableJob(Generic[T]):
         return self._stream(self._position_behind(after))
 
     def _position_behind(self, after: int | None) -> StreamPosition:
-        check_integer("stream(after)", 0 if after is None else after, 0)
-        return StreamPosition(self._id, after or 0)
+        if after is None:
+            return StreamPosition(self._id)
+        check_integer("stream(after)", after, 0)
+        return StreamPosition(self._id, after)
 
     async def _stream(self, position: StreamPosition) -> AsyncGenerator[Output, None]:
         while not position.is_finished:
@@ -215,7 +234,8 @@ class JobClient:
         self._direct_submits = DirectSubmits(store)
         self._registry = registry
         self._retention_s = retention_s
-        self._own_jobs: JobStore | None = None  # of the event loop on which the engine runs
+        # The `JobStore` of the event loop on which the engine runs.
+        self._own_jobs: JobStore | None = None
         self._pid = os.getpid()
         self._of_loop: LoopStates[JobStore] = LoopStates()
         self._background: set[asyncio.Task[Any]] = set()
@@ -236,15 +256,15 @@ class JobClient:
         """The jobs, for the running event loop."""
         loop = asyncio.get_running_loop()
         pid = os.getpid()
-        own = self._own_jobs
+        jobs = self._own_jobs
         store = self._used_store
-        is_own = own and own.connection.loop is loop and own.connection.store is store
-        if own is not None and is_own and pid == self._pid:
-            return own
-        found = self._of_loop.get()
-        if found is None or found.connection.store is not store:
-            found = self._of_loop.put(self._new_jobs())
-        return found
+        is_engine_loop = jobs is not None and jobs.connection.loop is loop and pid == self._pid
+        if jobs is not None and is_engine_loop and jobs.connection.store is store:
+            return jobs
+        jobs = self._of_loop.get()
+        if jobs is None or jobs.connection.store is not store:
+            jobs = self._of_loop.put(self._new_jobs())
+        return jobs
 
     async def _stage(self, method: str, connection: Any, calls: Sequence[StagedCall]) -> None:
         await self._transactions.stage(method, connection, calls, lambda: self._jobs)
@@ -538,7 +558,8 @@ class JobClient:
                 return info_of(head)
         with suppress(TimeoutError):
             async with asyncio.timeout(CANCEL_WAIT_S):
-                return info_of((await self._final_state_of(id))[0])
+                head, _ = await self._final_state_of(id)
+                return info_of(head)
         async with jobs.connection.time_limit(id):
             return info_of((await jobs.find(id)).head)
 

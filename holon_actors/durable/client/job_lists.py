@@ -17,16 +17,19 @@ from holon_actors.durable.rows import Head, JobRows, keys, unpack
 from holon_actors.jobs import STATUSES
 from holon_actors.storage.store import Range, Row
 
-_OLDEST = 200  # jobs that are read
+# The oldest jobs of a queue that `measure_queue` reads.
+_OLDEST = 200
 
-_PAGE = 1_000  # jobs
-_FIRST_COUNT = 1_000  # rows, up to which the lists of a key and a tag are compared at first
+# The jobs in one page.
+_PAGE = 1_000
+# To find whether a key or a tag has fewer jobs, their lists are first counted up to this.
+_FIRST_COUNT = 1_000
 
 _log = logging.getLogger("holon_actors.durable")
 
 
 class Unreadable:
-    """Decodes the rows of jobs, and logs each one that cannot be read once."""
+    """Decodes the rows of jobs. A row that cannot be read is skipped, and logged once."""
 
     def __init__(self) -> None:
         self.keys: set[bytes] = set()
@@ -37,7 +40,8 @@ class Unreadable:
             return None
         try:
             return JobRows.of(row)
-        except Exception as error:  # noqa: BLE001  # it must not stop other jobs
+        except Exception as error:  # noqa: BLE001
+            # One damaged row must not stop other jobs.
             if row.key not in self.keys:
                 self.keys.add(row.key)
                 name = row.key[1:-2].decode(errors="replace")
@@ -53,23 +57,26 @@ async def measure_queue(connection: StoreConnection, flow: str) -> tuple[int, fl
     held: list[Range] = [keys.under(keys.backlog(flow))]
     start = wait_lists
     while True:
-        wanted = Range(start, keys.after(wait_lists), 1)
-        (rows,) = (await connection.read([wanted])).rows
+        (rows,) = (await connection.read([Range(start, keys.after(wait_lists), 1)])).rows
         if not rows:
             break
         wait_list = keys.wait_list_of(rows[0].key)
-        held += [] if keys.has_turns(wait_list) else [keys.under(wait_list)]
+        if not keys.has_turns(wait_list):
+            held.append(keys.under(wait_list))
         start = keys.after(wait_list)
     snapshot = await connection.read(
         [keys.under(keys.listed("queued", flow), _OLDEST), keys.under(keys.backlog(flow), _OLDEST)],
         [keys.under(keys.queue(flow)), *held],
     )
-    oldest = snapshot.rows[0] if any(snapshot.counts[1:]) else ()
-    wanted_heads = [keys.head(unpack(row.value)[0]) for row in oldest]
-    found = await connection.get(wanted_heads)
-    heads = [job.head for job in map(Unreadable().job_of, found) if job is not None]
+    queued_rows, backlog_rows = snapshot.rows
+    _, *held_counts = snapshot.counts
+    oldest = queued_rows if any(held_counts) else ()
+    job_ids = [unpack(row.value)[0] for row in oldest]
+    head_rows = await connection.get([keys.head(job_id) for job_id in job_ids])
+    heads = [job.head for job in map(Unreadable().job_of, head_rows) if job is not None]
     times = [head.held_at if head.held_by else head.ready_at for head in heads]
-    times += [unpack(row.value)[2] for row in snapshot.rows[1]]  # also of jobs that are "waiting"
+    # The backlog also has jobs with the status "waiting", which the list of queued jobs lacks.
+    times += [unpack(row.value)[2] for row in backlog_rows]
     return sum(snapshot.counts), snapshot.now - min(filter(None, times), default=snapshot.now)
 
 
@@ -85,7 +92,8 @@ class JobFilter:
     tag: str | None = None
     since: float | None = None
     until: float | None = None
-    ids: frozenset[str] | None = None  # for `pages`, which then reads no list
+    # With ids, `pages` reads these jobs directly, and no list.
+    ids: frozenset[str] | None = None
 
     def matches(self, head: Head) -> bool:
         """Return whether a job is selected."""
@@ -126,14 +134,14 @@ class JobLists:
         self, limit: int, selected: JobFilter, before: bytes | None = None
     ) -> list[Head]:
         """Return the newest jobs, of those whose position is below `before`."""
-        found: list[Head] = []
+        newest: list[Head] = []
         has_both = selected.key is not None and selected.tag is not None
         page_size = _PAGE if has_both else min(limit, _PAGE)
         async for heads in self.pages(selected, before, page_size):
-            found += heads
-            if len(found) >= limit:
+            newest += heads
+            if len(newest) >= limit:
                 break
-        return found[:limit]
+        return newest[:limit]
 
     async def count(self, selected: JobFilter) -> int:
         """Return the number of jobs."""
@@ -153,34 +161,37 @@ class JobLists:
             return
         prefixes = await self.prefixes(selected)
         while prefixes:
-            ranges = [selected.range_of(each, before)._replace(limit=size) for each in prefixes]
+            ranges = [selected.range_of(prefix, before)._replace(limit=size) for prefix in prefixes]
             async with connection.time_limit():
                 snapshot = await connection.read(ranges)
                 lists = [
                     [(row.key[len(prefix) :], row.value) for row in rows]
                     for prefix, rows in zip(prefixes, snapshot.rows, strict=True)
                 ]
-                found = [*islice(merge(*lists, reverse=True), size)]
-                rows = await connection.get([keys.head(unpack(value)[0]) for _, value in found])
-            jobs = map(self._unreadable.job_of, rows)
-            yield [
-                job.head
-                for (position, _), job in zip(found, jobs, strict=True)
-                if job is not None and selected.matches(job.head)
-                if position_of(job.head.created_at, job.head.id) == position  # not a later job
-            ]
-            if len(found) < size:
+                entries = [*islice(merge(*lists, reverse=True), size)]
+                job_ids = [unpack(value)[0] for _, value in entries]
+                rows = await connection.get([keys.head(job_id) for job_id in job_ids])
+            heads = []
+            for (position, _), row in zip(entries, rows, strict=True):
+                job = self._unreadable.job_of(row)
+                if job is None or not selected.matches(job.head):
+                    continue
+                # A later job with the same id has another position.
+                if position_of(job.head.created_at, job.head.id) == position:
+                    heads.append(job.head)
+            yield heads
+            if len(entries) < size:
                 return
-            before = found[-1][0]
+            before, _ = entries[-1]
 
     async def _by_id(self, ids: Sequence[str], selected: JobFilter) -> list[Head]:
-        found: list[Head] = []
-        for at in range(0, len(ids), _PAGE):
+        heads: list[Head] = []
+        for start in range(0, len(ids), _PAGE):
             async with self._connection.time_limit():
-                rows = await self._connection.get([*map(keys.head, ids[at : at + _PAGE])])
+                rows = await self._connection.get([*map(keys.head, ids[start : start + _PAGE])])
             jobs = map(self._unreadable.job_of, rows)
-            found += [job.head for job in jobs if job is not None and selected.matches(job.head)]
-        return sorted(found, key=lambda head: position_of(head.created_at, head.id), reverse=True)
+            heads += [job.head for job in jobs if job is not None and selected.matches(job.head)]
+        return sorted(heads, key=lambda head: position_of(head.created_at, head.id), reverse=True)
 
     async def prefixes(self, selected: JobFilter) -> list[bytes]:
         """Return the prefixes of the lists that have all selected jobs. With both a key and a tag,
@@ -188,12 +199,15 @@ class JobLists:
         """
         async with self._connection.time_limit():
             await self._connection.catch_up()
-        roots = [] if selected.key is None else [keys.lists_of_key(selected.key)]
-        roots += [] if selected.tag is None else [keys.lists_of_tag(selected.tag)]
+        roots = []
+        if selected.key is not None:
+            roots.append(keys.lists_of_key(selected.key))
+        if selected.tag is not None:
+            roots.append(keys.lists_of_tag(selected.tag))
         choices = [await self._prefixes_in(root, selected) for root in roots or [keys.LISTS]]
         limit = _FIRST_COUNT
         while len(choices) > 1:
-            counts = [await self._count(selected, each, limit) for each in choices]
+            counts = [await self._count(selected, prefixes, limit) for prefixes in choices]
             if min(counts) < limit:
                 return choices[counts.index(min(counts))]
             limit *= 8
@@ -216,7 +230,7 @@ class JobLists:
     async def _count(
         self, selected: JobFilter, prefixes: Sequence[bytes], limit: int | None = None
     ) -> int:
-        ranges = [Range(*selected.range_of(each)[:2], limit) for each in prefixes]
+        ranges = [Range(*selected.range_of(prefix)[:2], limit) for prefix in prefixes]
         async with self._connection.time_limit():
             return sum((await self._connection.read([], ranges)).counts)
 
@@ -224,8 +238,8 @@ class JobLists:
         """Return the flows that have jobs, as parts of keys, each with the prefixes of its lists.
         Each read has all statuses, or it would miss a job whose status changes meanwhile.
         """
-        found: dict[bytes, list[bytes]] = {}
-        lists = [root + keys.text(each) for each in statuses]
+        by_flow: dict[bytes, list[bytes]] = {}
+        lists = [root + keys.text(status) for status in statuses]
         start = b""
         while True:
             snapshot = await self._connection.read(
@@ -237,7 +251,7 @@ class JobLists:
                 if rows
             }
             if not firsts:
-                return found
+                return by_flow
             name = min(firsts.values())
-            found[name] = [prefix + name for prefix, first in firsts.items() if first == name]
+            by_flow[name] = [prefix + name for prefix, first in firsts.items() if first == name]
             start = keys.after(name)

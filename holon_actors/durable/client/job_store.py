@@ -1,4 +1,8 @@
-"""Creates, reads, cancels and resumes the jobs of a store, on one event loop."""
+"""`JobStore`: creates, reads, cancels and resumes the jobs of a store, on one event loop.
+
+It ties the other modules of this package together. If an engine runs jobs on the same loop, its
+*runner* is told of each change, so that it need not wait for its next poll.
+"""
 
 from __future__ import annotations
 
@@ -51,7 +55,7 @@ _NO_OPTIONS = SubmitOptions()
 _INVALID_EVENTS_SHOWN = 100
 
 
-# Reads and changes which flows are suspended. Engines follow that in `claiming.capacity`.
+# --- suspended flows, which engines follow in `claiming.capacity` ---
 
 
 def suspended_flows(rows: Sequence[Row]) -> list[str]:
@@ -69,9 +73,15 @@ async def set_suspended(connection: StoreConnection, flow: str, *, is_suspended:
             return has_tried
         has_tried = True
         version = connection.new_row_version()
-        expected, value = (ABSENT, pack(flow)) if row is None else (row.stamp, None)
-        if await connection.write(Write(key, expected, version, value)):
+        if row is None:
+            write = Write(key, ABSENT, version, pack(flow))
+        else:
+            write = Write(key, row.stamp, version, None)
+        if await connection.write(write):
             return True
+
+
+# --- jobs ---
 
 
 class LocalRunner(Protocol):
@@ -101,7 +111,8 @@ class JobStore:
     `StoreConnection.time_limit`.
     """
 
-    wait_for_output: Callable[..., Awaitable[None]] | None = None  # in place of polls
+    # If this is set, readers of output call it to wait, instead of polling.
+    wait_for_output: Callable[..., Awaitable[None]] | None = None
 
     def __init__(self, store: Store, retention_s: float, context: Context | None = None) -> None:
         self.connection = connect(store, context, self._catch_up)
@@ -110,7 +121,8 @@ class JobStore:
         self._keyed = KeyedSubmits(self.connection)
         self.staged: StagedCalls = StagedCalls(self.connection, self._keyed, self.create_as)
         self.runner: LocalRunner | None = None
-        self.router: Any = None  # of calls to entities, which `Entities` makes on first use
+        # The router of calls to entities, which `Entities` makes on first use.
+        self.router: Any = None
         self._retention_s = retention_s
         self.listed = JobLists(self.connection)
         self.selections = Selections(self.connection, self.listed, retention_s, self._poll_soon)
@@ -145,7 +157,8 @@ class JobStore:
         try:
             return await self.without_slot(self.outcomes.wait(job_id))
         finally:
-            if self.runner is None:  # a client is never shut down
+            # A client is never shut down, so it must not leave a polling task behind.
+            if self.runner is None:
                 self.outcomes.close_if_idle()
 
     async def will_run(self, flow: str) -> bool:
@@ -195,25 +208,28 @@ class JobStore:
         connection = self.connection
         head = job.head
         name = schedule_of(head.id)
-        wanted = [keys.head(head.id)]
+        row_keys = [keys.head(head.id)]
         if name is not None:
-            wanted += [schedule_key(name), schedule_rows.stored_key(name)]
+            row_keys += [schedule_key(name), schedule_rows.stored_key(name)]
         row: Row | None = None
         schedule: list[Row | None] = []
         if self.runner is None or name is not None:
-            row, *schedule = await connection.get(wanted)  # also reads the store's time
+            # This also reads the store's time.
+            row, *schedule = await connection.get(row_keys)
         while row is None or await self._complete_deletion(row):
             attempt = job.attempt()
             if head.key is None:
                 # A client has just read the time. Its next job must not get an earlier one.
-                is_client = self.runner is None
-                now = connection.ordered(
-                    connection.now() if is_client else connection.in_seconds(0)
-                )
+                estimate = connection.now() if self.runner is None else connection.in_seconds(0)
+                now = connection.ordered(estimate)
             else:
                 (now,) = await self._keyed.next_times([(attempt, options)])
             attempt.schedule_as(options, now, connection)
-            if schedule and (guard := schedule[0] or schedule[1]):
+            guard = None
+            if schedule:
+                declared_row, stored_row = schedule
+                guard = declared_row or stored_row
+            if guard:
                 is_created = await self._create_for_schedule(job, attempt, guard)
             elif self.runner is None or job.writer is not None:
                 write = attempt.write(connection.new_row_version())
@@ -223,10 +239,10 @@ class JobStore:
                 is_created = await self.runner.create(attempt, has_caller=True)
             if is_created:
                 return attempt.head
-            row, *schedule = await connection.get(wanted)
-        found = Head.of(row.value)
-        job.check_same_as(found)
-        return found
+            row, *schedule = await connection.get(row_keys)
+        stored = Head.of(row.value)
+        job.check_same_as(stored)
+        return stored
 
     async def _complete_deletion(self, row: Row) -> bool:
         """Return whether a job is being deleted, and if so continue that, to free its id."""
@@ -256,7 +272,8 @@ class JobStore:
             snapshot = await connection.read([keys.only(keys.head(job_id))])
         if not snapshot.rows[0]:
             raise outcomes.not_found(job_id)
-        head = Head.of(snapshot.rows[0][0].value)
+        (head_row,) = snapshot.rows[0]
+        head = Head.of(head_row.value)
         if head.status in FINISHED:
             return False
         row_version = connection.new_row_version()
@@ -314,13 +331,15 @@ class JobStore:
         ranges = [keys.under(keys.invalid_events(job_id, head.nonce), _INVALID_EVENTS_SHOWN)]
         ranges += [reports.unread_events_range(head), keys.under(keys.LEASES)]
         ranges += [keys.only(keys.forked_from(job_id))]
-        ranges += [keys.only(keys.outcome(job_id))] if head.status == "failed" else []
+        if head.status == "failed":
+            ranges.append(keys.only(keys.outcome(job_id)))
         snapshot = await connection.read(ranges)
         invalid, unread, leases, origin, *outcome = snapshot.rows
         (head,) = await outcomes.with_paused_children(connection, [head])
         info = reports.info_of(head)
         reason = head.pause_reason
-        if reason is None and (head.ready_at is not None or head.status == "queued"):
+        is_queued = head.ready_at is not None or head.status == "queued"
+        if reason is None and is_queued:
             held = await why_held(connection, head)
             no_engine = "" if held == "suspend" else Peers.of(leases, snapshot.now).why_queued(head)
             reason = no_engine or held or None
@@ -332,12 +351,17 @@ class JobStore:
             steps=reports.steps_of(records),
             reason=reason,
             step=head.step,
-            traceback="".join(error_traceback(each.data) for each in failures if each.is_error),
+            traceback="".join(
+                error_traceback(failure.data) for failure in failures if failure.is_error
+            ),
             invalid_events=[
                 reports.InvalidEvent(
-                    e.name, values.load_plain(e.value, audience="operator"), e.error, e.sent_at
+                    event.name,
+                    values.load_plain(event.value, audience="operator"),
+                    event.error,
+                    event.sent_at,
                 )
-                for e in events
+                for event in events
             ],
             version=head.version,
             engine=head.owner,

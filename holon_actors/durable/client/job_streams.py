@@ -35,7 +35,8 @@ Load = Callable[[bytes], Any]
 class Output:
     """A value that a job has passed to `flows.emit`."""
 
-    id: int  # increases within the job; `job.stream(after=id)` continues behind it
+    # Increases within the job. `job.stream(after=id)` continues behind it.
+    id: int
     value: Any
     step: str | None  # identifies one call of a step; None for the durable function itself
     attempt: int  # a step that runs again has the same `step`, and a higher `attempt`
@@ -45,9 +46,11 @@ class StreamUpdate(NamedTuple):
     """What is new in a job since the previous update."""
 
     outputs: list[Output]
-    has_progress: bool  # the progress has changed
+    # Whether the progress has changed.
+    has_progress: bool
     progress: Any
-    status: JobStatus | None  # in the last update: the job has finished or paused
+    # Set only in the last update, when the job has finished or paused.
+    status: JobStatus | None
 
 
 @dataclass(slots=True)
@@ -56,11 +59,14 @@ class StreamPosition:
 
     job_id: str
     after: int = 0
-    head: Head | None = None  # as last seen
+    # The job's row, as it was last seen.
+    head: Head | None = None
     is_finished: bool = False
     progress: bytes | None = None
-    idle_at: Version | None = None  # there is nothing to read while the job has this version
-    chunks: int = CHUNKS_MIN  # in its next read
+    # There is nothing to read while the job has this version.
+    idle_at: Version | None = None
+    # The number of chunks that the reader asks for in its next read.
+    chunks: int = CHUNKS_MIN
 
 
 class JobStreams:
@@ -121,11 +127,13 @@ class JobStreams:
     async def _read(self, position: StreamPosition) -> Page:
         job_id = position.job_id
         page = await self._pages.read(job_id, position.after, position.chunks)
-        seen = position.head
-        if seen is None and page is None and await self._connection.catch_up():
+        last_head = position.head
+        if last_head is None and page is None and await self._connection.catch_up():
             page = await self._pages.read(job_id, position.after, position.chunks)
-        if seen is not None and (page is None or page.head.nonce != seen.nonce):
-            raise JobNotFound(f"job {job_id!r} was deleted while its output was read")
+        if last_head is not None:
+            is_same_job = page is not None and page.head.nonce == last_head.nonce
+            if not is_same_job:
+                raise JobNotFound(f"job {job_id!r} was deleted while its output was read")
         if page is None:
             raise not_found(job_id)
         return page
@@ -140,12 +148,12 @@ class JobStreams:
     ) -> list[Output]:
         """Return the first `limit` values behind an id. Raises `JobNotFound`."""
         position = StreamPosition(job_id, after)
-        found: list[Output] = []
-        while len(found) < limit and position.idle_at is None:
+        outputs: list[Output] = []
+        while len(outputs) < limit and position.idle_at is None:
             page = await self._read(position)
-            page = page._replace(outputs=page.outputs[: limit - len(found)])
-            found += _advance(position, page, load).outputs
-        return found
+            page = page._replace(outputs=page.outputs[: limit - len(outputs)])
+            outputs += _advance(position, page, load).outputs
+        return outputs
 
     async def last(self, job_id: str, limit: int, load: Load = values.load_plain) -> list[Output]:
         """Return the last `limit` values, oldest first. Raises `JobNotFound`."""
@@ -162,20 +170,24 @@ def progress_of(row: Row | None, load: Load) -> Any:
 def _loaded(data: bytes, load: Load) -> Any:
     try:
         return load(data)
-    except CodecError:  # such as for lack of a library; the reader could never get past it
+    except CodecError:
+        # A library may be missing here, for example. An error would keep the reader from ever
+        # getting past this value.
         return values.load_plain(data, audience="caller")
 
 
 def _advance(position: StreamPosition, page: Page, load: Load) -> StreamUpdate:
     """Return what is new in a page, and move the position behind it."""
     outputs = [
-        Output(each.id, _loaded(each.data, load), each.step, each.attempt) for each in page.outputs
+        Output(stored.id, _loaded(stored.data, load), stored.step, stored.attempt)
+        for stored in page.outputs
     ]
     is_new = page.progress is not None and page.progress != position.progress
     progress = _loaded(page.progress, load) if page.progress and is_new else None
     position.head = page.head
     position.progress = page.progress
-    position.after = outputs[-1].id if outputs else position.after
+    if outputs:
+        position.after = outputs[-1].id
     has_all = position.after >= page.last_id
     position.idle_at = page.version if has_all else None
     position.chunks = CHUNKS_MIN if has_all else page.next_chunks

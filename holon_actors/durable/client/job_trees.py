@@ -1,4 +1,13 @@
-"""Cancels, resumes or terminates a job together with its descendants."""
+"""Cancels, resumes or terminates a job together with its descendants.
+
+To *cancel* a job is to ask it to stop: it runs its cleanup, and passes the request on to its
+children. To *terminate* it is to write its end directly, without cleanup. To *resume* it is to
+queue a failed or paused job again. A resume is first planned for the whole tree, so that nothing is
+written if any job in it needs `force`.
+
+A *place* is one of the `key_concurrency` of a flow and key. A descendant shares the places of the
+ancestors that wait for it, or it would wait for them in turn.
+"""
 
 from __future__ import annotations
 
@@ -24,8 +33,10 @@ from holon_actors.durable.rows import (
 )
 from holon_actors.jobs import FINISHED
 
-_AT_ONCE = 256  # descendants that are terminated
-# In the `shared_places` of a job that was resumed without an ancestor, and of its descendants.
+# The descendants that are terminated together.
+_AT_ONCE = 256
+# An entry in `shared_places`. It marks a job that was resumed without one of its ancestors, and the
+# descendants of such a job.
 _DETACHED = ""
 
 
@@ -81,7 +92,10 @@ async def cancel_job(
         if await connection.write(job.write(row_version)):
             return head, True
         (row,) = await connection.get([keys.head(head.id)])
-        if row is None or (job := JobRows.of(row)).head.nonce != head.nonce:
+        if row is None:
+            return head, False
+        job = JobRows.of(row)
+        if job.head.nonce != head.nonce:
             return head, False
 
 
@@ -113,15 +127,13 @@ async def write_resumes(
     """
     applied = [True] * len(plans)
     for depth in reversed(range(max(map(len, plans), default=0))):
-        jobs = [
-            (at, job)
-            for at, plan in enumerate(plans)
-            if applied[at] and depth < len(plan)
-            for job in plan[depth]
-        ]
+        jobs: list[tuple[int, JobRows]] = []  # Each job comes with the index of its plan.
+        for index, plan in enumerate(plans):
+            if applied[index] and depth < len(plan):
+                jobs += [(index, job) for job in plan[depth]]
         writes = [connection.write(job.write(connection.new_row_version())) for _, job in jobs]
-        for (at, _), is_applied in zip(jobs, await asyncio.gather(*writes), strict=True):
-            applied[at] &= is_applied
+        for (index, _), is_applied in zip(jobs, await asyncio.gather(*writes), strict=True):
+            applied[index] &= is_applied
     return applied
 
 
@@ -133,37 +145,42 @@ async def plan_resume(
     generation = {job: await _places_above(connection, job.head, parent)}
     while generation:
         following = {}
-        for each, places in generation.items():
-            share_places(each.head, places)
-            for child in await _prepare_resume(connection, each, force=force):
-                following[child] = [*places, each.head.flow]
-        changed.append([each for each in generation if each.needs_write])
+        for member, places in generation.items():
+            share_places(member.head, places)
+            for child in await _prepare_resume(connection, member, force=force):
+                following[child] = [*places, member.head.flow]
+        changed.append([member for member in generation if member.needs_write])
         generation = following
     return changed
 
 
 async def _places_above(connection: StoreConnection, head: Head, parent: Head | None) -> list[str]:
-    """Return the flows of the ancestors that have a place and wait for a job, as `parent` does."""
+    """Return the flows of the ancestors whose places a job shares, because they wait for it. If
+    `parent` is given, it is known to wait for the job.
+    """
     if head.key is None or head.parent is None:
         return []
     if parent is None:
-        (row,) = await connection.get([keys.head(head.parent[0])])
+        parent_id, parent_nonce, *_ = head.parent
+        (row,) = await connection.get([keys.head(parent_id)])
         parent = None if row is None else Head.of(row.value)
-        if parent is None or parent.nonce != head.parent[1] or parent.status in FINISHED:
+        if parent is None or parent.nonce != parent_nonce or parent.status in FINISHED:
             return [_DETACHED]
         records = () if parent.needs_place else await read_records(connection, parent.id)
-        if not any(each.child == head.id and each.has_open_child for each in records):
+        if not any(record.child == head.id and record.has_open_child for record in records):
             return [_DETACHED]
     above = await _places_above(connection, parent, None) if _is_detached(parent) else []
     return parent.places_for_children + above
 
 
 async def renew_places(connection: StoreConnection, parent: Head, record: JobRecord) -> None:
-    """Let a stored child share the place of an ancestor that was resumed after its parent. Or the
-    two would wait for each other.
+    """Let a stored child share the place of an ancestor that was resumed after the child's parent.
+    Otherwise the child and that ancestor would wait for each other.
     """
     while _is_detached(parent):
-        if (child := (await children_of(connection, parent, [record])).get(record)) is None:
+        children = await children_of(connection, parent, [record])
+        child = children.get(record)
+        if child is None:
             return
         share_places(child.head, await _places_above(connection, child.head, parent))
         version = connection.new_row_version()
@@ -180,7 +197,7 @@ async def _prepare_resume(
 ) -> list[JobRows]:
     """Change a job if it has stopped. Returns the children that may have to change too."""
     records = await read_records(connection, job.head.id)
-    awaited = [each for each in records if each.has_open_child]
+    awaited = [record for record in records if record.has_open_child]
     following = [
         child
         for child in (await children_of(connection, job.head, awaited)).values()
@@ -191,22 +208,26 @@ async def _prepare_resume(
         return [] if job.head.needs_place else following
     resumption = Resumption(job, records, force=force)
     failed = resumption.failed_children
-    found = await children_of(connection, job.head, [*failed])
-    heads: dict[JobRecord, Head | None] = {each: None for each in failed if each not in found}
+    children = await children_of(connection, job.head, [*failed])
+    heads: dict[JobRecord, Head | None] = {
+        record: None for record in failed if record not in children
+    }
     for record in heads:
         resumption.check_replacement(record, "was deleted or has expired")
-    for record, child in found.items():
+    for record, child in children.items():
         head = child.head
         if head.stopping == "cancelled" and head.status != "done":
-            steps = await read_records(connection, head.id)  # a loop deletes its earlier ones
-            if any(each.at_most_once or each.kind == "loop" for each in steps):
+            # A loop deletes the records of its earlier iterations, so it may hide such a step.
+            steps = await read_records(connection, head.id)
+            if any(step.at_most_once or step.kind == "loop" for step in steps):
                 resumption.check_replacement(record, "was cancelled")
         if failed[record] or head.status == "cancelled":
             heads[record] = head
             is_queued = head.starts_again and head.status == "queued"
             if is_queued or resumption.resumes_child(record, head):
                 following.append(child)
-        elif head.status == "failed" and not force:  # this raises if the child needs force
+        elif head.status == "failed" and not force:
+            # The plan is not used, but making it raises if the child needs `force`.
             await plan_resume(connection, child, force=False, parent=job.head)
     resumption.apply(heads, connection.now())
     return following
@@ -229,7 +250,9 @@ async def terminate_tree(connection: StoreConnection, job_id: str, retention_s: 
     pending = deque((head, record) for record in records)
     while pending:
         batch = [pending.popleft() for _ in range(min(len(pending), _AT_ONCE))]
-        work = [_terminate_child(connection, *each, retention_s) for each in batch]
+        work = [
+            _terminate_child(connection, parent, record, retention_s) for parent, record in batch
+        ]
         for child, records in await asyncio.gather(*work):
             pending += ((child, record) for record in records)
     return head
@@ -245,7 +268,8 @@ async def _terminate(
         if head.status not in FINISHED:
             job.terminate(records, connection.now(), retention_s)
             if not await connection.write(job.write(connection.new_row_version())):
-                # Its owner may always be quicker, and then terminates the job itself.
+                # The job's owner might win every such race, so it is asked to terminate the job
+                # itself.
                 key = keys.termination(head.id, head.nonce)
                 await connection.write(request_to(head, key, connection.new_row_version()))
                 job = await find_job(connection, head.id)
@@ -260,7 +284,8 @@ async def _terminate_child(
         child = cancelled_child(parent, record, connection.now(), retention_s)
         (row,) = await connection.get([keys.head(child.head.id)])
         if row is not None:
-            if (stored := JobRows.of(row)).head.nonce != child.head.nonce:  # its id was reused
+            stored = JobRows.of(row)
+            if stored.head.nonce != child.head.nonce:  # Another job has taken the child's id.
                 return child.head, []
             return await _terminate(connection, stored, retention_s)
         if await connection.write(child.write(connection.new_row_version())):

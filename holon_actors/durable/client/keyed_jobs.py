@@ -1,4 +1,12 @@
-"""Stores jobs that have a key: in the order of their submits, and with `if_queued`."""
+"""Stores jobs that have a key: in the order of their submits, and with `if_queued`.
+
+The jobs of one flow and key form a *queue*, which is ordered by time. So a new job gets a time
+behind the last one in its queue. Jobs that are delayed until the same datetime get a *rank* to keep
+their order.
+
+For `if_queued="skip"` and `"replace"`, one row for each queue and caller names the last job that
+was submitted in this way. Writes are conditional on that row, so concurrent submits create one job.
+"""
 
 from __future__ import annotations
 
@@ -14,15 +22,19 @@ from holon_actors.durable.rows import Head, JobRows, QueueState, keys, life_cycl
 from holon_actors.storage.store import ABSENT, Range, Row, Snapshot, Write
 from holon_actors.util.backoff import backoff_s
 
-_POSTPONED_MAX = 10  # times the delay, from the first submit
-_RANKS_MAX = 10_000  # due times whose last rank is remembered
+# "replace" postpones a job to at most this many times its delay after its first submit.
+_POSTPONED_MAX = 10
+# The number of due times whose last rank is remembered.
+_RANKS_MAX = 10_000
 
 _Submit = tuple[NewJob, SubmitOptions]
 
 
 @dataclass
 class _Burst:
-    """The concurrent submits with `if_queued` of one caller to one queue. The first stores all."""
+    """The concurrent submits with `if_queued` of one caller to one queue. The submit that gets the
+    lock stores all that wait, in one write.
+    """
 
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     waiting: dict[NewJob, SubmitOptions] = field(default_factory=dict)
@@ -35,26 +47,27 @@ class KeyedSubmits:
     def __init__(self, connection: StoreConnection) -> None:
         self._connection = connection
         self._times = IncreasingTimes()
-        self._last_ranks: dict[Range, int] = {}  # also of submits that are still in flight
+        # The last rank for each queue and due time, including submits that are still in flight.
+        self._last_ranks: dict[Range, int] = {}
         self._bursts = WeakValueDictionary[bytes, _Burst]()
 
     async def next_times(self, submits: Sequence[_Submit | None]) -> list[float]:
-        """Return increasing times from the store's on, and set each job's `rank`, so that it is
-        behind all of its queue that were stored before. An estimate would depend on the clock of
-        the client.
+        """Return an increasing time for each submit, and set each job's `rank`, so that it is
+        behind all jobs of its queue that were stored before. The times start at the store's time,
+        which is read: an estimate would depend on the clock of the client.
         """
-        keyed = [each for each in submits if each and each[0].head.key is not None]
+        keyed = [(job, how) for job, how in filter(None, submits) if job.head.key is not None]
         queues = {last_in_queue(job.head): None for job, _ in keyed}
         ties = {job: job.last_rank_at(how.start_at) for job, how in keyed if how.start_at}
         ranges = [*queues, *dict.fromkeys(ties.values())]
         snapshot = await self._connection.read(ranges)
-        found = dict(zip(ranges, snapshot.rows, strict=True))
+        rows_by_range = dict(zip(ranges, snapshot.rows, strict=True))
         ranks = self._last_ranks
         if len(ranks) > _RANKS_MAX:
             ranks.clear()
-        for job, wanted in ties.items():
-            stored = (unpack(row.value)[0] for row in found[wanted])
-            job.rank = ranks[wanted] = max([ranks.get(wanted, -1), *stored]) + 1
+        for job, rank_range in ties.items():
+            stored = (unpack(row.value)[0] for row in rows_by_range[rank_range])
+            job.rank = ranks[rank_range] = max([ranks.get(rank_range, -1), *stored]) + 1
         now = time_behind([*queues], snapshot)
         return [self._times.next(now) for _ in submits]
 
@@ -77,10 +90,13 @@ class KeyedSubmits:
 
     async def _store_first(self, key: bytes, burst: _Burst, first: NewJob) -> None:
         # A submit with a `writer` needs a write of its own.
-        shared = dict(takewhile(lambda each: each[0].writer is None, burst.waiting.items()))
+        shared = dict(takewhile(lambda submit: submit[0].writer is None, burst.waiting.items()))
         batch = shared if first in shared else {first: burst.waiting[first]}
         conflicts = 0
-        while (head := await self._store_as_one(key, [*batch.items()])) is None:
+        while True:
+            head = await self._store_as_one(key, [*batch.items()])
+            if head is not None:
+                break
             if conflicts:
                 delay_s = backoff_s(conflicts, 0.01, 1.0, "exponential")
                 await asyncio.sleep(self._connection.rng.uniform(0, delay_s))
@@ -91,14 +107,17 @@ class KeyedSubmits:
         """Write what the submits would leave one by one. Returns None after a conflict."""
         connection = self._connection
         job, options = submits[0]
-        timed = [*zip(submits, await self.next_times(submits), strict=True)]
+        times = await self.next_times(submits)
+        timed = [*zip(submits, times, strict=True)]
         row, queued = await self._last_job(key, job.head)
         if queued is not None and queued.head.nonce == job.head.nonce:
-            return queued.head  # a write without a response was applied
-        if queued is None or not life_cycle.takes_submits(queued.head, timed[-1][1]):
+            return queued.head  # An earlier write was applied, although its response was lost.
+        if queued is None or not life_cycle.takes_submits(queued.head, times[-1]):
+            # The first submit creates the job, and the others find it queued.
             queued = job.attempt()
             queued.head.is_unique = True
-            queued.schedule_as(options, timed.pop(0)[1], connection)
+            queued.schedule_as(options, times[0], connection)
+            del timed[0]
         for (new, how), now in timed:
             if how.if_queued == "replace":
                 _replace(queued, new, now, how)
@@ -112,20 +131,26 @@ class KeyedSubmits:
             write = queued.write(version)
         if await job.commit(connection, queued.head, write):
             return queued.head
-        # As above, and another job may have followed it.
-        (own,) = await connection.get([keys.head(job.head.id)])
-        return None if own is None else Head.of(own.value)
+        # The write may have been applied with its response lost, and another job may have followed.
+        (head_row,) = await connection.get([keys.head(job.head.id)])
+        return None if head_row is None else Head.of(head_row.value)
 
     async def _last_job(self, key: bytes, new: Head) -> tuple[Row | None, JobRows | None]:
-        """Return a caller's row, and its last job. Versions before 0.4.0 name the jobs of all
-        callers in one row, and their "replace" changes the caller.
+        """Return the row that names a caller's last job, and that job. Versions before 0.4.0 name
+        the jobs of all callers in one row, and their "replace" changes the job's caller.
         """
         get = self._connection.get
-        rows = await get([*dict.fromkeys([key, keys.unique_job(new.flow, new.key or "")])])
-        named = rows[0] or rows[-1]
-        (found,) = await get([keys.head(unpack(named.value)[0])]) if named else [None]
-        last = JobRows.of(found) if found else None
-        return rows[0], last if last and last.head.caller == new.caller else None
+        old_key = keys.unique_job(new.flow, new.key or "")
+        rows = await get([*dict.fromkeys([key, old_key])])
+        caller_row = rows[0]
+        naming_row = caller_row or rows[-1]
+        if naming_row is None:
+            return caller_row, None
+        (head_row,) = await get([keys.head(unpack(naming_row.value)[0])])
+        last = JobRows.of(head_row) if head_row else None
+        if last is None or last.head.caller != new.caller:
+            return caller_row, None
+        return caller_row, last
 
 
 def last_in_queue(head: Head) -> Range:
@@ -135,15 +160,19 @@ def last_in_queue(head: Head) -> Range:
 
 
 def time_behind(queues: Sequence[Range], snapshot: Snapshot) -> float:
-    """Return the store's time, or a later one to be behind the jobs of some `last_in_queue`. These
-    are the first ranges of the snapshot.
+    """Return the store's time, or a later one that is behind the last job of each queue. `queues`
+    are ranges from `last_in_queue`, and the first ranges of the snapshot.
     """
-    found = zip(queues, snapshot.rows, strict=False)
-    due = (keys.time_of(row.key[len(queue.start) :]) for queue, rows in found for row in rows)
-    return max([snapshot.now, *(each + keys.TICK_S for each in due)])
+    latest = snapshot.now
+    for queue, rows in zip(queues, snapshot.rows, strict=False):
+        for row in rows:
+            due = keys.time_of(row.key[len(queue.start) :])
+            latest = max(latest, due + keys.TICK_S)
+    return latest
 
 
 def _replace(queued: JobRows, new: NewJob, now: float, options: SubmitOptions) -> None:
+    """Give a queued job the input and the options of a new submit."""
     head = queued.head
     for name in ("digests", "priority", "version", "any_version", "span", "tags"):
         setattr(head, name, getattr(new.head, name))
@@ -166,10 +195,10 @@ def _replace(queued: JobRows, new: NewJob, now: float, options: SubmitOptions) -
 
 async def why_held(connection: StoreConnection, head: Head) -> str:
     """Return what holds a queued job back, or an empty string."""
-    if not life_cycle.is_in_progress(head) and any(
-        await connection.get([keys.SUSPENDED + keys.text(head.flow)])
-    ):
-        return "suspend"
+    if not life_cycle.is_in_progress(head):
+        (suspension,) = await connection.get([keys.SUSPENDED + keys.text(head.flow)])
+        if suspension is not None:
+            return "suspend"
     if head.held_by is not None:
         return f"its next step waits for a limit: {head.held_by}"
     if head.key is None or life_cycle.is_in_progress(head) or head.ready_at is None:

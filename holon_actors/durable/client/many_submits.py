@@ -1,4 +1,9 @@
-"""Stores many new jobs in their order, in few commits."""
+"""Stores the jobs of a `submit_many` in their order, in few commits.
+
+The jobs are split into *batches*, one for each commit. While one commit is in flight, the writes of
+the next are prepared. A job whose id a schedule could use, or whose write has failed, is submitted
+on its own.
+"""
 
 from __future__ import annotations
 
@@ -13,10 +18,13 @@ from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.rows import Head, keys, schedule_of
 from holon_actors.storage.store import Write
 
+# A commit has at most this many jobs, and at least the minimum if there are enough.
 _COMMIT_JOBS = 1_000
 _COMMIT_JOBS_MIN = 250
-_COMMITS = 16  # over which the jobs are spread, within those limits
-_PREPARED_TOGETHER = 4  # commits; each is prepared while the one before it is in flight
+# The number of commits over which the jobs are spread, within those limits.
+_COMMITS = 16
+# The batches that get their times from one read of the store.
+_PREPARED_TOGETHER = 4
 _COMMIT_BYTES = 4 << 20
 
 
@@ -40,28 +48,32 @@ class ManySubmits:
             return await self._store_unless_queued(jobs)
         distinct = distinct_jobs(jobs)
         stored: dict[str, Head] = {}
-        for batch in _batches(distinct if has_own_ids else ()):
-            stored.update(await self._find(batch))
+        if has_own_ids:
+            for batch in _batches(distinct):
+                stored.update(await self._find(batch))
         new = [job for job in distinct if job.head.id not in stored]
         size = min(max(len(new) // _COMMITS, _COMMIT_JOBS_MIN), _COMMIT_JOBS)
         for is_reserved, run in groupby(new, lambda job: schedule_of(job.head.id) is not None):
             batches = [*_batches([*run], size)]
-            for at in range(0, len(batches), _PREPARED_TOGETHER):
-                some = batches[at : at + _PREPARED_TOGETHER]
-                work = self._store_each([*chain(*some)]) if is_reserved else self._store(some)
-                stored.update(await work)
+            for start in range(0, len(batches), _PREPARED_TOGETHER):
+                group = batches[start : start + _PREPARED_TOGETHER]
+                if is_reserved:
+                    stored.update(await self._store_each([*chain(*group)]))
+                else:
+                    stored.update(await self._store(group))
         return [stored[job.head.id] for job in jobs]
 
     async def _find(self, jobs: Sequence[NewJob]) -> dict[str, Head]:
-        """Return those that are stored. Raises `KeyReused`."""
+        """Return the rows of those jobs that are already stored, by id. Raises `KeyReused`."""
         async with self._connection.time_limit():
             rows = await self._connection.get([keys.head(job.head.id) for job in jobs])
-        found = {}
+        stored = {}
         for job, row in zip(jobs, rows, strict=True):
-            if row is not None and not (head := Head.of(row.value)).is_being_deleted:
+            head = None if row is None else Head.of(row.value)
+            if head is not None and not head.is_being_deleted:
                 job.check_same_as(head)
-                found[head.id] = head
-        return found
+                stored[head.id] = head
+        return stored
 
     async def _store(self, batches: Sequence[Sequence[NewJob]]) -> dict[str, Head]:
         connection = self._connection
@@ -79,12 +91,13 @@ class ManySubmits:
             finally:
                 committing.cancel()
         applied += await self._commit(writes)
-        stored = {each.head.id: each.head for each in jobs}
-        # Their ids are taken, perhaps by an attempt of this commit that got no response.
-        others = [job for job, is_applied in zip(jobs, applied, strict=True) if not is_applied]
-        found = await self._find(others)
-        missing = [job for job in others if job.head.id not in found]
-        return stored | found | await self._store_each(missing)
+        stored = {job.head.id: job.head for job in jobs}
+        # A write is rejected if its id is taken, perhaps by an attempt of this commit that got no
+        # response.
+        rejected = [job for job, is_applied in zip(jobs, applied, strict=True) if not is_applied]
+        existing = await self._find(rejected)
+        missing = [job for job in rejected if job.head.id not in existing]
+        return stored | existing | await self._store_each(missing)
 
     def _write_of(self, job: NewJob, now: float) -> Write:
         job.schedule_as(self._options, now, self._connection)
@@ -98,7 +111,9 @@ class ManySubmits:
         return {job.head.id: await self._submit(job, self._options) for job in jobs}
 
     async def _store_unless_queued(self, jobs: Sequence[NewJob]) -> list[Head]:
-        """Submit the one job of each key that counts. Different keys share their commits."""
+        """Submit one job for each key: the last for "replace", and the first for "skip". Different
+        keys share their commits.
+        """
         by_key: dict[str | None, NewJob] = {}
         for job in jobs:
             if self._options.if_queued == "replace" or job.head.key not in by_key:
@@ -106,10 +121,10 @@ class ManySubmits:
         stored: dict[str | None, Head] = {}
         for batch in _batches([*by_key.values()]):
             work = (self._submit(job, self._options) for job in batch)
-            for found in await asyncio.gather(*work, return_exceptions=True):
-                if isinstance(found, BaseException):
-                    raise found
-                stored[found.key] = found
+            for result in await asyncio.gather(*work, return_exceptions=True):
+                if isinstance(result, BaseException):
+                    raise result
+                stored[result.key] = result
         return [stored[job.head.key] for job in jobs]
 
 
@@ -117,7 +132,8 @@ def distinct_jobs(jobs: Sequence[NewJob]) -> list[NewJob]:
     """Return the first job with each id. Raises `KeyReused` if a later one is not the same."""
     first: dict[str, NewJob] = {}
     for job in jobs:
-        if (other := first.setdefault(job.head.id, job)) is not job:
+        other = first.setdefault(job.head.id, job)
+        if other is not job:
             job.check_same_as(other.head)
     return [*first.values()]
 

@@ -1,4 +1,9 @@
-"""Makes the rows of a new job, after checking what it was submitted with."""
+"""Checks the arguments of a submit, and makes the rows of the new job.
+
+`SubmitOptions` has the checked options. `NewJob` is a job that is not stored yet: `new_job` encodes
+its input, and `NewJob.schedule` sets its times once the store's time is known. The last section
+checks the keyword arguments of `submit_many` and of the methods that take filters.
+"""
 
 from __future__ import annotations
 
@@ -51,20 +56,25 @@ Tags = str | Iterable[str]
 ID_MAX = 512
 _IF_QUEUED = ("append", "skip", "replace")
 _TAGS_MAX = 16
-_TAG_MAX = 128  # characters
-_SECONDS_MAX = 1e300  # so that the sum of a job's times is finite
+# The characters of one tag.
+_TAG_MAX = 128
+# Longer durations are cut to this, so that the sum of a job's times stays finite.
+_SECONDS_MAX = 1e300
 _FLOW_NAME_MAX = 1_024
-_ORIGIN = "holon.from:"  # before a tag of the job that has called `flows.submit`
+# The prefix of an *origin tag*: a tag of the job that has called `flows.submit`.
+_ORIGIN = "holon.from:"
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
-_RANK_KEPT_S = 5.0  # after its due time
+# The row of a rank is kept for this long after its due time.
+_RANK_KEPT_S = 5.0
 
-_ENCODED_AT_ONCE = 100  # inputs, after which other tasks get their turn
+# After encoding this many inputs, `submit_many` lets other tasks run.
+_ENCODED_AT_ONCE = 100
 
 _log = logging.getLogger("holon_actors.durable")
 
 
-# The options of a submit, after they have been checked.
+# --- the options of a submit ---
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,19 +108,25 @@ class SubmitOptions:
         if key is not None:
             check_id(f"{where}(key)", key)
         check_one_of(f"{where}(if_queued)", if_queued, _IF_QUEUED)
-        is_possible = if_queued == "append" or (key is not None and id is None)
+        has_only_key = key is not None and id is None
+        is_possible = if_queued == "append" or has_only_key
         require(f"{where}(if_queued)", if_queued, is_possible, "a key= and no id= with it")
+        delay_s = 0.0
+        start_at = None
         if isinstance(delay, datetime):
-            delay_s, start_at = 0.0, timestamp_of(f"{where}(delay)", delay)
+            start_at = timestamp_of(f"{where}(delay)", delay)
         else:
-            delay_s, start_at = seconds_of(f"{where}(delay)", delay, zero=True), None
-        timeout_s = None if timeout is None else seconds_of(f"{where}(timeout)", timeout)
+            delay_s = seconds_of(f"{where}(delay)", delay, zero=True)
+        timeout_s = None
+        if timeout is not None:
+            timeout_s = min(seconds_of(f"{where}(timeout)", timeout), _SECONDS_MAX)
         return cls(
-            timeout_s=timeout_s and min(timeout_s, _SECONDS_MAX),
+            timeout_s=timeout_s,
             priority=level_of(priority),
             delay_s=min(delay_s, _SECONDS_MAX),
             start_at=start_at,
-            key=None if key is None else str.__str__(key),  # such as a member of a `StrEnum`
+            # This makes a plain `str` of a subclass, such as a member of a `StrEnum`.
+            key=None if key is None else str.__str__(key),
             tags=check_tags(f"{where}(tags)", tags),
             if_queued=if_queued,
         )
@@ -138,8 +154,10 @@ def check_flow_name(setting: str, name: str) -> None:
 
 def check_tag(setting: str, text: object) -> None:
     """Raise `ConfigError` unless this is a string of 1 to 128 characters, or its origin tag."""
-    is_origin = isinstance(text, str) and is_origin_tag(text)
-    _check_text(setting, text, _TAG_MAX + len(_ORIGIN) * is_origin)
+    longest = _TAG_MAX
+    if isinstance(text, str) and is_origin_tag(text):
+        longest += len(_ORIGIN)
+    _check_text(setting, text, longest)
 
 
 def is_origin_tag(tag: str) -> bool:
@@ -147,37 +165,44 @@ def is_origin_tag(tag: str) -> bool:
     return tag.startswith(_ORIGIN)
 
 
-def with_origin_tags(own: list[str] | None, submitter: Head) -> list[str] | None:
+def with_origin_tags(tags: list[str] | None, submitter: Head) -> list[str] | None:
     """Return the tags for a job of `flows.submit`. A filter by its submitter's tags must not select
     it, so it gets them with a prefix. In a chain of such jobs, the earliest ones are kept.
     """
-    given = submitter.tags or []
-    origins = [*filter(is_origin_tag, given)]
-    origins += [_ORIGIN + tag for tag in given if not is_origin_tag(tag)]
-    kept = [*dict.fromkeys(origins)][: 2 * _TAGS_MAX]
-    return [*dict.fromkeys([*(own or ()), *kept])] or None
+    submitter_tags = submitter.tags or []
+    origins = [*filter(is_origin_tag, submitter_tags)]
+    origins += [_ORIGIN + tag for tag in submitter_tags if not is_origin_tag(tag)]
+    earliest = [*dict.fromkeys(origins)][: 2 * _TAGS_MAX]
+    all_tags = [*(tags or ()), *earliest]
+    return list(dict.fromkeys(all_tags)) or None
 
 
 def _check_text(setting: str, text: object, longest: int) -> None:
     is_valid = isinstance(text, str) and 0 < len(text) <= longest
-    shown = f"{text[:40]}..." if isinstance(text, str) and len(text) > longest else text
-    require(setting, shown, is_valid, f"a string of 1 to {longest} characters")
+    excerpt = f"{text[:40]}..." if isinstance(text, str) and len(text) > longest else text
+    require(setting, excerpt, is_valid, f"a string of 1 to {longest} characters")
 
 
 def check_tags(setting: str, tags: Any) -> list[str] | None:
     """Return each tag once, or None if there is none. Raises `ConfigError`."""
     if tags is None:
         return None
-    given = [tags] if isinstance(tags, str) else tags
-    is_list = isinstance(given, Iterable) and not isinstance(given, Mapping | bytes)
+    listed = [tags] if isinstance(tags, str) else tags
+    is_list = isinstance(listed, Iterable) and not isinstance(listed, Mapping | bytes)
     require(setting, tags, is_list, "a list of strings")
-    found: dict[str, None] = {}
-    for tag in given:
+    distinct: dict[str, None] = {}
+    for tag in listed:
         check_tag(setting, tag)
-        found[str.__str__(tag)] = None
-        if len(found) > _TAGS_MAX:
-            require(setting, [*found], False, f"at most {_TAGS_MAX} tags")
-    return (sorted(found) if isinstance(given, set | frozenset) else [*found]) or None
+        distinct[str.__str__(tag)] = None
+        if len(distinct) > _TAGS_MAX:
+            require(setting, [*distinct], False, f"at most {_TAGS_MAX} tags")
+    if not distinct:
+        return None
+    # A set has no order of its own, so its tags are sorted.
+    return sorted(distinct) if isinstance(listed, set | frozenset) else [*distinct]
+
+
+# --- the rows of a new job ---
 
 
 def timestamp_of(setting: str, time: Any) -> float:
@@ -194,10 +219,13 @@ class NewJob(JobRows):
     def __init__(self, head: Head, given: JobInput, rank: int | None = None) -> None:
         super().__init__(head)
         self.given = given
-        self.rank = rank  # among the jobs of its queue with the same datetime as their delay
-        # Commits the write that stores the job, or gives its input to the job with another `Head`.
+        # The job's position among those of its queue that are delayed until the same datetime.
+        self.rank = rank
+        # If this is set, it commits the write of the submit in place of the connection. It also
+        # gets the `Head` of the job that the submit will return.
         self.writer: Callable[[Head, Write], Awaitable[bool]] | None = None
-        self.further_rows: Sequence[tuple[bytes, bytes]] = ()  # of a fork
+        # The records that a fork starts with.
+        self.further_rows: Sequence[tuple[bytes, bytes]] = ()
         self.set_input(given.packed())
 
     def attempt(self) -> NewJob:
@@ -224,7 +252,8 @@ class NewJob(JobRows):
     def schedule_as(self, options: SubmitOptions, now: float, connection: StoreConnection) -> None:
         """Set the job's times for a submit. A duration is never too short, even if clocks drift."""
         delay_s = self.ranked_delay(options, now, self)
-        if options.delay_s and self.head.key is None:  # with a key, `now` is no estimate
+        # Without a key, `now` is only an estimate of the store's time, and may be too early.
+        if options.delay_s and self.head.key is None:
             delay_s = max(connection.due_in(delay_s) - now, delay_s)
         self.schedule(now, delay_s=delay_s, timeout_s=options.timeout_s)
 
@@ -263,12 +292,14 @@ class NewJob(JobRows):
         head = self.head
         if values.differ_in_classes(head.digests, other.digests):
             return False
-        others = values.content_digests(other.digests)
-        has_same_input = not set(others).isdisjoint(head.digests)
-        if not has_same_input and len(others) == 1 and not head.any_version:
+        other_digests = values.content_digests(other.digests)
+        has_same_input = not set(other_digests).isdisjoint(head.digests)
+        if not has_same_input and len(other_digests) == 1 and not head.any_version:
             # A job by name has only the digest of its input without classes.
             with suppress(CodecError):
-                has_same_input = others == [value_digest(values.load_plain(self.given.value))]
+                has_same_input = other_digests == [
+                    value_digest(values.load_plain(self.given.value))
+                ]
         return has_same_input and (other.flow, other.key) == (head.flow, head.key)
 
     def check_same_as(self, other: Head) -> None:
@@ -277,10 +308,13 @@ class NewJob(JobRows):
             error = KeyReused(other.id)
             error.args = (f"the job id {other.id!r} is used for another flow, key or input",)
             raise error
-        own, stored = set(self.head.input_classes or ()), set(other.input_classes or ())
-        if own - stored and stored - own:  # only the flow's hints could tell this from a renaming
+        submitted = set(self.head.input_classes or ())
+        stored = set(other.input_classes or ())
+        if submitted - stored and stored - submitted:
+            # A class may only have been renamed. Without the flow's hints that cannot be told from
+            # another input, so this is no error.
             text = "job %r exists with %s in its input, so the submit with %s starts no job"
-            _log.warning(text, other.id, min(stored - own), min(own - stored))
+            _log.warning(text, other.id, min(stored - submitted), min(submitted - stored))
 
 
 def new_job(
@@ -299,7 +333,8 @@ def new_job(
     Raises `FlowInputError`, `CodecError`, `NameNeeded` and `ConfigError`.
     """
     flow, name = flow_and_name(target, name)
-    if (driver := open_driver()) is not None:
+    driver = open_driver()
+    if driver is not None:
         driver.note_input(nonce, data)
     encoded = encode_input(flow, data, is_valid=is_valid)
     head = Head(
@@ -312,7 +347,8 @@ def new_job(
         created_at=0.0,
         input_classes=encoded.classes,
     )
-    return _of_this_call(head, encoded.data, None if flow is None else module_of(flow))
+    module = None if flow is None else module_of(flow)
+    return _of_this_call(head, encoded.data, module)
 
 
 def flow_and_name(target: Any, name: str | None) -> tuple[Flow[Any, Any] | None, str]:
@@ -331,18 +367,16 @@ def flow_and_name(target: Any, name: str | None) -> tuple[Flow[Any, Any] | None,
 
 
 def _of_this_call(head: Head, value: bytes, module: str | None) -> NewJob:
+    """Return a job with the context, the trace and the caller of the running code."""
     context = current_context()
     trace = current_trace.get()
     head.caller = current_caller.get()
-    given = JobInput(
-        value,
-        values.dump(dict(context), any_class=True) if context else None,
-        None if trace is None else trace._parts(),
-        module,
-    )
+    stored_context = values.dump(dict(context), any_class=True) if context else None
+    trace_parts = None if trace is None else trace._parts()
+    job_input = JobInput(value, stored_context, trace_parts, module)
     if trace is not None:
         head.span = [*JobSpan.below(trace, head.nonce)]
-    return NewJob(head, given)
+    return NewJob(head, job_input)
 
 
 def child_job(parent: Head, job_id: str, flow: Flow[Any, Any], value: Any, now: float) -> NewJob:
@@ -354,7 +388,7 @@ def child_job(parent: Head, job_id: str, flow: Flow[Any, Any], value: Any, now: 
 
 
 def cancelled_child(parent: Head, record: JobRecord, now: float, retention_s: float) -> NewJob:
-    """Return the child job of a record, for one that was cancelled before it was stored."""
+    """Return a finished job for a child that was cancelled before it was stored."""
     assert record.child is not None
     head = Head(
         id=record.child,
@@ -377,7 +411,7 @@ def check_can_be_job(flow: Flow[Any, Any]) -> None:
     compiled(flow)
 
 
-# The keyword arguments of the methods that submit or select jobs.
+# --- the keyword arguments of the methods that submit or select jobs ---
 
 
 class _SharedOptions(TypedDict, total=False):
@@ -424,7 +458,8 @@ class ManyInputs(NamedTuple):
     """The checked arguments of `submit_many`."""
 
     shared: SubmitOptions
-    jobs: list[tuple[Any, str | None, SubmitOptions]]  # the input, id and options of each
+    # For each job: its input, its id if it is given one, and its options.
+    jobs: list[tuple[Any, str | None, SubmitOptions]]
     has_own_ids: bool
 
 
@@ -443,19 +478,22 @@ def many_inputs(inputs: Any, options: Mapping[str, Any]) -> ManyInputs:
     require("submit_many(inputs)", inputs, is_list, "a list with the input of each job")
     _check_names("submit_many", options, ManyJobOptions)
     functions = {
-        name: each for name in ("id", "key", "tags") if callable(each := options.get(name))
+        name: options[name] for name in ("id", "key", "tags") if callable(options.get(name))
     }
     is_function = "id" in functions or options.get("id") is None
     require("submit_many(id)", options.get("id"), is_function, "a function from an input to its id")
     placeholders = {name: name for name in functions}
     shared = SubmitOptions.checked("submit_many", **{**options, **placeholders})
-    jobs, may_refill = [], not isinstance(inputs, Collection)
-    for at, data in enumerate(inputs):
+    jobs = []
+    # A generator may change and yield the same object again, so its items are copied.
+    may_refill = not isinstance(inputs, Collection)
+    for index, data in enumerate(inputs):
         try:
-            stored = without_django_values(snapshot(data) if may_refill else data)
+            stable = snapshot(data) if may_refill else data
+            stored = without_django_values(stable)
             jobs.append((stored, *_options_of(data, shared, functions)))
         except Exception as error:
-            _note_index(error, at)
+            _note_index(error, index)
             raise
     return ManyInputs(shared, jobs, "id" in functions)
 
@@ -470,7 +508,8 @@ def job_for(
 ) -> NewJob:
     """Return the job of a `submit`. Raises what `new_job` raises."""
     nonce = random_bytes(16)
-    job_id = random_bytes(16).hex() if job_id is None else job_id
+    if job_id is None:
+        job_id = random_bytes(16).hex()
     job = new_job(job_id, nonce, target, data, name=name)
     check_flow_name("submit(flow)", job.head.flow)
     options.apply_to(job.head)
@@ -487,11 +526,11 @@ async def jobs_for(
 ) -> list[NewJob]:
     """Return the jobs of a `submit_many`."""
     jobs = []
-    for at, (data, job_id, options) in enumerate(many.jobs):
+    for index, (data, job_id, options) in enumerate(many.jobs):
         try:
             jobs.append(job_for(flow or name, name, data, job_id, options, random_bytes))
         except Exception as error:
-            _note_index(error, at)
+            _note_index(error, index)
             raise
         if may_wait and len(jobs) % _ENCODED_AT_ONCE == 0:
             await asyncio.sleep(0)
@@ -509,7 +548,7 @@ def _options_of(
         key = functions["key"](data)
         if key is not None or options.if_queued != "append":
             check_id("submit_many(key)", key)
-        options = replace(options, key=key and str.__str__(key))
+        options = replace(options, key=None if key is None else str.__str__(key))
     if "tags" in functions:
         options = replace(options, tags=check_tags("submit_many(tags)", functions["tags"](data)))
     return job_id, options
@@ -530,13 +569,18 @@ def filter_of(
         if is_required and value is None and name in ("key", "tag"):
             text = "%s(%s=None) selects all jobs, whatever their %s: omit it if you mean that"
             _log.warning(text, where, name, name)
-    if (status := filters.get("status")) is not None:
+    status = filters.get("status")
+    if status is not None:
         check_one_of(f"{where}(status)", status, STATUSES)
-    if (key := filters.get("key")) is not None:
+    key = filters.get("key")
+    if key is not None:
         check_id(f"{where}(key)", key)
-    if (tag := filters.get("tag")) is not None:
+    tag = filters.get("tag")
+    if tag is not None:
         check_tag(f"{where}(tag)", tag)
-    flow, since, until = filters.get("flow"), filters.get("since"), filters.get("until")
+    flow = filters.get("flow")
+    since = filters.get("since")
+    until = filters.get("until")
     return JobFilter(
         statuses=STATUSES if status is None else [status],
         flow=None if flow is None else name_of(f"{where}(flow)", flow, registry),
@@ -552,12 +596,12 @@ def name_of(setting: str, flow: object, registry: Registry) -> str:
     if isinstance(flow, str):
         return str.__str__(flow)
     require(setting, flow, callable(flow), "a flow or the name of one")
-    made = to_flow(flow)
-    return registry.registered_name(made) or str(made.meta.name)
+    as_flow = to_flow(flow)
+    return registry.registered_name(as_flow) or str(as_flow.meta.name)
 
 
-def _check_names(where: str, given: Iterable[str], known: type) -> None:
+def _check_names(where: str, names: Iterable[str], typed_dict: type) -> None:
     """Raise the `TypeError` of a call with an unknown keyword."""
-    for name in given:
-        if name not in known.__annotations__:
+    for name in names:
+        if name not in typed_dict.__annotations__:
             raise TypeError(f"{where}() got an unexpected keyword argument {name!r}")

@@ -1,4 +1,9 @@
-"""Waits for jobs to finish, on one event loop."""
+"""Waits for jobs to finish, on one event loop.
+
+One task polls the rows of all jobs that callers wait for. A job that runs on this loop reports its
+end directly, and is polled only rarely. A job is *final* for its callers when it has finished, or
+when it or a descendant is paused.
+"""
 
 from __future__ import annotations
 
@@ -21,11 +26,15 @@ from holon_actors.storage.store import Row
 _PAGE = 100
 
 _FIRST_POLL_S = 0.02
-_POLLS_FOR_LOCAL = 10  # between two checks of the jobs that run here, in case they were taken over
-_JOBS_PER_S = 2_500  # that are checked; with more callers, each waits longer
+# A job that runs here is checked only in one of this many polls, in case it was taken over.
+_POLLS_FOR_LOCAL = 10
+# The jobs that are checked in a second. With more callers, each waits longer.
+_JOBS_PER_S = 2_500
+# After this long in the queue, Holon looks for a reason why no engine claims a job.
 _UNCLAIMED_S = 5.0
 
-FinalState = tuple[Head, Outcome | None]  # no outcome if it or a descendant is paused
+# A job's row and its outcome. There is no outcome if the job or a descendant is paused.
+FinalState = tuple[Head, Outcome | None]
 
 _log = logging.getLogger("holon_actors.durable")
 
@@ -34,26 +43,28 @@ async def with_paused_children(connection: StoreConnection, heads: Sequence[Head
     """Return the rows of jobs as callers see them. One with a paused descendant keeps its status,
     and has the reason "child-paused".
     """
-    found = list(heads)
+    visible = list(heads)
     parents = [
-        (at, head)
-        for at, head in enumerate(heads)
+        (index, head)
+        for index, head in enumerate(heads)
         if head.has_children and head.status not in (*FINISHED, "paused")
     ]
     for start in range(0, len(parents), _PAGE):
         page = parents[start : start + _PAGE]
         ranges = [keys.under(keys.paused_in(head.tree), 1) for _, head in page]
-        for (at, head), rows in zip(page, (await connection.read(ranges)).rows, strict=True):
-            if rows and (child := await _first_below(connection, head)) is not None:
+        for (index, head), rows in zip(page, (await connection.read(ranges)).rows, strict=True):
+            child = await _first_below(connection, head) if rows else None
+            if child is not None:
                 detail = f"job {child.id!r} is paused ({child.pause_reason}): {child.error}"
-                found[at] = replace(
+                visible[index] = replace(
                     head, pause_reason="child-paused", error=detail, step=child.step
                 )
-                found[at].paused_child = child.id
-    return found
+                visible[index].paused_child = child.id
+    return visible
 
 
 async def _first_below(connection: StoreConnection, ancestor: Head) -> Head | None:
+    """Return the first paused job of the ancestor's tree that is a descendant of the ancestor."""
     async for rows in connection.scan(keys.under(keys.paused_in(ancestor.tree)), _PAGE):
         for row in rows:
             child = await _settled_job(connection, *unpack(row.value))
@@ -94,7 +105,8 @@ class Outcomes:
         self._waiters = Waiters[str, FinalState](connection, context)
         self._sleeper = Sleeper(connection, topics.RESULTS)
         self._first_seen: dict[str, float] = {}  # by flow: when a caller first waited for a claim
-        self._checked: set[str] = set()  # the flows of jobs that were queued for long
+        # The flows for which `_warn_if_unclaimed` has already looked for a reason.
+        self._checked: set[str] = set()
         self._is_local = is_local
 
     async def wait(self, job_id: str) -> FinalState:
@@ -105,10 +117,12 @@ class Outcomes:
         sleeper = self._sleeper
         if self._is_local(job_id):
             return await self._waiters.wait(job_id, partial(self._poll, POLL_S))
-        with sleeper.listening():  # before the first read, so that no notification is missed
+        # Listening starts before the first read, so that no notification is missed.
+        with sleeper.listening():
             wakeups = sleeper.wakeups
-            if (found := await self.read_final(job_id)) is not None:
-                return found
+            state = await self.read_final(job_id)
+            if state is not None:
+                return state
             if sleeper.wakeups != wakeups:
                 sleeper.wake()
             return await self._waiters.wait(job_id, partial(self._poll, _FIRST_POLL_S))
@@ -116,16 +130,19 @@ class Outcomes:
     async def read_final(self, job_id: str) -> FinalState | None:
         """Return a job if it has finished or paused. Raises as `wait` does."""
         async with self._connection.time_limit(job_id):
-            (found,) = await self._read([job_id])
-            if isinstance(found, JobNotFound) and await self._connection.catch_up():
-                (found,) = await self._read([job_id])
-        if isinstance(found, Exception):
-            raise found
-        return found if _is_final(found[0]) else None
+            (state,) = await self._read([job_id])
+            if isinstance(state, JobNotFound) and await self._connection.catch_up():
+                (state,) = await self._read([job_id])
+        if isinstance(state, Exception):
+            raise state
+        return state if _is_final(state[0]) else None
 
     def notify(self, head: Head, outcome: Outcome | None) -> None:
         """Take the last write of a job that ran on this loop."""
-        if _is_final(head) and (futures := self._waiters.futures.get(head.id)):
+        if not _is_final(head):
+            return
+        futures = self._waiters.futures.get(head.id)
+        if futures:
             self._waiters.resolve(futures, (head, outcome))
 
     def close_if_idle(self) -> None:
@@ -157,7 +174,8 @@ class Outcomes:
         states: list[FinalState | Exception]
         try:
             states = await self._read(list(waiting))
-        except Exception as error:  # noqa: BLE001  # the callers get it
+        except Exception as error:  # noqa: BLE001
+            # The error is raised in the callers.
             states = [error] * len(waiting)
         for futures, state in zip(waiting.values(), states, strict=True):
             if isinstance(state, Exception) or _is_final(state[0]):
@@ -167,8 +185,8 @@ class Outcomes:
                 await self._warn_if_unclaimed(state[0])
 
     async def _warn_if_unclaimed(self, head: Head) -> None:
-        """Log once per flow why a caller may wait for ever. Even for an old job that takes a
-        while, as its worker may have been started just before the caller.
+        """Log once for each flow why a caller may wait for ever. The warning comes only after a
+        while even for an old job, because its worker may have been started just before the caller.
         """
         if head.ready_at is None or head.flow in self._checked or head.parent is not None:
             return
@@ -178,30 +196,35 @@ class Outcomes:
         self._checked.add(head.flow)
         with suppress(ConfigError):
             snapshot = await self._connection.read([keys.under(keys.LEASES)])
-            if why := Peers.of(snapshot.rows[0], snapshot.now).why_queued(head):
+            why = Peers.of(snapshot.rows[0], snapshot.now).why_queued(head)
+            if why:
                 _log.warning("job %r is waiting for a worker: %s", head.id, why)
 
     async def _read(self, job_ids: list[str]) -> list[FinalState | Exception]:
         """Return the rows of jobs, each with its outcome from the same snapshot."""
-        wanted = [key(job_id) for job_id in job_ids for key in (keys.head, keys.outcome)]
-        rows = await self._connection.get(wanted)
-        states = [
-            _final_state_of(*each) for each in zip(job_ids, rows[::2], rows[1::2], strict=True)
-        ]
-        found = [each[0] for each in states if not isinstance(each, Exception)]
-        heads = iter(await with_paused_children(self._connection, found))
-        return [each if isinstance(each, Exception) else (next(heads), each[1]) for each in states]
+        row_keys = [key(job_id) for job_id in job_ids for key in (keys.head, keys.outcome)]
+        rows = await self._connection.get(row_keys)
+        states = list(map(_final_state_of, job_ids, rows[::2], rows[1::2]))
+        readable = {
+            index: state for index, state in enumerate(states) if not isinstance(state, Exception)
+        }
+        stored_heads = [head for head, _ in readable.values()]
+        heads = await with_paused_children(self._connection, stored_heads)
+        for (index, (_, outcome)), head in zip(readable.items(), heads, strict=True):
+            states[index] = head, outcome
+        return states
 
 
 def _final_state_of(job_id: str, head: Row | None, outcome: Row | None) -> FinalState | Exception:
     if head is None:
         return not_found(job_id)
     try:
-        found = Head.of(head.value)
-        if found.is_being_deleted and outcome is None:
-            return not_found(job_id)
-        return found, outcome and Outcome.of(outcome.value)
-    except Exception as error:  # noqa: BLE001  # a damaged row concerns the callers of one job
+        job = Head.of(head.value)
+        if outcome is not None:
+            return job, Outcome.of(outcome.value)
+        return not_found(job_id) if job.is_being_deleted else (job, None)
+    except Exception as error:  # noqa: BLE001
+        # A damaged row concerns only the callers of one job.
         return error
 
 

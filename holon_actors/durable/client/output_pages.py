@@ -1,4 +1,9 @@
-"""Reads pages of the output of jobs. The readers of an event loop share their requests."""
+"""Reads the output of jobs, and waits for more. The readers of an event loop share their reads.
+
+The values that a job emits are stored in rows of one or more values, the *chunks*. `OutputPages`
+reads a *page* of chunks for each reader that is behind. `OutputPolls` serves the readers that have
+everything: it polls the `Version` of their jobs, and wakes them when that changes.
+"""
 
 from __future__ import annotations
 
@@ -15,32 +20,41 @@ from holon_actors.errors import ConfigError
 from holon_actors.jobs import FINISHED
 from holon_actors.storage.store import ABSENT, Range, Row
 
-_FIRST_POLL_S = 0.05  # and after one that has found something
-_GAP_S = 0.02  # between two polls, whatever the notifications
-_JOBS_PER_S = 5_000  # that are checked; with more of them, each reader waits longer
+# The delay of the first poll, and of each poll after one that has found something.
+_FIRST_POLL_S = 0.05
+# The least time between two polls, however many notifications come.
+_GAP_S = 0.02
+# The jobs that are checked in a second. With more of them, each reader waits longer.
+_JOBS_PER_S = 5_000
 
 # A chunk has from one small value to 128 KB, so a reader adapts the number that it asks for.
 CHUNKS_MIN = 4
-_CHUNKS_MAX = 256  # also of one request
-_PAGE_BYTES = 256 << 10  # a page ends with the chunk that reaches one of these
+# This limits one reader, and also one read for all readers.
+_CHUNKS_MAX = 256
+# A page ends with the chunk that makes it reach this many bytes, or this many values.
+_PAGE_BYTES = 256 << 10
 _PAGE_VALUES = 2_000
 
 
-# Waits for new output or progress of jobs. One read serves all readers of an event loop.
+# --- waiting for new output or progress ---
 
 
 class Version(NamedTuple):
     """What changes when a reader of a job has something to do."""
 
     nonce: bytes
-    has_stopped: bool  # it has finished or paused
-    state_version: int  # of the row with its `OutputState`
+    # Whether the job has finished or paused.
+    has_stopped: bool
+    # The row version of the job's `OutputState`.
+    state_version: int
 
     @classmethod
     def of(cls, head: Head, rows: Sequence[Row]) -> Version:
         """Return the version of a job, from the rows of its `version_range`."""
         has_stopped = head.status in FINISHED or head.status == "paused"
-        return cls(head.nonce, has_stopped, rows[1].stamp if len(rows) > 1 else ABSENT)
+        _, *state_rows = rows
+        state_version = state_rows[0].stamp if state_rows else ABSENT
+        return cls(head.nonce, has_stopped, state_version)
 
 
 def version_range(job_id: str) -> Range:
@@ -57,8 +71,9 @@ class OutputPolls:
         self._sleeper = Sleeper(connection, topics.OUTPUT | topics.RESULTS)
 
     async def wait(self, job_id: str, version: Version) -> None:
-        """Return when a job may no longer have a version. Raises `ConfigError`."""
-        self._sleeper.wake()  # the job may have changed since the reader has seen it
+        """Return when a job's version may differ from this one. Raises `ConfigError`."""
+        # Poll at once, because the job may have changed since the reader has seen it.
+        self._sleeper.wake()
         try:
             await self._waiters.wait((job_id, version), self._poll)
         finally:
@@ -84,22 +99,30 @@ class OutputPolls:
         ranges = {job_id: version_range(job_id) for job_id, _ in waiting}
         try:
             snapshot = await self._connection.read([*ranges.values()])
-        except Exception as error:  # noqa: BLE001  # the readers get it
+        except Exception as error:  # noqa: BLE001
+            # The error is raised in the readers.
             self._waiters.resolve(chain(*waiting.values()), error)
             return False
         current = dict(zip(ranges, map(_version_in, snapshot.rows), strict=True))
-        changed = (each for (job_id, seen), each in waiting.items() if seen != current[job_id])
-        readers = [future for future in chain(*changed) if not future.done()]
+        readers = []
+        for (job_id, version), futures in waiting.items():
+            if version != current[job_id]:
+                readers += [future for future in futures if not future.done()]
         self._waiters.resolve(readers, None)
         return bool(readers)
 
 
 def _version_in(rows: Sequence[Row]) -> Version | None:
-    """Return None if the job is missing or damaged. The next read of its readers reports that."""
+    """Return a job's version, or None if the job is missing or damaged. The next read of its
+    readers then reports that.
+    """
     try:
         return Version.of(Head.of(rows[0].value), rows) if rows else None
     except ConfigError:
         return None
+
+
+# --- reading pages ---
 
 
 class Page(NamedTuple):
@@ -107,13 +130,15 @@ class Page(NamedTuple):
 
     head: Head
     version: Version
-    last_id: int  # of all its values
+    # The id of the job's last value so far, which may be behind this page.
+    last_id: int
     progress: bytes | None
     outputs: list[output_rows.StoredOutput]
-    next_chunks: int  # that would fill the next page
+    # The number of chunks that would fill the next page.
+    next_chunks: int
 
 
-class _Wanted(NamedTuple):
+class _PageRequest(NamedTuple):
     job_id: str
     after: int
     chunks: int
@@ -128,12 +153,12 @@ class OutputPages:
 
     def __init__(self, connection: StoreConnection, context: Context) -> None:
         self._connection = connection
-        self._waiters = Waiters[_Wanted, Page | None](connection, context)
+        self._waiters = Waiters[_PageRequest, Page | None](connection, context)
 
     async def read(self, job_id: str, after: int, chunks: int) -> Page | None:
         """Return the page behind an id, or None if there is no such job. Raises `ConfigError`."""
         try:
-            return await self._waiters.wait(_Wanted(job_id, after, chunks), self._serve)
+            return await self._waiters.wait(_PageRequest(job_id, after, chunks), self._serve)
         finally:
             self._waiters.close_if_idle()
 
@@ -141,43 +166,49 @@ class OutputPages:
         resolve = self._waiters.resolve
         while batch := self._take_batch():
             try:
-                ranges = [each for wanted in batch for each in wanted.ranges()]
+                ranges = [key_range for request in batch for key_range in request.ranges()]
                 rows = (await self._connection.read(ranges)).rows
-            except Exception as error:  # noqa: BLE001  # the readers get it
+            except Exception as error:  # noqa: BLE001
+                # The error is raised in the readers.
                 resolve(chain(*batch.values()), error)
                 continue
-            for at, (wanted, readers) in enumerate(batch.items()):
+            for index, (request, readers) in enumerate(batch.items()):
                 try:
-                    resolve(readers, _page_of(wanted, *rows[3 * at : 3 * at + 3]))
-                except Exception as error:  # noqa: BLE001  # a damaged row concerns one job
+                    resolve(readers, _page_of(request, *rows[3 * index : 3 * index + 3]))
+                except Exception as error:  # noqa: BLE001
+                    # A damaged row concerns only the readers of one job.
                     resolve(readers, error)
 
-    def _take_batch(self) -> dict[_Wanted, Iterable[asyncio.Future[Page | None]]]:
+    def _take_batch(self) -> dict[_PageRequest, Iterable[asyncio.Future[Page | None]]]:
         taken = []
         chunks = 0
-        for wanted in self._waiters.futures:
-            chunks += wanted.chunks
+        for request in self._waiters.futures:
+            chunks += request.chunks
             if chunks > _CHUNKS_MAX:
                 break
-            taken.append(wanted)
-        return {wanted: self._waiters.futures.pop(wanted) for wanted in taken}
+            taken.append(request)
+        return {request: self._waiters.futures.pop(request) for request in taken}
 
 
 def _page_of(
-    wanted: _Wanted, job: Sequence[Row], progress: Sequence[Row], chunks: Sequence[Row]
+    request: _PageRequest, job: Sequence[Row], progress: Sequence[Row], chunks: Sequence[Row]
 ) -> Page | None:
     head = Head.of(job[0].value) if job else None
     if head is None or head.is_being_deleted:
         return None
-    count = output_rows.OutputState.of(job[1].value).count if len(job) > 1 else 0
+    _, *state_rows = job
+    count = output_rows.OutputState.of(state_rows[0].value).count if state_rows else 0
     outputs: list[output_rows.StoredOutput] = []
     size = used = 0
     while used < len(chunks) and size < _PAGE_BYTES and len(outputs) < _PAGE_VALUES:
-        outputs += [each for each in output_rows.outputs_in(chunks[used]) if each.id > wanted.after]
+        outputs += [
+            output for output in output_rows.outputs_in(chunks[used]) if output.id > request.after
+        ]
         size += len(chunks[used].value)
         used += 1
-    if wanted.after < count and not outputs:
+    if request.after < count and not outputs:
         raise ConfigError(f"the store lacks output of job {head.id!r}: restore it from a backup")
-    next_chunks = min(2 * used, _CHUNKS_MAX) if used == wanted.chunks else max(used, CHUNKS_MIN)
+    used_all = used == request.chunks
+    next_chunks = min(2 * used, _CHUNKS_MAX) if used_all else max(used, CHUNKS_MIN)
     data = unpack(progress[0].value)[0] if progress else None
     return Page(head, Version.of(head, job), count, data, outputs, next_chunks)

@@ -1,4 +1,7 @@
-"""Reads the records of a job: its steps, waits and children."""
+"""Reads the *records* of a job: one row for each of its steps, waits and children.
+
+A replay needs them to continue the job, and a client to describe, resume or stop it.
+"""
 
 from __future__ import annotations
 
@@ -17,29 +20,34 @@ from holon_actors.storage.store import Range
 
 async def read_records(connection: StoreConnection, job_id: str) -> list[JobRecord]:
     """Return the records of a job. They lack the results that are large."""
-    found = []
-    wanted = keys.under(keys.records(job_id))
-    async for rows in connection.scan(wanted):
+    records = []
+    record_range = keys.under(keys.records(job_id))
+    async for rows in connection.scan(record_range):
         for row in rows:
             record = JobRecord.of(row.value)
             record.data = record.inline
-            found.append(record)
-    return found
+            records.append(record)
+    return records
 
 
 async def read_job(
     connection: StoreConnection, reads: SharedReads, job_id: str
 ) -> tuple[JobInput | None, list[JobRecord], OutputState | None]:
-    """Return the input and the records of a job, and the state of its output. One that has not
-    started needs no read of its own, as those of many claimed jobs would delay the next poll.
+    """Return the input and the records of a job, and the state of its output. A job without records
+    needs only the shared read, because separate reads for many claimed jobs would delay the next
+    poll.
     """
     state_key = output_rows.state_key(job_id)
     state_and_input = Range(state_key, keys.job_input(job_id) + b"\x00")
     rows, first = (await reads.read(state_and_input, keys.under(keys.records(job_id), 1))).rows
     records = await read_records(connection, job_id) if first else []
-    given = JobInput.of(rows[-1].value) if rows and rows[-1].key != state_key else None
-    state = OutputState.of(rows[0].value) if rows and rows[0].key == state_key else None
-    return given, records, state
+    job_input = None
+    state = None
+    if rows and rows[-1].key != state_key:
+        job_input = JobInput.of(rows[-1].value)
+    if rows and rows[0].key == state_key:
+        state = OutputState.of(rows[0].value)
+    return job_input, records, state
 
 
 async def records_to_stop(
@@ -54,7 +62,9 @@ async def records_to_stop(
 
 
 async def _has_engine_above(connection: StoreConnection, head: Head, peers: Peers) -> bool:
-    """Return whether an engine has the flow of an ancestor. It also runs unregistered children."""
+    """Return whether an engine has the flow of an ancestor. Such an engine also runs the children
+    of that flow, even if it has not registered them.
+    """
     while head.parent is not None:
         (row,) = await connection.get([keys.head(head.parent[0])])
         if row is None:

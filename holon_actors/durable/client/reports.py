@@ -1,4 +1,6 @@
-"""What a store reports about its jobs."""
+"""The reports about jobs that callers get, such as `DurableJobDetails`, and how they are made from
+the stored rows.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +19,8 @@ from holon_actors.jobs import FINISHED, JobInfo
 from holon_actors.storage.store import Range, Row
 from holon_actors.util.wire_names import wire_named
 
-STEP_KINDS = ("step", "sleep", "event", "child")  # of the records that are listed as steps
+# The kinds of records that are listed as steps.
+STEP_KINDS = ("step", "sleep", "event", "child")
 _UNREAD_EVENTS_SHOWN = 100
 
 
@@ -86,10 +89,11 @@ def allow_imported(name: str, _modules: int) -> None:
     modules is part of the cache key, so that a later import is found.
     """
     for module in tuple(sys.modules.values()):
-        if type(module) is ModuleType:  # a lazy one would be loaded
-            for each in tuple(vars(module).values()):
-                if issubclass(type(each), Flow) and each.meta.name == name:
-                    values.allow_flow(each)
+        # `vars` would make a lazy module load itself.
+        if type(module) is ModuleType:
+            for value in tuple(vars(module).values()):
+                if issubclass(type(value), Flow) and value.meta.name == name:
+                    values.allow_flow(value)
 
 
 def info_of(head: Head) -> JobInfo:
@@ -119,15 +123,17 @@ def unread_events_range(head: Head) -> Range:
 
 def unread_events_of(rows: Sequence[Row]) -> list[UnreadEvent]:
     """Return the events in a job's inbox, in the order in which they were sent."""
-    events = sorted((Event.of(row.value) for row in rows), key=lambda each: each.sent_at)
+    events = sorted((Event.of(row.value) for row in rows), key=lambda event: event.sent_at)
     return [
-        UnreadEvent(each.name, values.load_plain(each.value, audience="operator"), each.sent_at)
-        for each in events
+        UnreadEvent(event.name, values.load_plain(event.value, audience="operator"), event.sent_at)
+        for event in events
     ]
 
 
 def step_id(record: JobRecord) -> str:
-    """Return what only the attempts of one step share. A timer of asyncio has no key."""
+    """Return an id that all attempts of one step share. That is its key, or its number for a timer
+    of asyncio, which has no key.
+    """
     return record.key or str(record.seq)
 
 
@@ -142,13 +148,14 @@ def steps_of(records: Sequence[JobRecord]) -> list[StepInfo]:
         if record.kind not in STEP_KINDS:
             continue
         earlier = steps.get(step_id(record))
+        attempts = record.attempts + record.dropped_attempts
+        if earlier is not None:
+            attempts += earlier.attempts
         steps[step_id(record)] = StepInfo(
             name=record.name,
             kind=record.kind,
             status=record.status,
-            attempts=record.attempts
-            + record.dropped_attempts
-            + (earlier.attempts if earlier else 0),
+            attempts=attempts,
             started_at=(earlier or record).started_at,
             finished_at=record.finished_at,
             error=record.error,

@@ -21,10 +21,13 @@ from holon_actors.errors import ConfigError
 from holon_actors.storage.store import Range, Row
 from holon_actors.typed_values.setting_checks import require
 
-_PAGE_BYTES = 2_000_000  # a larger result has a page of its own
+# A page of results ends once it has this many bytes.
+_PAGE_BYTES = 2_000_000
 _PAGE_ROWS = 256
-_UNKNOWN_SIZE = 500_000  # of a result that 0.2.0 has recorded
-_STORE_SUFFIXES = ("", "-wal", "-shm")  # of the files of SQLite
+# The size that is assumed for a large result of version 0.2.0, which recorded no sizes.
+_UNKNOWN_SIZE = 500_000
+# The suffixes of the files of a SQLite store, which an export must not overwrite.
+_STORE_SUFFIXES = ("", "-wal", "-shm")
 
 
 def history_path(setting: str, path: Any) -> Path:
@@ -77,17 +80,19 @@ async def read_history(
         await connection.catch_up()
     reader = _Reader(connection, job_id, timeout_s)
     rows = await reader.in_pages() or await reader.at_once()
-    found = {row.key: row.value for row in rows}
-    if keys.head(job_id) not in found:
+    by_key = {row.key: row.value for row in rows}
+    if keys.head(job_id) not in by_key:
         raise not_found(job_id)
-    head = Head.of(found[keys.head(job_id)])
-    if head.is_being_deleted or keys.job_input(job_id) not in found:
+    head = Head.of(by_key[keys.head(job_id)])
+    if head.is_being_deleted or keys.job_input(job_id) not in by_key:
         raise not_found(job_id)
     takes_secrets = await reader.read([keys.only(keys.SECRET_FLOWS + keys.text(head.flow))])
-    return History(head, found, bool(takes_secrets))
+    return History(head, by_key, bool(takes_secrets))
 
 
 class _Reader:
+    """Reads the rows of one job, with a time limit for each read."""
+
     def __init__(self, connection: StoreConnection, job_id: str, timeout_s: float | None) -> None:
         self._connection = connection
         self._job_id = job_id
@@ -102,16 +107,19 @@ class _Reader:
 
     async def in_pages(self) -> list[Row] | None:
         """Read the large results a few at a time, so that no read occupies the store for long.
-        Returns None if the job has changed the record of one meanwhile.
+        Returns None if the job has meanwhile changed the record of such a result.
         """
         rows = await self.read(self._without_results)
-        records, results = keys.records(self._job_id), keys.results(self._job_id)
+        records = keys.records(self._job_id)
+        results = keys.results(self._job_id)
         for page in _pages([row for row in rows if row.key.startswith(records)]):
-            wanted = [row.key for row in page] + [results + row.key[len(records) :] for row in page]
-            found = await self.read([keys.only(key) for key in wanted])
-            if found[: len(page)] != page:
+            row_keys = [row.key for row in page] + [
+                results + row.key[len(records) :] for row in page
+            ]
+            reread = await self.read([keys.only(key) for key in row_keys])
+            if reread[: len(page)] != page:
                 return None
-            rows += found[len(page) :]
+            rows += reread[len(page) :]
         return rows
 
     async def at_once(self) -> list[Row]:
@@ -129,7 +137,8 @@ def _pages(records: Iterable[Row]) -> Iterator[list[Row]]:
             size += record.size or _UNKNOWN_SIZE
         if size >= _PAGE_BYTES or len(page) == _PAGE_ROWS:
             yield page
-            page, size = [], 0
+            page = []
+            size = 0
     if page:
         yield page
 
@@ -138,7 +147,7 @@ def _pages(records: Iterable[Row]) -> Iterator[list[Row]]:
 
 
 def _target_of(file: Path, spelled: str, store_name: str) -> Path:
-    """Return the file to replace. A symbolic link stays one."""
+    """Return the file to replace. For a symbolic link that is its target, so the link stays."""
     target = Path(os.path.realpath(file))
     if spelled.endswith(os.sep) or file.is_dir():
         raise _unwritable(file, "it is a directory; add a file name")

@@ -1,4 +1,8 @@
-"""What a store reports about its schedules."""
+"""Lists the schedules of a store.
+
+A schedule is either *declared* in the code of an engine, or *stored* by `put_schedule`. The two
+kinds have separate rows, which are read side by side and merged by name.
+"""
 
 from __future__ import annotations
 
@@ -17,8 +21,10 @@ from holon_actors.durable.rows import (
 from holon_actors.storage.store import Range, Snapshot
 from holon_actors.util.wire_names import wire_named
 
-_PAGE = 500  # rows of each kind
-_PREFIX_BYTES = 64  # of a long name that its key keeps
+# The rows of each kind that one read fetches.
+_PAGE = 500
+# The key of a schedule keeps this many bytes of a long name.
+_PREFIX_BYTES = 64
 
 
 @wire_named("holon_actors.durable.schedules.stored.ScheduleInfo")
@@ -38,8 +44,9 @@ class ScheduleInfo:
     missed: int  # the times that never got a job
     active: bool  # a running engine declares it, or has the flow of a stored one
     stored: bool = False  # by `put_schedule`
-    key: str | None = None  # of the jobs of a stored schedule
-    tags: tuple[str, ...] = ()  # likewise
+    # The key and the tags that the jobs of a stored schedule get.
+    key: str | None = None
+    tags: tuple[str, ...] = ()
 
 
 async def read_schedules(
@@ -54,8 +61,8 @@ async def read_schedules(
     """
     shared = keys.text(prefix)[:-1][:_PREFIX_BYTES]
     start = shared if after is None else max(shared, keys.text(after) + b"\x00")
-    found: list[ScheduleInfo] = []
-    while limit is None or len(found) < limit:
+    schedules: list[ScheduleInfo] = []
+    while limit is None or len(schedules) < limit:
         page = _PAGE if limit is None else min(limit + 1, _PAGE)
         kinds = (keys.SCHEDULES, schedule_rows.STORED)
         ranges = [Range(kind + start, keys.after(kind + shared), page) for kind in kinds]
@@ -64,22 +71,25 @@ async def read_schedules(
         # Behind the end of a full page, rows of its kind may be missing.
         ends = [rows[-1].key[1:] for rows in snapshot.rows[:2] if len(rows) == page]
         infos = _infos_in(snapshot, min(ends, default=None))
-        found += (each for each in infos if each.name.startswith(prefix))
+        schedules += (info for info in infos if info.name.startswith(prefix))
         if not ends:
             break
         start = min(ends) + b"\x00"
-    return found[:limit]
+    return schedules[:limit]
 
 
 def _infos_in(snapshot: Snapshot, last: bytes | None) -> list[ScheduleInfo]:
-    """Return the schedules up to a key. Of two with one name, it is the one that is in effect."""
+    """Return the schedules up to a key. If a declared and a stored one have the same name, only the
+    one that is in effect is returned.
+    """
     declared_rows, stored_rows, leases = snapshot.rows
     peers = Peers.of(leases, snapshot.now)
     fired_flows = schedule_rows.firing_since(peers)
     now = time_of(snapshot.now)
     infos = {}
     for row in stored_rows:
-        if (stored := schedule_rows.schedule_in(row)) is not None:
+        stored = schedule_rows.schedule_in(row)
+        if stored is not None:
             infos[row.key[1:]] = _info_of(stored, now, is_active=stored.flow in fired_flows)
     for row in declared_rows:
         declared = ScheduleRow.of(row.value)

@@ -11,6 +11,7 @@ from collections import Counter
 from collections.abc import AsyncIterator, Callable, Container, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
+from itertools import chain
 from typing import NamedTuple
 
 from holon_actors.durable.client.deletion import Deletion
@@ -22,11 +23,21 @@ from holon_actors.durable.rows import Head, JobRows, KeyQueue, keys, life_cycle,
 from holon_actors.errors import ConfigError
 from holon_actors.jobs import FINISHED, STATUSES
 
-Report = Callable[[str, ConfigError | None], None]  # the id of a job, and why it is skipped
+# Called with the id of each job, and with the reason if the job is skipped.
+Report = Callable[[str, ConfigError | None], None]
 
-_BATCH = 250  # jobs that are changed together
-_RESUMED_BATCH = 100  # fewer, as each needs its records
+# The jobs that are changed together.
+_BATCH = 250
+# Fewer are resumed together, because the records of each have to be read.
+_RESUMED_BATCH = 100
 _UNFINISHED = [status for status in STATUSES if status not in FINISHED]
+
+
+class _JobId(NamedTuple):
+    """Identifies a job, even if another one takes its id later."""
+
+    id: str
+    nonce: bytes
 
 
 class _Job(NamedTuple):
@@ -37,13 +48,13 @@ class _Job(NamedTuple):
     status: str
     is_in_progress: bool
     is_stopping: bool
-    parent: tuple[str, bytes] | None
+    parent: _JobId | None
     queue: tuple[str, str] | None
 
     @classmethod
     def of(cls, head: Head) -> _Job:
-        """Return it for the row of a job."""
-        parent = (head.parent[0], head.parent[1]) if head.parent else None
+        """Return the summary of a job's row."""
+        parent = _JobId(*head.parent[:2]) if head.parent else None
         is_stopping = head.stopping is not None
         is_in_progress = life_cycle.is_in_progress(head)
         return cls(
@@ -55,8 +66,10 @@ class _Selection(NamedTuple):
     """The jobs that match a filter."""
 
     jobs: dict[bytes, _Job]  # by nonce
-    topmost: list[_Job]  # those that no selected ancestor takes with it, oldest first
-    sizes: Counter[bytes]  # for each of those, the selected jobs in its tree
+    # The selected jobs that no selected ancestor takes with it, oldest first.
+    topmost: list[_Job]
+    # By the nonce of a topmost job: the number of selected jobs in its tree.
+    sizes: Counter[bytes]
 
 
 @dataclass(eq=False, repr=False)
@@ -73,20 +86,22 @@ class Selections:
 
     async def cancel_all(self, selected: JobFilter, *, dry_run: bool = False) -> int:
         """Cancel first the jobs that have not started, so that none gets a place that is freed."""
-        found = await self._select(selected, _UNFINISHED, _UNFINISHED)
-        wanted = [job for job in found.topmost if not job.is_stopping]
+        selection = await self._select(selected, _UNFINISHED, _UNFINISHED)
+        targets = [job for job in selection.topmost if not job.is_stopping]
         if dry_run:
-            return sum(found.sizes[job.nonce] for job in wanted)
+            return sum(selection.sizes[job.nonce] for job in targets)
         changed = 0
         for is_in_progress in (False, True):
-            group = [job for job in wanted if job.is_in_progress == is_in_progress]
+            group = [job for job in targets if job.is_in_progress == is_in_progress]
             async for jobs in self._batches(group, _BATCH):
                 async with self._connection.time_limit():
                     peers = await read_peers(self._connection)
-                    kept_s = (peers.retention_s(job.head.flow, self._retention_s) for job in jobs)
+                    retentions_s = (
+                        peers.retention_s(job.head.flow, self._retention_s) for job in jobs
+                    )
                     cancel = partial(cancel_job, self._connection)
-                    results = await asyncio.gather(*map(cancel, jobs, kept_s))
-                changed += sum(found.sizes[head.nonce] for head, is_new in results if is_new)
+                    results = await asyncio.gather(*map(cancel, jobs, retentions_s))
+                changed += sum(selection.sizes[head.nonce] for head, is_new in results if is_new)
                 self._on_change()
         return changed
 
@@ -101,17 +116,17 @@ class Selections:
         """Resume the oldest jobs first. It skips those that need `force` unless that is given, and
         a failed child whose parent has continued without it.
         """
-        found = await self._select(selected, ("failed", "paused"), STATUSES)
-        parents = await self._parents_of(found.topmost)
-        wanted = [
-            job
-            for job in found.topmost
-            if job.status == "paused" or not job.parent or _has_failed(parents.get(job.parent[1]))
-        ]
+        selection = await self._select(selected, ("failed", "paused"), STATUSES)
+        parents = await self._parents_of(selection.topmost)
+        targets = []
+        for target in selection.topmost:
+            is_failed_child = target.status != "paused" and target.parent is not None
+            if not is_failed_child or _has_failed(_parent_in(parents, target)):
+                targets.append(target)
         changed = 0
-        while wanted:
+        while targets:
             conflicts = []
-            async for jobs in self._batches(wanted, _RESUMED_BATCH):
+            async for jobs in self._batches(targets, _RESUMED_BATCH):
                 async with self._connection.time_limit():
                     work = (self._plan_resume(job, selected, report, force=force) for job in jobs)
                     plans = [plan for plan in await asyncio.gather(*work) if plan]
@@ -119,15 +134,16 @@ class Selections:
                     if not dry_run:
                         applied = await write_resumes(self._connection, plans)
                 for plan, is_applied in zip(plans, applied, strict=True):
-                    if is_applied:
-                        heads = (job.head for generation in plan for job in generation)
-                        for head in (each for each in heads if each.nonce in found.jobs):
-                            report(head.id, None)
+                    if not is_applied:
+                        (root,) = plan[0]
+                        conflicts.append(root.head.nonce)
+                        continue
+                    for job in chain.from_iterable(plan):
+                        if job.head.nonce in selection.jobs:
+                            report(job.head.id, None)
                             changed += 1
-                    else:
-                        conflicts.append(plan[0][0].head.nonce)
                 self._on_change()
-            wanted = [found.jobs[nonce] for nonce in conflicts]
+            targets = [selection.jobs[nonce] for nonce in conflicts]
         return changed
 
     async def _plan_resume(
@@ -145,39 +161,40 @@ class Selections:
 
     async def delete_all(self, selected: JobFilter, *, dry_run: bool = False) -> int:
         """Delete the finished jobs, unless their parents are unfinished."""
-        found = await self._select(selected, FINISHED, FINISHED)
-        parents = await self._parents_of(found.topmost)
-        wanted = [
-            job
-            for job in found.topmost
-            if not job.parent or not _is_unfinished(parents.get(job.parent[1]))
-        ]
+        selection = await self._select(selected, FINISHED, FINISHED)
+        parents = await self._parents_of(selection.topmost)
+        targets = [job for job in selection.topmost if not _is_unfinished(_parent_in(parents, job))]
         if dry_run:
-            return sum(found.sizes[job.nonce] for job in wanted)
-        deleted = await self._delete(wanted, selected.statuses)
-        # Any other filter only frees space, and must not reset the rate of a key.
+            return sum(selection.sizes[job.nonce] for job in targets)
+        deleted = await self._delete(targets, selected.statuses)
+        # Deleting all jobs of a key or a tag also removes their empty queues. Any other filter only
+        # frees space, and must not reset the rate of a key.
         if selected in (JobFilter(key=selected.key), JobFilter(tag=selected.tag)):
-            queues = [*{job.queue: None for job in found.jobs.values() if job.queue is not None}]
-            for at in range(0, len(queues), _BATCH):
-                batch = queues[at : at + _BATCH]
-                await asyncio.gather(*(self._remove_empty_queue(*each) for each in batch))
-        return sum(found.sizes[nonce] for nonce in deleted)
+            queues = [
+                *{job.queue: None for job in selection.jobs.values() if job.queue is not None}
+            ]
+            for start in range(0, len(queues), _BATCH):
+                batch = queues[start : start + _BATCH]
+                await asyncio.gather(*(self._remove_empty_queue(*queue) for queue in batch))
+        return sum(selection.sizes[nonce] for nonce in deleted)
 
     async def _remove_empty_queue(self, flow: str, key: str) -> None:
         """Delete the rows that keep a key for its `key_rate`, unless its queue has a job."""
         connection = self._connection
-        wanted = [
+        ranges = [
             keys.only(keys.key_queue(flow, key)),
             keys.under(keys.key_markers(flow, key), _BATCH),
         ]
         while True:
             async with connection.time_limit():
-                own, markers = (await connection.read(wanted)).rows
-            # Counted afterwards, so that a job which it misses has no part in these rows.
-            if not (own or markers) or await self._lists.count(JobFilter(flow=flow, key=key)):
+                queue_rows, markers = (await connection.read(ranges)).rows
+            # The jobs are counted after the read, so a job that the count misses has no part in the
+            # rows that were read.
+            has_rows = queue_rows or markers
+            if not has_rows or await self._lists.count(JobFilter(flow=flow, key=key)):
                 return
             async with connection.time_limit():
-                writes = KeyQueue.removal(own, markers, connection.new_row_version())
+                writes = KeyQueue.removal(queue_rows, markers, connection.new_row_version())
                 await asyncio.gather(*map(connection.write, writes))
 
     async def delete(self, job_id: str, *, dry_run: bool = False) -> None:
@@ -186,11 +203,13 @@ class Selections:
         while True:
             async with self._connection.time_limit(job_id):
                 (row,) = await self._connection.get_job(job_id)
-            if job is not None and (row is None or Head.of(row.value).nonce != job.nonce):
-                return  # another writer has started the deletion
-            if row is None:
+            head = None if row is None else Head.of(row.value)
+            nonce = None if head is None else head.nonce
+            if job is not None and nonce != job.nonce:
+                return  # Another writer has deleted the job since the last attempt.
+            if head is None:
                 raise not_found(job_id)
-            job = _Job.of(Head.of(row.value))
+            job = _Job.of(head)
             if job.status not in FINISHED:
                 raise ConfigError(
                     f"job {job_id!r} is {job.status}, and only finished jobs can be deleted:"
@@ -205,18 +224,18 @@ class Selections:
             if dry_run or job.nonce in await self._delete([job], FINISHED):
                 return
 
-    async def _delete(self, wanted: Sequence[_Job], statuses: Container[str]) -> set[bytes]:
+    async def _delete(self, targets: Sequence[_Job], statuses: Container[str]) -> set[bytes]:
         """Return the nonces of the jobs whose deletion this call has started. It also completes
         those that others have started.
         """
         deletion = Deletion(self._connection, self._unreadable)
-        while wanted:
+        while targets:
             left = []
-            async for found in self._batches(wanted, _BATCH, with_marked=True):
-                jobs = [job for job in found if _may_be_deleted(job.head, statuses)]
+            async for batch in self._batches(targets, _BATCH, with_marked=True):
+                jobs = [job for job in batch if _may_be_deleted(job.head, statuses)]
                 results = await deletion.delete_trees(jobs)
                 left += [job for job, is_gone in zip(jobs, results, strict=True) if not is_gone]
-            wanted = [_Job.of(job.head) for job in left]
+            targets = [_Job.of(job.head) for job in left]
         return deletion.changed
 
     # --- reading ---
@@ -227,26 +246,32 @@ class Selections:
         """Read the jobs with one of `statuses`. An operation reaches a descendant if the jobs in
         between have one of the statuses `through`.
         """
-        selected = replace(selected, statuses=[s for s in selected.statuses if s in statuses])
+        selected = replace(
+            selected, statuses=[status for status in selected.statuses if status in statuses]
+        )
         jobs = {
             head.nonce: _Job.of(head)
             async for heads in self._lists.pages(selected)
             for head in heads
         }
-        known = dict(jobs)
-        below: Sequence[_Job] = [*jobs.values()]
-        while below := [job for job in below if job.parent and job.parent[1] not in known]:
-            parents = await self._parents_of(below)
-            known.update(parents)
-            below = [*parents.values()]
+        # Also read the ancestors that are not selected, a generation at a time.
+        by_nonce = dict(jobs)
+        generation = [*jobs.values()]
+        while True:
+            orphans = [job for job in generation if job.parent and job.parent.nonce not in by_nonce]
+            if not orphans:
+                break
+            parents = await self._parents_of(orphans)
+            by_nonce.update(parents)
+            generation = [*parents.values()]
         sizes: Counter[bytes] = Counter()
         for job in jobs.values():
-            topmost = above = job
-            while above.parent and (parent := known.get(above.parent[1])):
-                if parent.status not in through:
-                    break
-                above = parent
-                topmost = above if above.nonce in jobs else topmost
+            topmost = job
+            ancestor = _parent_in(by_nonce, job)
+            while ancestor is not None and ancestor.status in through:
+                if ancestor.nonce in jobs:
+                    topmost = ancestor
+                ancestor = _parent_in(by_nonce, ancestor)
             sizes[topmost.nonce] += 1
         oldest_first = [job for job in reversed(jobs.values()) if job.nonce in sizes]
         return _Selection(jobs, oldest_first, sizes)
@@ -256,28 +281,32 @@ class Selections:
         parents = {job.parent: None for job in jobs if job.parent is not None}
         return {
             job.head.nonce: _Job.of(job.head)
-            async for found in self._batches([*parents], _BATCH)
-            for job in found
+            async for batch in self._batches([*parents], _BATCH)
+            for job in batch
         }
 
     async def _batches(
         self,
-        wanted: Sequence[_Job] | Sequence[tuple[str, bytes]],
+        targets: Sequence[_Job] | Sequence[_JobId],
         size: int,
         *,
         with_marked: bool = False,
     ) -> AsyncIterator[list[JobRows]]:
         """Yield the current rows of those jobs that still exist."""
-        for at in range(0, len(wanted), size):
-            batch = wanted[at : at + size]
+        for start in range(0, len(targets), size):
+            batch: Sequence[_Job | _JobId] = targets[start : start + size]
             async with self._connection.time_limit():
-                rows = await self._connection.get([keys.head(each[0]) for each in batch])
+                rows = await self._connection.get([keys.head(target.id) for target in batch])
             yield [
                 job
-                for each, job in zip(batch, map(self._unreadable.job_of, rows), strict=True)
-                if job is not None and job.head.nonce == each[1]
+                for target, job in zip(batch, map(self._unreadable.job_of, rows), strict=True)
+                if job is not None and job.head.nonce == target.nonce
                 if with_marked or not job.head.is_being_deleted
             ]
+
+
+def _parent_in(by_nonce: dict[bytes, _Job], job: _Job) -> _Job | None:
+    return None if job.parent is None else by_nonce.get(job.parent.nonce)
 
 
 def _has_failed(parent: _Job | None) -> bool:
@@ -289,4 +318,6 @@ def _is_unfinished(parent: _Job | None) -> bool:
 
 
 def _may_be_deleted(head: Head, statuses: Container[str]) -> bool:
-    return head.is_being_deleted or (head.status in FINISHED and head.status in statuses)
+    if head.is_being_deleted:
+        return True
+    return head.status in FINISHED and head.status in statuses

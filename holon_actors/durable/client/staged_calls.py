@@ -1,7 +1,11 @@
 """Applies the calls that applications have committed: in their order, and each once.
 
+A submit, an event or a send with `connection=` cannot be applied within the application's
+transaction. It is *staged* instead: written as a row that appears when the transaction commits (see
+`transactions.py`). This module turns such rows into jobs, events and messages.
+
 Engines do that, and so does a client that misses a job. Any number may work at once: each write
-requires the rows of all calls in its commit, and deletes those of its own.
+requires that the rows of all calls in its commit still exist, and deletes those of its own call.
 """
 
 from __future__ import annotations
@@ -41,9 +45,12 @@ from holon_actors.serving.errors import KeyReused
 from holon_actors.storage.shared_table import is_shared
 from holon_actors.storage.store import ABSENT, Range, Row, Write
 
+# How long the row stays that shows that a write of `StagedCalls.store` was applied.
 _MARK_S = 3_600.0
-_PAGE = 500  # calls
-_BACKOFF_S = 0.02  # at most, while another process applies the same calls
+# The calls in one read.
+_PAGE = 500
+# The longest pause after a conflict with another process that applies the same calls.
+_BACKOFF_S = 0.02
 
 _log = logging.getLogger("holon_actors.durable")
 
@@ -60,6 +67,7 @@ class _Submit(NamedTuple):
 
 class _Staged(NamedTuple):
     row: Row
+    # A large call has an empty `row`, and its content in a second row.
     call: _Submit | StagedEvent | StagedSend
 
     @property
@@ -107,11 +115,13 @@ class StagedCalls:
         self._create = create
         self._unreadable: set[bytes] = set()
         self._lock = asyncio.Lock()
-        self._must_announce = is_shared(connection.store)  # that the store gets staged calls
+        # Whether the row is still to be written which tells engines that the store gets staged
+        # calls.
+        self._must_announce = is_shared(connection.store)
 
     async def catch_up(self) -> bool:
         """Apply what was committed before now, for a reader. Returns False if the store takes no
-        staged calls. One that the reader may not write to is left to the engines.
+        staged calls. If the reader may not write to the store, the calls are left to the engines.
         """
         if not is_shared(self._connection.store):
             return False
@@ -124,39 +134,46 @@ class StagedCalls:
     async def store(self, calls: Sequence[StagedCall]) -> None:
         """Stage and apply the calls of a transaction that was committed in another database."""
         connection = self._connection
-        self._must_announce = False  # no engine has to poll for these
-        for at in range(0, len(calls), _PAGE):
+        # These calls are applied at once, so no engine has to poll for them.
+        self._must_announce = False
+        for start in range(0, len(calls), _PAGE):
             async with connection.time_limit():
                 now = connection.ordered((await connection.read([])).now)
                 version = connection.new_row_version()
-                groups = staged_rows.rows_of(calls[at : at + _PAGE], keys.number(version))
-                puts = [(a + keys.time(now) + b, value) for rows in groups for a, b, value in rows]
-                # It outlives the calls, so that a repeated write stages none of them again.
+                groups = staged_rows.rows_of(calls[start : start + _PAGE], keys.number(version))
+                puts = [
+                    (before_time + keys.time(now) + after_time, value)
+                    for rows in groups
+                    for before_time, after_time, value in rows
+                ]
+                # The mark outlives the calls, so that a repeated write stages none of them again.
                 mark = staged_rows.IN_USE + keys.number(version)
                 puts.append(expiry_of(mark, now + _MARK_S))
                 await connection.write(Write(mark, ABSENT, version, b"", puts))
                 await self._apply_until(keys.until(staged_rows.CALLS, now, 1).end)
 
     async def _apply_until(self, last: bytes) -> None:
-        wanted = self.next_range()._replace(end=last + b"\x00")
+        calls = self.next_range()._replace(end=last + b"\x00")
         async with self._lock:
-            while await self.apply((await self._connection.read([wanted])).rows[0]):
-                wanted = self.next_range()._replace(end=wanted.end)
+            while await self.apply((await self._connection.read([calls])).rows[0]):
+                calls = self.next_range()._replace(end=calls.end)
 
     def next_range(self) -> Range:
         """Return the range of the next calls."""
         return keys.under(staged_rows.CALLS, _PAGE + len(self._unreadable))
 
     async def apply(self, rows: Sequence[Row]) -> bool:
-        """Apply the rows of `next_range`, or the first of them. Returns False if it has none."""
+        """Apply the rows of a read of `next_range`, up to the first conflict. Returns False if
+        there are none to apply.
+        """
         rows = [row for row in rows if row.key not in self._unreadable]
-        at = 0
-        while at < len(rows):
-            batch = await self._first_batch(rows[at:])
+        done = 0
+        while done < len(rows):
+            batch = await self._first_batch(rows[done:])
             if not batch or not await self._apply_batch(batch):
                 await asyncio.sleep(self._connection.rng.uniform(0, _BACKOFF_S))
                 break
-            at += len(batch)
+            done += len(batch)
         return bool(rows)
 
     # --- reading ---
@@ -171,7 +188,9 @@ class StagedCalls:
         subjects: set[bytes | None] = set()
         for row in rows:
             staged = self._decode(row, row.value) if row.value else None
-            if staged is None or (staged.subject is not None and staged.subject in subjects):
+            if staged is None:
+                break
+            if staged.subject is not None and staged.subject in subjects:
                 break
             if isinstance(staged.call, _Submit) and not staged.call.is_plain:
                 return batch or [staged]
@@ -182,7 +201,9 @@ class StagedCalls:
     def _decode(self, row: Row, value: bytes) -> _Staged | None:
         try:
             call = staged_rows.call_of(value)
-            return _Staged(row, _submit_of(call) if isinstance(call, StagedSubmit) else call)
+            if isinstance(call, StagedSubmit):
+                return _Staged(row, _submit_of(call))
+            return _Staged(row, call)
         except ConfigError as error:
             self._skip(row, error)
             return None
@@ -194,20 +215,21 @@ class StagedCalls:
     # --- writing ---
 
     async def _apply_batch(self, batch: Sequence[_Staged]) -> bool:
-        """Returns False if some calls have to be read again."""
-        if isinstance(first := batch[0].call, _Submit) and not first.is_plain:
+        """Apply calls in one commit. Returns False if some have to be read again."""
+        first = batch[0].call
+        if isinstance(first, _Submit) and not first.is_plain:
             return await self._submit_alone(batch[0], first)
-        rows = await self._connection.get([each.subject for each in batch if each.subject])
-        found = {row.key: row for row in rows if row is not None}
-        submits = [each.call if isinstance(each.call, _Submit) else None for each in batch]
+        rows = await self._connection.get([staged.subject for staged in batch if staged.subject])
+        subjects = {row.key: row for row in rows if row is not None}
+        submits = [staged.call if isinstance(staged.call, _Submit) else None for staged in batch]
         effects: list[_Effect] = []
         for staged, now in zip(batch, await self._keyed.next_times(submits), strict=True):
             call = staged.call
             try:
                 if isinstance(call, StagedSend):
-                    effects.append(self._send(call, found.get(staged.subject or b""), now))
+                    effects.append(self._send(call, subjects.get(staged.subject or b""), now))
                     continue
-                head = _head_of(staged, found)
+                head = _head_of(staged, subjects)
             except ConfigError as error:
                 self._skip(staged.row, error)
                 return False
@@ -215,7 +237,8 @@ class StagedCalls:
                 effects.append(await self._event(call, head, now))
             elif head is None or not head.is_being_deleted:
                 effects.append(self._submit(call, head, now))
-            else:  # the deletion has to be completed first
+            else:
+                # An earlier job with this id is being deleted, which has to be completed first.
                 if await self._commit(batch[: len(effects)], effects):
                     await self._submit_alone(staged, call)
                 return False
@@ -277,14 +300,16 @@ class StagedCalls:
 
     async def _commit(self, batch: Sequence[_Staged], effects: Sequence[_Effect]) -> bool:
         connection = self._connection
-        required = tuple(each.row.key for each in batch)
+        required = tuple(staged.row.key for staged in batch)
         writes = []
         for staged, effect in zip(batch, effects, strict=True):
             if isinstance(effect, Write):
                 write = effect._replace(deletes=[*effect.deletes, *staged.own_keys])
             else:
-                key, *others = staged.own_keys
-                write = Write(key, staged.row.stamp, connection.new_row_version(), None, (), others)
+                key, *content_keys = staged.own_keys
+                write = Write(
+                    key, staged.row.stamp, connection.new_row_version(), None, (), content_keys
+                )
             writes.append(write._replace(requires=required))
         applied = await connection.commit_now(writes)
         for effect, is_applied in zip(effects, applied, strict=True):
@@ -308,6 +333,6 @@ def _submit_of(call: StagedSubmit) -> _Submit:
     return _Submit(NewJob(Head.of(call.head), JobInput.of(call.given)), options)
 
 
-def _head_of(staged: _Staged, found: Mapping[bytes, Row]) -> Head | None:
-    row = found.get(staged.subject or b"")
+def _head_of(staged: _Staged, subjects: Mapping[bytes, Row]) -> Head | None:
+    row = subjects.get(staged.subject or b"")
     return None if row is None else Head.of(row.value)

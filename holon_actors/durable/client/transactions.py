@@ -1,4 +1,9 @@
-"""Makes submits, events and sends a part of the application's transaction. See `staged_calls`."""
+"""Makes submits, events and sends a part of the application's transaction.
+
+The call is written as rows into the store's table, through the application's own connection to
+PostgreSQL. So the rows appear if and when that transaction commits. `staged_calls.py` applies them
+afterwards.
+"""
 
 from __future__ import annotations
 
@@ -51,39 +56,47 @@ class Transactions:
 
     def __init__(self, store: Store) -> None:
         self._store = store
-        # What a connection of the application has found, by the store's `known_table` at that time.
-        self._found: dict[SharedTable | None, SharedTable] = {}
+        # The table that a connection of the application has found. The key is the store's
+        # `known_table` at that time, so the entry lapses when the store learns of another table.
+        self._tables: dict[SharedTable | None, SharedTable] = {}
         self._throttle = topics.Throttle()
 
     async def stage(
-        self, method: str, given: Any, calls: Sequence[StagedCall], jobs: Callable[[], JobStore]
+        self, method: str, argument: Any, calls: Sequence[StagedCall], jobs: Callable[[], JobStore]
     ) -> None:
-        """Add calls to the transaction of a connection. `jobs` returns those of the running event
-        loop. Raises `ConfigError`, and the errors of the connection's library.
+        """Add calls to the transaction of the `connection=` in `argument`. `jobs` returns the
+        `JobStore` of the running event loop. Raises `ConfigError`, and the errors of the
+        connection's library.
         """
         where = f"{method}(connection)"
         store = self._store
-        given, run = given if isinstance(given, BlockingCall) else (given, None)
-        if isinstance(given, AfterCommit) and run is not None:
-            given.register(lambda: run(_store(jobs, calls)))
+        run = None
+        if isinstance(argument, BlockingCall):
+            argument, run = argument
+        if isinstance(argument, AfterCommit) and run is not None:
+            argument.register(lambda: run(_store(jobs, calls)))
             return
         if not is_shared(store):
             raise ConfigError(
                 f"{where}: only a store in PostgreSQL can join a transaction, and this one is"
                 f" {store.name}: make the call after the commit, without connection="
             )
-        connection = await adapt(where, given, is_async=run is None)
+        connection = await adapt(where, argument, is_async=run is None)
         rows = staged_rows.rows_of(calls, os.urandom(12))
-        known = store.known_table
-        if table := self._found.get(known, known):
+        known_table = store.known_table
+        table = self._tables.get(known_table, known_table)
+        if table:
             try:
                 await table.append(where, connection, rows)
-            except ConfigError:  # the server may have restarted or moved since
+            except ConfigError:
+                # The server may have restarted or moved since the table was found.
                 table = None
         if table is None:
-            # The store's own connection may wait in a pool until this transaction ends.
-            if table := await store.table_through(connection):
-                self._found = {known: table}
+            # The application's connection is asked first, because the store's own may wait in a
+            # pool until this transaction ends.
+            table = await store.table_through(connection)
+            if table:
+                self._tables = {known_table: table}
             else:
                 table = await _ask_store(jobs) if run is None else run(_ask_store(jobs))
             await table.append(where, connection, rows)
@@ -98,7 +111,8 @@ class Transactions:
 async def _ask_store(jobs: Callable[[], JobStore]) -> SharedTable:
     connection = jobs().connection
     async with connection.time_limit():
-        await connection.read([])  # creates the store, or finds that its server has changed
+        # The read creates the store, or finds that its server has changed.
+        await connection.read([])
         return await connection.shared_table()
 
 
