@@ -1,4 +1,7 @@
-"""The dead letters of entities: lists, replays and deletes them, without the user's classes.
+"""Lists, replays and deletes the dead letters of entities, without the user's classes.
+
+A *dead letter* is a message, a reminder, an ask or a submitted job that an entity has given up. Its
+id is the rest of its row's key in hexadecimal, so ids are in the order of their times.
 
 Each function raises `StoreUnavailable`, and `ConfigError` if the store cannot be used.
 """
@@ -31,7 +34,8 @@ from holon_actors.durable.rows import (
 )
 from holon_actors.storage.store import Range, Row, Write
 
-_PAGE = 100  # dead letters
+# The dead letters in one read.
+_PAGE = 100
 _ID = re.compile(r"(?:[0-9a-f]{2}){1,64}")
 
 
@@ -66,16 +70,19 @@ async def list_dead_letters(
 ) -> list[DeadLetterInfo]:
     """Return the oldest dead letters. For the next page, pass the last id as `after`."""
     start = DEAD_LETTERS if after is None else _key_of(after) + b"\x00"
-    found: list[DeadLetterInfo] = []
-    while size := _PAGE if limit is None else min(_PAGE, limit - len(found)):
+    infos: list[DeadLetterInfo] = []
+    while True:
+        size = _PAGE if limit is None else min(_PAGE, limit - len(infos))
+        if not size:
+            break
         async with connection.time_limit():
             (rows,) = (await connection.read([Range(start, keys.after(DEAD_LETTERS), size)])).rows
             secret_flows = await read_secret_flows(connection)
-        found += (_info_of(row, secret_flows) for row in rows)
+        infos += (_info_of(row, secret_flows) for row in rows)
         if len(rows) < size:
             break
         start = rows[-1].key + b"\x00"
-    return found
+    return infos
 
 
 async def find_dead_letter(
@@ -114,21 +121,17 @@ async def _remove(
     ids: Sequence[str],
     rows_of: Callable[[DeadLetter], list[tuple[bytes, bytes]]],
 ) -> list[str]:
-    wanted = [_key_of(each) for each in dict.fromkeys(ids)]
+    """Delete dead letters, and put the rows that `rows_of` returns for each in the same write."""
+    row_keys = [_key_of(dead_letter_id) for dead_letter_id in dict.fromkeys(ids)]
     removed = []
-    for at in range(0, len(wanted), _PAGE):
+    for start in range(0, len(row_keys), _PAGE):
         async with connection.time_limit():
-            writes = [
-                Write(
-                    row.key,
-                    row.stamp,
-                    connection.new_row_version(),
-                    None,
-                    rows_of(DeadLetter.of(row.value)),
-                )
-                for row in await connection.get(wanted[at : at + _PAGE])
-                if row is not None
-            ]
+            writes = []
+            for row in await connection.get(row_keys[start : start + _PAGE]):
+                if row is not None:
+                    row_version = connection.new_row_version()
+                    puts = rows_of(DeadLetter.of(row.value))
+                    writes.append(Write(row.key, row.stamp, row_version, None, puts))
             applied = await asyncio.gather(*map(connection.write, writes))
         removed += [
             _id_of(write.key) for write, is_done in zip(writes, applied, strict=True) if is_done
@@ -142,7 +145,9 @@ def _id_of(key: bytes) -> str:
 
 def _key_of(dead_letter_id: str) -> bytes:
     """Return the key of a dead letter. For a string that is not an id, it is an unused key."""
-    return DEAD_LETTERS + (bytes.fromhex(dead_letter_id) if _ID.fullmatch(dead_letter_id) else b"")
+    if not _ID.fullmatch(dead_letter_id):
+        return DEAD_LETTERS
+    return DEAD_LETTERS + bytes.fromhex(dead_letter_id)
 
 
 def _info_of(row: Row, secret_flows: frozenset[str]) -> DeadLetterInfo:

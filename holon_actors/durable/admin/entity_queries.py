@@ -45,18 +45,24 @@ Kind = Literal["message", "reminder"]
 
 INBOXES = Name("", "").inbox[:1]
 _REMINDERS = Name("", "").reminders[:1]
-_FIRST_PAGE = 16  # rows of up to 16 MB
+# The first page of messages is short, because each row may have up to 16 MB.
+_FIRST_PAGE = 16
 _PAGE_MAX = 128
 _PAGE_BYTES = 16 * 1024 * 1024
-_ERRORS_MAX = 5  # for each message class, as an error may quote values that differ in every row
+# The different errors that are reported for one message class. There is a limit because an error
+# may quote values that differ in every row.
+_ERRORS_MAX = 5
 _OTHER_ERRORS = "various other errors"
 
-_PAGE = 1_000  # entities
-_LARGE_PAGE = 16  # states of up to 1 MB
-_SHORT = 64  # bytes at the start of a string that its part of a key always has
+# The entities in one read.
+_PAGE = 1_000
+# The large states in one read, each of up to 1 MB.
+_LARGE_PAGE = 16
+# A row key shortens a long string, but always keeps this many bytes of its start.
+_SHORT = 64
 
 
-# Finds the reminders and waiting messages that the loaded classes cannot read.
+# --- reminders and waiting messages that the loaded classes cannot read ---
 
 
 @dataclass(slots=True)
@@ -78,7 +84,8 @@ async def find_unreadable(
     """Load all messages or reminders of a type as a turn would. Returns their number, and those
     that fail or lose a field.
     """
-    prefix = (INBOXES if kind == "message" else _REMINDERS) + keys.text(entity_type)
+    root = INBOXES if kind == "message" else _REMINDERS
+    prefix = root + keys.text(entity_type)
     checked = 0
     groups: dict[tuple[str | None, str], Unreadable] = {}
     error_counts = Counter[str | None]()
@@ -86,7 +93,8 @@ async def find_unreadable(
         checked += 1
         reminder = Reminder.of(row.value) if kind == "reminder" else None
         stored = Stored.of(row.value) if reminder is None else Stored(reminder.data, reminder.due)
-        if (error := _error_of(stored, entity_class)) is None:
+        error = _error_of(stored, entity_class)
+        if error is None:
             continue
         message_type = plain_message(stored).type
         if (message_type, error) not in groups and error_counts[message_type] >= _ERRORS_MAX:
@@ -106,9 +114,11 @@ def _error_of(stored: Stored, entity_class: type) -> str | None:
         message_of(stored, entity_class)
         try:
             values.load(stored.data)
-        except CodecError:  # a job has no result, or one that arrives as a dict
+        except CodecError:
+            # This is the update of a job that has no result, or one that arrives as a dict.
             return None
-        values.load_exact(stored.data)  # a turn goes on without a removed field
+        # A turn would go on without a field that its class has lost, but the check reports it.
+        values.load_exact(stored.data)
     except Exception as error:  # noqa: BLE001  # loading runs the user's constructors
         return str(error) or repr(error)
     return None
@@ -126,6 +136,9 @@ async def _rows_under(connection: StoreConnection, prefix: bytes) -> AsyncIterat
             return
         fitting = _PAGE_BYTES // max(len(row.value) for row in rows)
         page = page._replace(start=rows[-1].key + b"\x00", limit=min(max(fitting, 1), _PAGE_MAX))
+
+
+# --- reports ---
 
 
 @dataclass(frozen=True, slots=True)
@@ -270,29 +283,33 @@ async def entity_types(connection: StoreConnection, limit: int | None = None) ->
     names = {keys.text(name): name for host in hosts.by_engine.values() for name in host.versions}
     for prefix in (HEADS, INBOXES):
         names = await _types_under(connection, prefix) | names
-    found = []
+    types = []
     for part, name in names.items():
         of_type = hosts.of_type(name)
         only_read = [keys.under(EMPTY_HEADS + keys.text(host.engine) + part) for host in of_type]
         stored = [keys.under(HEADS + part, limit), keys.under(INBOXES + part, limit)]
         count, waiting, *empty = (await _read(connection, [], [*stored, *only_read])).counts
         summaries = [_summary(host, name, snapshot.now) for host in of_type]
-        count = count if count == limit else count - sum(empty)
-        found.append(TypeInfo(name, count, waiting, summaries))
-    return sorted(found, key=lambda each: each.type)
+        if count != limit:
+            count -= sum(empty)  # An entity that was only read has a row, but is not stored.
+        types.append(TypeInfo(name, count, waiting, summaries))
+    return sorted(types, key=lambda info: info.type)
 
 
 async def _types_under(connection: StoreConnection, prefix: bytes) -> dict[bytes, str]:
     """Return the types that have rows under a prefix, by their part of a key."""
-    found = {}
+    types = {}
     start = prefix
-    while rows := (await _read(connection, [Range(start, keys.after(prefix), 1)])).rows[0]:
+    while True:
+        (rows,) = (await _read(connection, [Range(start, keys.after(prefix), 1)])).rows
+        if not rows:
+            break
         start = keys.with_next_text(rows[0].key, prefix)
         part = start[len(prefix) :]
         is_head = prefix == HEADS
-        found[part] = EntityHead.of(rows[0].value).type if is_head else _text_of(part)
+        types[part] = EntityHead.of(rows[0].value).type if is_head else _text_of(part)
         start = keys.after(start)
-    return found
+    return types
 
 
 def _text_of(part: bytes) -> str:
@@ -305,8 +322,17 @@ def _hosts_in(leases: Sequence[Row]) -> Hosts:
 
 
 def _summary(host: HostInfo, entity_type: str, now: float) -> HostSummary:
-    status = "expired" if host.until <= now else "draining" if host.is_draining else "running"
-    address = host.address and endpoint_url(host.address.partition("@")[2].partition("/")[0])
+    if host.until <= now:
+        status = "expired"
+    elif host.is_draining:
+        status = "draining"
+    else:
+        status = "running"
+    address = host.address
+    if address:
+        _, _, endpoint_and_path = address.partition("@")
+        endpoint, _, _ = endpoint_and_path.partition("/")
+        address = endpoint_url(endpoint)
     return HostSummary(host.engine, address, host.versions.get(entity_type), status)
 
 
@@ -325,18 +351,19 @@ async def list_entities(
     """
     of_type = HEADS + keys.text(entity_type)
     raw = prefix.encode("utf-8", "surrogatepass")[:_SHORT]
-    wanted = keys.under(of_type + raw.replace(b"\x01", b"\x01\x02").replace(b"\x00", b"\x01\x01"))
-    start = wanted.start
+    matching = keys.under(of_type + raw.replace(b"\x01", b"\x01\x02").replace(b"\x00", b"\x01\x01"))
+    start = matching.start
     if after is not None:
         start = max(start, Name(entity_type, after).head + b"\x00")
-    found: list[EntityInfo] = []
-    while len(found) < limit and start < wanted.end:
-        page = Range(start, wanted.end, min(limit, _PAGE))
+    entities: list[EntityInfo] = []
+    while len(entities) < limit and start < matching.end:
+        page = Range(start, matching.end, min(limit, _PAGE))
         rows, leases = (await _read(connection, [page, keys.under(keys.LEASES)])).rows
         engines = _hosts_in(leases).by_engine
         for head in (EntityHead.of(row.value) for row in rows):
             owner = head.owner if head.owner in engines else None
-            if head.key.startswith(prefix) and (owner or not head.is_empty):
+            exists = owner or not head.is_empty
+            if exists and head.key.startswith(prefix):
                 info = EntityInfo(
                     type=head.type,
                     key=head.key,
@@ -346,9 +373,9 @@ async def list_entities(
                     wake_at=head.wake_at,
                     error=head.failure[3] if head.failure else None,
                 )
-                found.append(info)
-        start = rows[-1].key + b"\x00" if len(rows) == page.limit else wanted.end
-    return found[:limit]
+                entities.append(info)
+        start = rows[-1].key + b"\x00" if len(rows) == page.limit else matching.end
+    return entities[:limit]
 
 
 async def describe_entity(
@@ -356,24 +383,34 @@ async def describe_entity(
 ) -> EntityDetails:
     """Return an entity as of one moment, with at most `limit` of its waiting messages."""
     name = Name(entity_type, key)
-    own = [keys.only(name.head), keys.only(name.large_state), keys.under(name.reminders)]
-    ranges = [*own, keys.under(name.inbox, limit), keys.under(keys.LEASES)]
+    entity_rows = [keys.only(name.head), keys.only(name.large_state), keys.under(name.reminders)]
+    ranges = [*entity_rows, keys.under(name.inbox, limit), keys.under(keys.LEASES)]
     snapshot = await _read(connection, ranges, [keys.under(name.inbox)])
     heads, large, reminder_rows, inbox, leases = snapshot.rows
     head = EntityHead.of(heads[0].value) if heads else EntityHead(*name)
     owner = _hosts_in(leases).by_engine.get(head.owner or "")
-    reminders = sorted((Reminder.of(row.value) for row in reminder_rows), key=lambda r: r.due)
+    reminders = sorted(
+        (Reminder.of(row.value) for row in reminder_rows), key=lambda reminder: reminder.due
+    )
     failure = None
     if head.failure is not None:
-        kind = "reminder" if head.failure[0].startswith(name.reminders) else "message"
-        failure = Failure(kind, *head.failure[1:4])
+        failed_key, attempts, retry_at, error, *_ = head.failure
+        kind = "reminder" if failed_key.startswith(name.reminders) else "message"
+        failure = Failure(kind, attempts, retry_at, error)
+    state = None
+    if head.version:
+        data = large[0].value if large else head.state
+        state = _state_of(data)
     return EntityDetails(
         *name,
         version=head.version,
-        state=_state_of(large[0].value if large else head.state) if head.version else None,
-        owner=owner and _summary(owner, entity_type, snapshot.now),
+        state=state,
+        owner=None if owner is None else _summary(owner, entity_type, snapshot.now),
         events=head.events,
-        reminders=[ReminderInfo(r.name, r.due, r.every_s, plain_of(r.data)) for r in reminders],
+        reminders=[
+            ReminderInfo(reminder.name, reminder.due, reminder.every_s, plain_of(reminder.data))
+            for reminder in reminders
+        ],
         waiting=snapshot.counts[0],
         messages=[_waiting(name, row) for row in inbox],
         failure=failure,
@@ -415,17 +452,17 @@ async def check_states(
     kinds = types_of(classes)
     checked = reminders = messages = 0
     problems = list[StateProblem]()
-    for each in await entity_types(connection):
-        if each.type in kinds:
-            of_type = await _check_type(connection, kinds[each.type])
+    for info in await entity_types(connection):
+        if info.type in kinds:
+            of_type = await _check_type(connection, kinds[info.type])
             checked += of_type.checked
             reminders += of_type.reminders
             messages += of_type.messages
             problems += of_type.problems
-        elif each.count or each.waiting:
-            detail = f"there is no entity class with the name {each.type!r}"
-            checked += each.count
-            problems.append(StateProblem(each.type, None, "type-missing", None, detail, each.count))
+        elif info.count or info.waiting:
+            detail = f"there is no entity class with the name {info.type!r}"
+            checked += info.count
+            problems.append(StateProblem(info.type, None, "type-missing", None, detail, info.count))
     return StateReport(checked, problems, reminders, messages)
 
 
@@ -434,31 +471,34 @@ async def _check_type(connection: StoreConnection, kind: EntityType) -> StateRep
     checked = 0
     problems: list[StateProblem] = []
     while rows := (await _read(connection, [page])).rows[0]:
-        heads = [head for row in rows if (head := EntityHead.of(row.value)).version]
-        found = [_problem_of(kind, head, head.state) for head in heads if head.state]
+        all_heads = (EntityHead.of(row.value) for row in rows)
+        heads = [head for head in all_heads if head.version]
+        results = [_problem_of(kind, head, head.state) for head in heads if head.state]
         large = [Name(head.type, head.key) for head in heads if not head.state]
-        for at in range(0, len(large), _LARGE_PAGE):
-            found += await _check_large(connection, kind, large[at : at + _LARGE_PAGE])
-        checked += len(found)
-        problems += filter(None, found)
+        for start in range(0, len(large), _LARGE_PAGE):
+            results += await _check_large(connection, kind, large[start : start + _LARGE_PAGE])
+        checked += len(results)
+        problems += filter(None, results)
         page = page._replace(start=rows[-1].key + b"\x00")
     reminders, groups = await find_unreadable(connection, kind.name, kind.cls, "reminder")
-    problems += [await _group_problem(connection, kind, "reminder", each) for each in groups]
+    problems += [await _group_problem(connection, kind, "reminder", group) for group in groups]
     messages, groups = await find_unreadable(connection, kind.name, kind.cls, "message")
-    problems += [await _group_problem(connection, kind, "message", each) for each in groups]
+    problems += [await _group_problem(connection, kind, "message", group) for group in groups]
     return StateReport(checked, problems, reminders, messages)
 
 
 async def _group_problem(
-    connection: StoreConnection, kind: EntityType, what: str, group: Unreadable
+    connection: StoreConnection, kind: EntityType, row_kind: str, group: Unreadable
 ) -> StateProblem:
-    """Take the key from the entity's row if there is one, as row keys shorten a long key."""
+    """Return the problem for a group of unreadable rows. The entity's key is taken from its own row
+    if there is one, because row keys shorten a long key.
+    """
     head = keys.only(HEADS + keys.text(kind.name) + group.key_part)
     (rows,) = (await _read(connection, [head])).rows
     return StateProblem(
         type=kind.name,
         key=EntityHead.of(rows[0].value).key if rows else _text_of(group.key_part),
-        reason=f"unreadable-{what}",
+        reason=f"unreadable-{row_kind}",
         field=None,
         detail=group.error,
         count=group.count,
@@ -470,20 +510,25 @@ async def _group_problem(
 async def _check_large(
     connection: StoreConnection, kind: EntityType, names: Sequence[Name]
 ) -> list[StateProblem | None]:
-    """Read the entities' rows again, as a state and its version must be of the same moment."""
+    """Check entities whose state has a row of its own. Their heads are read again, because a state
+    and its version must be of the same moment.
+    """
     ranges = [keys.only(key) for name in names for key in (name.head, name.large_state)]
     rows = (await _read(connection, ranges)).rows
-    found = []
+    results = []
     for heads, large in zip(rows[::2], rows[1::2], strict=True):
-        if heads and (head := EntityHead.of(heads[0].value)).version:
-            found.append(_problem_of(kind, head, large[0].value if large else head.state))
-    return found
+        head = EntityHead.of(heads[0].value) if heads else None
+        if head is not None and head.version:
+            state = large[0].value if large else head.state
+            results.append(_problem_of(kind, head, state))
+    return results
 
 
 def _problem_of(kind: EntityType, head: EntityHead, data: bytes) -> StateProblem | None:
     try:
         loaded = kind.load(Name(head.type, head.key), data, head.version, exact=True)
-        kind.dump(*loaded, max_bytes=inf)  # as an activation
+        # An activation dumps the state that it has loaded, which can fail too.
+        kind.dump(*loaded, max_bytes=inf)
     except StateUnreadable as error:
         return StateProblem(head.type, head.key, "unreadable", error.field, error.reason)
     except CodecError as error:

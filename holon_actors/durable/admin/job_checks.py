@@ -1,4 +1,9 @@
-"""Checks the unfinished jobs of a store against new code, without changing the store."""
+"""Checks whether new code could continue existing jobs, before it is deployed.
+
+Each job is replayed from its records on the new code, and is a problem if it would pause. The jobs
+are the unfinished ones of a store (`check_jobs`), or saved histories (`check_histories`). The store
+is not changed.
+"""
 
 from __future__ import annotations
 
@@ -36,9 +41,12 @@ if TYPE_CHECKING:
 
 
 _UNFINISHED = tuple(status for status in STATUSES if status not in FINISHED)
-_PAGE = 1_000  # jobs
-_AT_ONCE = 16  # jobs in memory
-_PROBE_S = 1.0  # between two checks that the store still responds
+# The jobs in one read.
+_PAGE = 1_000
+# The jobs that are replayed at the same time.
+_AT_ONCE = 16
+# The time between two checks that the store still responds.
+_PROBE_S = 1.0
 
 
 @wire_named("holon_actors.durable.inspection.JobProblem")
@@ -91,11 +99,15 @@ async def check_jobs(
 def registry_of(flows: Flows, schedules: Iterable[Schedule] = ()) -> Registry:
     """Return a registry with these flows, and with all labels that they require."""
     served = list(Catalog(flows))
-    scheduled = [(each.flow, each.name) for each in schedules if not isinstance(each.flow, str)]
-    all_flows = [each.flow for each in served] + [flow for flow, _ in scheduled]
+    scheduled = [
+        (schedule.flow, schedule.name)
+        for schedule in schedules
+        if not isinstance(schedule.flow, str)
+    ]
+    all_flows = [entry.flow for entry in served] + [flow for flow, _ in scheduled]
     registry = Registry((), {label for flow in all_flows for label in labels_of(flow)})
-    for each in served:
-        registry.add(each.name, each.flow)
+    for entry in served:
+        registry.add(entry.name, entry.flow)
     for flow, name in scheduled:
         registry.adopt(flow, name)
     registry.find_fallbacks()
@@ -111,49 +123,59 @@ async def _unfinished(jobs: JobStore) -> AsyncGenerator[list[Head], None]:
         await connection.catch_up()
         lists = await jobs.lists(_UNFINISHED)
     starts = [keys.listed(status) for status in _UNFINISHED]
-    names = {each[len(start) :] for each in lists for start in starts if each.startswith(start)}
+    names: set[bytes] = set()
+    for start in starts:
+        names.update(prefix[len(start) :] for prefix in lists if prefix.startswith(start))
     for name in sorted(names):
         prefixes = [start + name for start in starts]
         after = b""
         while True:
             async with connection.time_limit():
-                found = await connection.read(
-                    [Range(p + after, keys.after(p), _PAGE) for p in prefixes]
+                snapshot = await connection.read(
+                    [Range(prefix + after, keys.after(prefix), _PAGE) for prefix in prefixes]
                 )
                 ordered = [
                     [(row.key[len(prefix) :], row.value) for row in rows]
-                    for prefix, rows in zip(prefixes, found.rows, strict=True)
+                    for prefix, rows in zip(prefixes, snapshot.rows, strict=True)
                 ]
                 page = list(islice(merge(*ordered), _PAGE))
-                rows = await connection.get([keys.head(unpack(value)[0]) for _, value in page])
+                job_ids = [unpack(value)[0] for _, value in page]
+                rows = await connection.get([keys.head(job_id) for job_id in job_ids])
             heads = (Head.of(row.value) for row in rows if row is not None)
             yield [head for head in heads if head.status not in FINISHED]
             if len(page) < _PAGE:
                 break
-            after = page[-1][0] + b"\x00"
+            last_position, _ = page[-1]
+            after = last_position + b"\x00"
 
 
 async def _check_page(
     connection: StoreConnection, engine: Engine, registry: Registry, heads: Sequence[Head]
 ) -> list[JobProblem]:
-    found: dict[str, JobProblem | None] = {}
+    problems: dict[str, JobProblem | None] = {}
     pending = iter(heads)
 
     async def check() -> None:
         for head in pending:
-            found[head.id] = await _problem_of(connection, engine, registry, head)
+            problems[head.id] = await _problem_of(connection, engine, registry, head)
 
     checks = [connection.loop.create_task(check()) for _ in range(_AT_ONCE)]
     try:
-        while (await asyncio.wait(checks, timeout=_PROBE_S))[1]:
-            async with connection.time_limit():  # a pure step may take any time, but a read may not
+        while True:
+            _, running = await asyncio.wait(checks, timeout=_PROBE_S)
+            if not running:
+                break
+            # A pure step may take any time, so the checks have no limit. This read has one, and
+            # shows if they are stuck because the store does not respond.
+            async with connection.time_limit():
                 await connection.read([])
         await asyncio.gather(*checks)
     finally:
         for task in checks:
             task.cancel()
         await asyncio.gather(*checks, return_exceptions=True)
-    return [problem for head in heads if (problem := found[head.id]) is not None]
+    in_order = (problems[head.id] for head in heads)
+    return [problem for problem in in_order if problem is not None]
 
 
 async def _problem_of(
@@ -183,8 +205,8 @@ async def check_histories(files: Iterable[Path], flows: Flows) -> list[JobPaused
     """
     registry = registry_of(flows)
     async with Engine() as engine:
-        found = [await _check(engine, registry, file) for file in files]
-    return [error for error in found if error is not None]
+        errors = [await _check(engine, registry, file) for file in files]
+    return [error for error in errors if error is not None]
 
 
 async def _check(engine: Engine, registry: Registry, file: Path) -> JobPaused | None:
@@ -192,14 +214,16 @@ async def _check(engine: Engine, registry: Registry, file: Path) -> JobPaused | 
     head = history.head
     flow = registry.flow_of(head, Peers())
     if flow is None:
-        given = ", ".join(map(repr, registry.catalog.names)) or "none"
+        names = ", ".join(map(repr, registry.catalog.names)) or "none"
         raise ConfigError(
             f"the saved history {str(file)!r} needs the flow {head.flow!r}: add it to `flows`,"
-            f" which has {given}"
+            f" which has {names}"
         )
     connection = StoreConnection(_store_with(history))
     pause = await check_job(connection, engine, flow, head, copy_context())
-    if pause is None or (_was_rejected(head) and pause.reason == "flow-changed" and not pause.step):
+    if pause is None:
+        return None
+    if _was_rejected(head) and pause.reason == "flow-changed" and not pause.step:
         return None
     detail = f"in the saved history {str(file)!r}, {pause.detail}"
     return JobPaused(head.id, pause.reason, pause.step, detail)

@@ -17,9 +17,12 @@ from holon_actors.errors import ConfigError
 from holon_actors.jobs import STATUSES
 from holon_actors.storage.store import Range
 
-LISTED_MAX = 2_000  # rows of lists that a search by id reads
-TESTED_MAX = 400  # jobs that it tests for one page, if the lists are longer
-_SHORT = 64  # bytes at the start of an id that its part of a key always has
+# The most rows of lists that a search by id reads.
+LISTED_MAX = 2_000
+# If the lists are longer, a search by id tests this many jobs for one page.
+TESTED_MAX = 400
+# A row key shortens a long id, but always keeps this many bytes of its start.
+_SHORT = 64
 
 _PAGE = 1_000
 
@@ -43,13 +46,13 @@ class Search:
         return JobFilter(statuses, self.flow, self.key, self.tag)
 
     def matches(self, head: Head) -> bool:
-        """Return whether a job is one of those."""
+        """Return whether a job meets all conditions of the search."""
         return self.filter.matches(head) and head.id.startswith(self.prefix)
 
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """A page of jobs. If it `is_partial`, it has stopped because enough jobs were tested."""
+    """A page of jobs. If it `is_partial`, it is short because `TESTED_MAX` jobs were tested."""
 
     heads: list[Head]
     next: bytes | None = None
@@ -61,14 +64,14 @@ async def find_jobs(jobs: JobStore, search: Search) -> Found:
     if not search.prefix:
         return await _newest(jobs, search)
     await jobs.connection.catch_up()
-    found = None
+    page = None
     if search.filter != JobFilter():
-        found = await _by_id_in_lists(jobs, search)
-    found = found or await _by_id(jobs, search)
+        page = await _by_id_in_lists(jobs, search)
+    page = page or await _by_id(jobs, search)
     # A long id is shortened in its key, so its job could be on any page.
     exact = [] if search.after else await _heads(jobs, [search.prefix], search)
-    others = [head for head in found.heads if head.id != search.prefix]
-    return Found(exact + others, found.next, found.is_partial)
+    longer_ids = [head for head in page.heads if head.id != search.prefix]
+    return Found(exact + longer_ids, page.next, page.is_partial)
 
 
 async def _newest(jobs: JobStore, search: Search) -> Found:
@@ -85,15 +88,17 @@ async def _by_id_in_lists(jobs: JobStore, search: Search) -> Found | None:
     ranges = [keys.under(prefix, LISTED_MAX + 1) for prefix in prefixes]
     if sum((await jobs.connection.read([], ranges)).counts) > LISTED_MAX:
         return None
-    ids = (
-        unpack(row.value)[0] for rows in (await jobs.connection.read(ranges)).rows for row in rows
-    )
-    found = sorted((keys.job(each), each) for each in ids if each.startswith(search.prefix))
-    return await _page(jobs, [each for each in found if each[0] > search.after], search)
+    snapshot = await jobs.connection.read(ranges)
+    ids = (unpack(row.value)[0] for rows in snapshot.rows for row in rows)
+    matching = [(keys.job(job_id), job_id) for job_id in ids if job_id.startswith(search.prefix)]
+    remaining = [(position, job_id) for position, job_id in matching if position > search.after]
+    return await _page(jobs, sorted(remaining), search)
 
 
 async def _by_id(jobs: JobStore, search: Search) -> Found:
-    """Read only the first row of each job, its `Head`. The others may be many, and large."""
+    """Return a page in the order of ids. Only the first row of each job, its `Head`, is read,
+    because the others may be many and large.
+    """
     raw = search.prefix.encode("utf-8", "surrogatepass")[:_SHORT]
     escaped = raw.replace(b"\x01", b"\x01\x02").replace(b"\x00", b"\x01\x01")
     every_job = keys.job("")[:-1]
@@ -101,11 +106,13 @@ async def _by_id(jobs: JobStore, search: Search) -> Found:
     heads = list[Head]()
     last = search.after
     for _ in range(TESTED_MAX):
-        rest = Range(max(start, last + b"\xff") if last else start, end, 1)
+        behind_last = max(start, last + b"\xff") if last else start
+        rest = Range(behind_last, end, 1)
         (rows,) = (await jobs.connection.read([rest])).rows
         if not rows:
             return Found(heads)
-        if search.matches(head := Head.of(rows[0].value)):
+        head = Head.of(rows[0].value)
+        if search.matches(head):
             if len(heads) == search.limit:
                 return Found(heads, last)
             heads.append(head)
@@ -113,20 +120,23 @@ async def _by_id(jobs: JobStore, search: Search) -> Found:
     return Found(heads, last, is_partial=True)
 
 
-async def _page(jobs: JobStore, found: Sequence[tuple[bytes, str]], search: Search) -> Found:
+async def _page(jobs: JobStore, entries: Sequence[tuple[bytes, str]], search: Search) -> Found:
     """Return the first page of these positions and ids."""
-    heads = await _heads(jobs, [job_id for _, job_id in found[: search.limit]], search)
-    return Found(heads, found[search.limit - 1][0] if len(found) > search.limit else None)
+    heads = await _heads(jobs, [job_id for _, job_id in entries[: search.limit]], search)
+    if len(entries) <= search.limit:
+        return Found(heads)
+    last_position, _ = entries[search.limit - 1]
+    return Found(heads, last_position)
 
 
 async def _heads(jobs: JobStore, ids: Sequence[str], search: Search) -> list[Head]:
     """Return those of these jobs that still exist, and still match."""
-    rows = await jobs.connection.get([keys.head(each) for each in ids])
+    rows = await jobs.connection.get([keys.head(job_id) for job_id in ids])
     heads = (Head.of(row.value) for row in rows if row is not None)
     return [head for head in heads if search.matches(head)]
 
 
-# Resumes or cancels the jobs that an operator has selected: by their ids, or by a search.
+# --- acting on the jobs that an operator has selected, by their ids or by a search ---
 
 
 @dataclass(slots=True)
@@ -141,16 +151,16 @@ async def resume_selected(
     jobs: JobStore, selected: JobFilter, *, force: bool = False, dry_run: bool = False
 ) -> Resumed:
     """Resume the failed and paused jobs of a selection, oldest first."""
-    found = Resumed()
+    result = Resumed()
 
     def report(job_id: str, rejection: ConfigError | None) -> None:
         if rejection is None:
-            found.resumed.append(job_id)
+            result.resumed.append(job_id)
         else:
-            found.refused.append({"id": job_id, "message": str(rejection)})
+            result.refused.append({"id": job_id, "message": str(rejection)})
 
     await jobs.selections.resume_all(selected, force=force, dry_run=dry_run, report=report)
-    return found
+    return result
 
 
 async def check_resumable(jobs: JobStore, job_id: str, *, force: bool) -> None:

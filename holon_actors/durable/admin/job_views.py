@@ -1,4 +1,8 @@
-"""The durable jobs, engines and schedules of a store, as JSON data for the page."""
+"""Reads the durable jobs, engines and schedules of a store as JSON data, for the dashboard.
+
+Most functions return the body of one of its requests. Stored values are shown without the user's
+classes. Where a function has `with_values`, it leaves out the values of jobs unless that is true.
+"""
 
 from __future__ import annotations
 
@@ -37,26 +41,34 @@ from holon_actors.util.values.progress_values import shown_progress
 
 # The statuses that each filter lets pass.
 FILTERS = {"failed": ("failed",), "unfinished": ("running", "waiting", "interrupted")}
-_SCAN = 1_000  # records in one read
-_ERROR_MAX = 300  # characters
+# The records in one read of a filtered timeline.
+_SCAN = 1_000
+# The characters of an error in a list.
+_ERROR_MAX = 300
 
-COUNT_MAX = 10_000  # at which the store stops counting
+# The store stops counting at this number.
+COUNT_MAX = 10_000
 _PAUSED_SHOWN = 5
 _FAILED_READ = 20
-_RECENT_S = 900.0  # for which a failed job needs attention
+# For this long after its failure, a job is listed as needing attention.
+_RECENT_S = 900.0
 _EVENTS_SHOWN = 20
 _SCHEDULES_SHOWN = 100
-_VALUE_MAX = 100_000  # characters
-_OUTPUT_PAGE = 100  # values
-_OUTPUT_MAX = 2_000  # characters of each
+# The characters of a value that are shown.
+_VALUE_MAX = 100_000
+# The emitted values in one page, and the characters that are shown of each.
+_OUTPUT_PAGE = 100
+_OUTPUT_MAX = 2_000
 
 
-# Reads the timeline of a durable job, a page at a time: each attempt, wait, event and child.
+# --- the timeline of a job: each attempt, wait, event and child, a page at a time ---
 
 
 @dataclass(frozen=True, slots=True)
 class Window:
-    """The first records from `start` on, or else the last ones before `end`, or the last of all."""
+    """Selects a page of records: the first ones from `start` on, or else the last ones before
+    `end`, or else the last of all.
+    """
 
     start: int | None = None
     end: int | None = None
@@ -81,7 +93,8 @@ async def read_timeline(connection: StoreConnection, job_id: str, window: Window
     """
     prefix = keys.records(job_id)
     records, has_more = await _read_window(connection, prefix, window)
-    before = Range(prefix, prefix + keys.number(records[0].seq if records else 0))
+    first_seq = records[0].seq if records else 0
+    before = Range(prefix, prefix + keys.number(first_seq))
     total, skipped = (await connection.read([], [keys.under(prefix), before])).counts
     is_forward = window.start is not None
     has_earlier = skipped > 0 if is_forward else has_more
@@ -89,12 +102,15 @@ async def read_timeline(connection: StoreConnection, job_id: str, window: Window
     if not window.is_filtered:
         has_later = has_later and skipped + len(records) < total
     attempts = await _attempts(connection, prefix, records, is_whole=len(records) == total)
+    entries = [_entry(record, attempts.get(record.seq, 1)) for record in records]
+    earlier = first_seq if records and has_earlier else None
+    later = records[-1].seq + 1 if records and has_later else None
     return {
-        "entries": [_entry(record, attempts.get(record.seq, 1)) for record in records],
+        "entries": entries,
         "total": total,
         "before": skipped,
-        "earlier": records[0].seq if records and has_earlier else None,
-        "later": records[-1].seq + 1 if records and has_later else None,
+        "earlier": earlier,
+        "later": later,
     }
 
 
@@ -107,14 +123,19 @@ async def _read_window(
     start = prefix + keys.number(window.start or 0)
     has_end = is_reverse and window.end is not None
     end = prefix + keys.number(window.end or 0) if has_end else keys.after(prefix)
-    found: list[JobRecord] = []
-    while len(found) <= window.limit:
+    records: list[JobRecord] = []
+    while len(records) <= window.limit:
         (rows,) = (await connection.read([Range(start, end, size, is_reverse)])).rows
-        found += filter(window.shows, (JobRecord.of(row.value) for row in rows))
+        records += filter(window.shows, (JobRecord.of(row.value) for row in rows))
         if len(rows) < size:
             break
-        start, end = (start, rows[-1].key) if is_reverse else (rows[-1].key + b"\x00", end)
-    return sorted(found[: window.limit], key=lambda each: each.seq), len(found) > window.limit
+        if is_reverse:
+            end = rows[-1].key
+        else:
+            start = rows[-1].key + b"\x00"
+    return sorted(records[: window.limit], key=lambda record: record.seq), len(
+        records
+    ) > window.limit
 
 
 async def _attempts(
@@ -124,18 +145,19 @@ async def _attempts(
     one key, so the others are read only if a record repeats a call.
     """
     counted = Counter[str]()
-    found = {record.seq: record.attempts for record in records}
+    attempts = {record.seq: record.attempts for record in records}
     repeated = [
-        each
-        for each in records
-        if each.kind in ("step", "event", "child") and (each.number or LATE_ATTEMPT in each.scope)
+        record
+        for record in records
+        if record.kind in ("step", "event", "child")
+        and (record.number or LATE_ATTEMPT in record.scope)
     ]
-    wanted = {each.key for each in repeated}
+    repeated_keys = {record.key for record in repeated}
 
     def count(record: JobRecord) -> None:
-        if record.key in wanted:
+        if record.key in repeated_keys:
             counted[record.key] += record.attempts
-            found[record.seq] = counted[record.key]
+            attempts[record.seq] = counted[record.key]
             counted[record.key] += record.dropped_attempts
 
     if is_whole or not repeated:
@@ -146,7 +168,7 @@ async def _attempts(
         async for rows in connection.scan(earlier):
             for row in rows:
                 count(JobRecord.of(row.value))
-    return found
+    return attempts
 
 
 def _entry(record: JobRecord, attempt: int) -> dict[str, Any]:
@@ -163,6 +185,9 @@ def _entry(record: JobRecord, attempt: int) -> dict[str, Any]:
         "child": record.child,
         "error": record.error[:_ERROR_MAX],
     }
+
+
+# --- values and lists of jobs ---
 
 
 def json_text(value: Any, longest: int = _VALUE_MAX) -> str:
@@ -188,7 +213,7 @@ async def plain_input(jobs: JobStore, job_id: str, flow: str) -> Any:
 async def plain_progress(jobs: JobStore, ids: Sequence[str]) -> list[Any]:
     """Return the progress of each job, with one read."""
     rows = await jobs.connection.get([*map(output_rows.progress_key, ids)])
-    return [row and plain_value(unpack(row.value)[0]) for row in rows]
+    return [None if row is None else plain_value(unpack(row.value)[0]) for row in rows]
 
 
 def summary_of(head: Head) -> dict[str, Any]:
@@ -212,13 +237,13 @@ def summary_of(head: Head) -> dict[str, Any]:
 async def summaries(
     jobs: JobStore, heads: Sequence[Head], *, with_values: bool
 ) -> list[dict[str, Any]]:
-    """Return jobs for a list. `with_values`, those that have reported progress have it."""
-    found = [summary_of(head) for head in heads]
+    """Return jobs for a list. If `with_values`, each also has the progress that it has reported."""
+    entries = [summary_of(head) for head in heads]
     if with_values:
         reported = await plain_progress(jobs, [head.id for head in heads])
-        for each, value in zip(found, reported, strict=True):
-            each["progress"] = None if value is None else asdict(shown_progress(value))
-    return found
+        for entry, value in zip(entries, reported, strict=True):
+            entry["progress"] = None if value is None else asdict(shown_progress(value))
+    return entries
 
 
 async def summary(jobs: JobStore) -> dict[str, Any]:
@@ -236,17 +261,18 @@ async def summary(jobs: JobStore) -> dict[str, Any]:
     peers = Peers.of(snapshot.rows[0], snapshot.now)
     queued = await _firsts(jobs, await jobs.lists(["queued"]))
     suspended = await jobs.suspended()
+    unclaimed = []
+    for head in queued:
+        reason = "" if head.flow in suspended else peers.why_queued(head)
+        if reason:
+            unclaimed.append({"flow": head.flow, "reason": reason})
     return {
         "counts": counts,
         "count_max": COUNT_MAX,
         "paused": [summary_of(head) for head in paused.heads],
         "failed": [summary_of(head) for head in recent.values()],
         "suspended": suspended,
-        "unclaimed": [
-            {"flow": head.flow, "reason": reason}
-            for head in queued
-            if head.flow not in suspended and (reason := peers.why_queued(head))
-        ],
+        "unclaimed": unclaimed,
         "engines": len(peers.leases),
         "dead_letters": await count_dead_letters(jobs.connection, COUNT_MAX),
     }
@@ -255,16 +281,16 @@ async def summary(jobs: JobStore) -> dict[str, Any]:
 async def flows(jobs: JobStore) -> dict[str, Any]:
     """Return the names of the flows that have jobs."""
     await jobs.connection.catch_up()
-    return {"flows": sorted({head.flow for head in await _firsts(jobs, await jobs.lists())})}
+    heads = await _firsts(jobs, await jobs.lists())
+    return {"flows": sorted({head.flow for head in heads})}
 
 
 async def _firsts(jobs: JobStore, lists: Sequence[bytes]) -> list[Head]:
     """Return the oldest job of each list."""
     firsts = (await jobs.connection.read([keys.under(prefix, 1) for prefix in lists])).rows
-    found = await jobs.connection.get(
-        [keys.head(unpack(rows[0].value)[0]) for rows in firsts if rows]
-    )
-    return [Head.of(row.value) for row in found if row is not None]
+    job_ids = [unpack(rows[0].value)[0] for rows in firsts if rows]
+    head_rows = await jobs.connection.get([keys.head(job_id) for job_id in job_ids])
+    return [Head.of(row.value) for row in head_rows if row is not None]
 
 
 # --- one job ---
@@ -280,65 +306,73 @@ async def details(jobs: JobStore, job_id: str, *, with_values: bool) -> dict[str
         keys.only(keys.messages(job_id, head.nonce)),
         keys.only(keys.forked_from(job_id)),
     ]
-    ranges += [keys.only(keys.outcome(job_id))] if head.status == "failed" else []
+    if head.status == "failed":
+        ranges.append(keys.only(keys.outcome(job_id)))
     snapshot = await jobs.connection.read(ranges)
     leases, pending, invalid, cancel, origin, *outcome = snapshot.rows
     peers = Peers.of(leases, snapshot.now)
     is_queued = head.ready_at is not None or head.status == "queued"
     failures = [Outcome.of(row.value) for rows in outcome for row in rows]
-    (found,) = await summaries(jobs, [head], with_values=with_values)
-    found |= {
+    (view,) = await summaries(jobs, [head], with_values=with_values)
+    view |= {
         "error": head.error,
-        "traceback": "".join(error_traceback(each.data) for each in failures if each.is_error),
+        "traceback": "".join(
+            error_traceback(failure.data) for failure in failures if failure.is_error
+        ),
         "step_seq": head.step_seq,
         "why_queued": peers.why_queued(head) if is_queued else "",
         "why_held": await why_held(jobs.connection, head),
         "engine": head.owner,
         "is_engine_gone": head.owner not in (None, *(lease.engine for lease in peers.leases)),
-        "parent": head.parent and head.parent[0],
+        "parent": head.parent[0] if head.parent else None,
         "forked_from": unpack(origin[0].value)[0] if origin else None,
         "events": _events([*pending, *invalid], with_values=with_values),
     }
     if cancel and head.status not in FINISHED:
-        found["stopping"] = head.stopping or "cancelled"
+        view["stopping"] = head.stopping or "cancelled"
     copied = ("version", "priority", "caller", "wake_at", "deadline", "expires_at", "paused_child")
-    return found | {name: getattr(head, name) for name in copied}
+    return view | {name: getattr(head, name) for name in copied}
 
 
 def _events(rows: Sequence[Row], *, with_values: bool) -> list[dict[str, Any]]:
-    """Return events that the job has not received. Why one is invalid may quote its value."""
-    found: list[dict[str, Any]] = []
-    for event in sorted((Event.of(row.value) for row in rows), key=lambda each: each.sent_at):
-        found.append({"name": event.name, "sent_at": event.sent_at, "is_valid": not event.error})
+    """Return events that the job has not received. The reason why one is invalid may quote its
+    value, so it is shown only `with_values`.
+    """
+    entries: list[dict[str, Any]] = []
+    for event in sorted((Event.of(row.value) for row in rows), key=lambda event: event.sent_at):
+        entries.append({"name": event.name, "sent_at": event.sent_at, "is_valid": not event.error})
         if with_values:
-            found[-1] |= {"value": json_text(plain_of(event.value).value), "error": event.error}
-    return found
+            entries[-1] |= {"value": json_text(plain_of(event.value).value), "error": event.error}
+    return entries
 
 
 async def job_values(jobs: JobStore, job_id: str) -> dict[str, Any]:
     """Return the input of a job, and its result if it is done."""
     head, outcome_row = await jobs.connection.get_job(job_id, keys.outcome(job_id))
-    found = {}
+    texts = {}
     if head is not None:
-        found["input"] = json_text(await plain_input(jobs, job_id, Head.of(head.value).flow))
-    if outcome_row is not None and not (outcome := Outcome.of(outcome_row.value)).is_error:
-        found["result"] = json_text(plain_of(outcome.data).value)
-    return found
+        texts["input"] = json_text(await plain_input(jobs, job_id, Head.of(head.value).flow))
+    outcome = None if outcome_row is None else Outcome.of(outcome_row.value)
+    if outcome is not None and not outcome.is_error:
+        texts["result"] = json_text(plain_of(outcome.data).value)
+    return texts
 
 
 async def value_reprs(jobs: JobStore, job_id: str, flow: str, plain: set[str]) -> dict[str, str]:
     """Return the input and the result without secrets and fields with `repr=False`, which only
     their classes mark. So an input that is not validated is hidden, unless its flow is in `plain`.
     """
-    found = {}
-    if data := await jobs.input_of(job_id):
+    texts = {}
+    data = await jobs.input_of(job_id)
+    if data:
         secret = await read_secret_flows(jobs.connection)
         is_shown = values.is_validated(data) or flow in plain - secret
-        found["input"] = _repr_of(data) if is_shown else "(hidden: submitted by name)"
+        texts["input"] = _repr_of(data) if is_shown else "(hidden: submitted by name)"
     (row,) = await jobs.connection.get([keys.outcome(job_id)])
-    if row is not None and not (outcome := Outcome.of(row.value)).is_error:
-        found["result"] = _repr_of(outcome.data)
-    return found
+    outcome = None if row is None else Outcome.of(row.value)
+    if outcome is not None and not outcome.is_error:
+        texts["result"] = _repr_of(outcome.data)
+    return texts
 
 
 def _repr_of(data: bytes) -> str:
@@ -353,34 +387,35 @@ async def output(jobs: JobStore, job_id: str, after: int | None) -> dict[str, An
     the adjacent pages. Raises `JobNotFound`.
     """
     if after is None:
-        found = await jobs.streams.last(job_id, _OUTPUT_PAGE, plain_value)
+        outputs = await jobs.streams.last(job_id, _OUTPUT_PAGE, plain_value)
     else:
-        found = await jobs.streams.page(job_id, after, _OUTPUT_PAGE + 1, plain_value)
-    shown = found[:_OUTPUT_PAGE]
-    skipped = shown[0].id - 1 if shown else 0
-    return {
-        "outputs": [asdict(each) | {"value": json_text(each.value, _OUTPUT_MAX)} for each in shown],
-        "earlier": max(skipped - _OUTPUT_PAGE, 0) if skipped else None,
-        "later": shown[-1].id if len(found) > len(shown) else None,
-    }
+        outputs = await jobs.streams.page(job_id, after, _OUTPUT_PAGE + 1, plain_value)
+    page = outputs[:_OUTPUT_PAGE]
+    skipped = page[0].id - 1 if page else 0
+    entries = [
+        asdict(emitted) | {"value": json_text(emitted.value, _OUTPUT_MAX)} for emitted in page
+    ]
+    earlier = max(skipped - _OUTPUT_PAGE, 0) if skipped else None
+    later = page[-1].id if len(outputs) > len(page) else None
+    return {"outputs": entries, "earlier": earlier, "later": later}
 
 
 async def step_details(
     jobs: JobStore, job_id: str, seq: int, *, with_values: bool
 ) -> dict[str, Any]:
     """Return the idempotency key of a step, and its traceback or its result."""
-    wanted = [keys.records(job_id) + keys.number(seq), keys.results(job_id) + keys.number(seq)]
-    row, large = await jobs.connection.get(wanted)
+    row_keys = [keys.records(job_id) + keys.number(seq), keys.results(job_id) + keys.number(seq)]
+    row, large = await jobs.connection.get(row_keys)
     if row is None:
         return {"is_gone": True}
     record = JobRecord.of(row.value)
     data = record.inline if large is None else large.value
-    found: dict[str, Any] = {"key": record.key} if record.kind == "step" else {}
+    view: dict[str, Any] = {"key": record.key} if record.kind == "step" else {}
     if data and record.status == "failed":
-        found["traceback"] = error_traceback(data)
+        view["traceback"] = error_traceback(data)
     elif data and record.status == "done" and record.kind != "sleep" and with_values:
-        found["result"] = json_text(plain_of(data).value)
-    return found
+        view["result"] = json_text(plain_of(data).value)
+    return view
 
 
 # --- engines and schedules ---
@@ -393,16 +428,21 @@ async def engines(jobs: JobStore) -> dict[str, Any]:
     owned = [keys.under(keys.owned(lease.engine), COUNT_MAX) for lease in leases]
     counts = (await jobs.connection.read([], owned)).counts
     hosts = Hosts(leases).by_engine
-    found = []
+    entries = []
     for lease, count in zip(leases, counts, strict=True):
         host = hosts.get(lease.engine)
-        status = "draining" if host and host.is_draining else "running"
-        found.append(
+        if lease.until <= snapshot.now:
+            status = "expired"
+        elif host and host.is_draining:
+            status = "draining"
+        else:
+            status = "running"
+        entries.append(
             {
                 "id": lease.engine,
-                "status": status if lease.until > snapshot.now else "expired",
+                "status": status,
                 "holon": lease.holon_version,
-                "pid": lease.process and lease.process[1],
+                "pid": lease.process[1] if lease.process else None,
                 "started_at": lease.started_at,
                 "jobs": count,
                 "flows": lease.flows,
@@ -412,18 +452,17 @@ async def engines(jobs: JobStore) -> dict[str, Any]:
                 "schedules": sorted(lease.capabilities.get(SCHEDULING, ())),
             }
         )
-    return {"engines": found}
+    return {"engines": entries}
 
 
 async def schedules(jobs: JobStore, prefix: str = "", after: str | None = None) -> dict[str, Any]:
     """Return a page of schedules, each with the status of its last job if that is still stored."""
-    found = await read_schedules(jobs.connection, _SCHEDULES_SHOWN + 1, prefix=prefix, after=after)
-    page = found[:_SCHEDULES_SHOWN]
-    rows = await jobs.connection.get([keys.head(each.last_job or "") for each in page])
-    return {
-        "schedules": [
-            asdict(each) | {"last_status": row and Head.of(row.value).status}
-            for each, row in zip(page, rows, strict=True)
-        ],
-        "next": page[-1].name if len(found) > len(page) else None,
-    }
+    infos = await read_schedules(jobs.connection, _SCHEDULES_SHOWN + 1, prefix=prefix, after=after)
+    page = infos[:_SCHEDULES_SHOWN]
+    rows = await jobs.connection.get([keys.head(info.last_job or "") for info in page])
+    entries = []
+    for info, row in zip(page, rows, strict=True):
+        last_status = None if row is None else Head.of(row.value).status
+        entries.append(asdict(info) | {"last_status": last_status})
+    next_after = page[-1].name if len(infos) > len(page) else None
+    return {"schedules": entries, "next": next_after}

@@ -30,7 +30,9 @@ from holon_actors.storage.store import ABSENT, Write
 from holon_actors.util.wire_names import wire_named
 
 _ID = re.compile(r"(?:[0-9a-f]{2}){1,256}")
-_CONFLICTS_S = 20.0  # must be less than the time limit of a store connection
+# How long conflicts with the owner are retried. This must be less than the time limit of a store
+# connection.
+_CONFLICTS_S = 20.0
 _BACKOFF_S = 0.01
 
 
@@ -56,14 +58,17 @@ class Dropped:
 class _Selection:
     ids: Sequence[str] = ()
     reminders: Sequence[str] = ()
-    failed_due: float | None = None  # only this occurrence of the one reminder is dropped
+    # If this is set, there is one reminder, and only its occurrence at this time is dropped.
+    failed_due: float | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class _Waiting:
     id: str
-    key: bytes  # of its row
-    content: bytes  # a `Stored` row
+    # The key of its row.
+    key: bytes
+    # A packed `Stored`, for its dead letter.
+    content: bytes
     reminder: Reminder | None = None
 
 
@@ -116,17 +121,23 @@ async def _try_drop(
     connection: StoreConnection, name: Name, selection: _Selection
 ) -> list[Dropped] | None:
     """Make one attempt. Returns None if it has to be repeated."""
-    rows = [keys.only(_key_of(name, each)) for each in selection.ids]
+    rows = [keys.only(_key_of(name, message_id)) for message_id in selection.ids]
     snapshot = await connection.read([keys.only(name.head), keys.under(name.reminders), *rows])
     heads, reminders, *messages = snapshot.rows
+    head = EntityHead.of(heads[0].value) if heads else EntityHead(*name)
+    row_version = heads[0].stamp if heads else ABSENT
     buffer = WriteBuffer(
-        EntityHead.of(heads[0].value) if heads else EntityHead(*name),
-        heads[0].stamp if heads else ABSENT,
+        head,
+        row_version,
         (Reminder.of(row.value) for row in reminders),
         connection.new_row_version,
     )
     try:
-        waiting = _find(buffer, selection, {row.key: row.value for of in messages for row in of})
+        waiting = _find(
+            buffer,
+            selection,
+            {row.key: row.value for message_rows in messages for row in message_rows},
+        )
     except MessageNotFound:
         if heads and buffer.head.owner is None and buffer.head.is_empty:
             await connection.write(buffer.write())  # deletes the row that `_create_row` has made
@@ -134,20 +145,23 @@ async def _try_drop(
     if not heads:
         await _create_row(connection, name)
         return None
-    for each in waiting:
-        _drop(buffer, each, connection.ordered(snapshot.now))
-    buffer.put_inbox_marker()  # so that the owner notices
+    for target in waiting:
+        _drop(buffer, target, connection.ordered(snapshot.now))
+    # The marker makes the owner check its inbox, and so notice the drop.
+    buffer.put_inbox_marker()
     write = buffer.write()
     dead_letters = [key for key, _ in write.puts if key.startswith(DEAD_LETTERS)]
     # A write also returns False if its response was lost, and the owner has written since.
     if not await connection.write(write) and not any(await connection.get(dead_letters)):
         return None
-    return [_dropped(buffer, *each) for each in zip(waiting, dead_letters, strict=True)]
+    return [_dropped(buffer, *pair) for pair in zip(waiting, dead_letters, strict=True)]
 
 
 def _key_of(name: Name, message_id: str) -> bytes:
     """Return the key of a message. For a string that is not an id, it is an unused key."""
-    return name.inbox + (bytes.fromhex(message_id) if _ID.fullmatch(message_id) else b"")
+    if not _ID.fullmatch(message_id):
+        return name.inbox
+    return name.inbox + bytes.fromhex(message_id)
 
 
 async def _create_row(connection: StoreConnection, name: Name) -> None:
@@ -157,21 +171,23 @@ async def _create_row(connection: StoreConnection, name: Name) -> None:
     The second write gives it a row version that no late copy of the first one can restore.
     """
     value = EntityHead(*name).packed()
-    first, second = connection.new_row_version(), connection.new_row_version()
+    first = connection.new_row_version()
+    second = connection.new_row_version()
     if await connection.write(Write(name.head, ABSENT, first, value)):
         await connection.write(Write(name.head, first, second, value))
 
 
 def _find(buffer: WriteBuffer, selection: _Selection, rows: dict[bytes, bytes]) -> list[_Waiting]:
     name = buffer.name
-    found = []
+    waiting = []
     for message_id in selection.ids:
-        if (key := _key_of(name, message_id)) not in rows:
+        key = _key_of(name, message_id)
+        if key not in rows:
             raise MessageNotFound(
                 f"{name} has no waiting message with the id {message_id!r}; it may have been"
                 " handled already"
             )
-        found.append(_Waiting(message_id, key, rows[key]))
+        waiting.append(_Waiting(message_id, key, rows[key]))
     for reminder_name in selection.reminders:
         reminder = buffer.reminders.get(reminder_name)
         if selection.failed_due is None:
@@ -181,19 +197,27 @@ def _find(buffer: WriteBuffer, selection: _Selection, rows: dict[bytes, bytes]) 
         elif reminder is None or reminder.due != selection.failed_due:
             raise MessageNotFound(f"the reminder {reminder_name!r} of {name} no longer waits")
         content = Stored(reminder.data, reminder.due, [*name]).packed()
-        found.append(_Waiting(reminder_name, buffer.key_of(reminder_name), content, reminder))
-    return found
+        waiting.append(_Waiting(reminder_name, buffer.key_of(reminder_name), content, reminder))
+    return waiting
 
 
 def _drop(buffer: WriteBuffer, waiting: _Waiting, now: float) -> None:
     head = buffer.head
-    failure, wake_at = head.failure, head.wake_at
+    failure = head.failure
+    wake_at = head.wake_at
     buffer.consume(waiting.key, waiting.reminder, now)
-    attempts, reason = 0, "dropped with `holon entities drop`"
-    if failure is not None and failure[0] == waiting.key:
-        attempts, reason = failure[1], f"{reason}, after {failure[3]}"
-    elif failure is not None:  # another one keeps its attempts, and the time of its retry
-        head.failure, head.wake_at = failure, wake_at
+    attempts = 0
+    reason = "dropped with `holon entities drop`"
+    if failure is not None:
+        failed_key, failed_attempts, _, last_error, *_ = failure
+        if failed_key == waiting.key:
+            attempts = failed_attempts
+            reason = f"{reason}, after {last_error}"
+        else:
+            # Another message has failed. It keeps its attempts and the time of its retry, which
+            # `consume` has cleared.
+            head.failure = failure
+            head.wake_at = wake_at
     error = dump_error(Rejected(reason))
     kind = _kind_of(waiting)
     buffer.add_dead_letter(DeadLetter(*buffer.name, kind, waiting.content, error, attempts, now))
@@ -204,7 +228,7 @@ def _kind_of(waiting: _Waiting) -> str:
 
 
 def _dropped(buffer: WriteBuffer, waiting: _Waiting, dead_letter_key: bytes) -> Dropped:
-    remaining = waiting.reminder and buffer.reminders.get(waiting.id)
+    remaining = buffer.reminders.get(waiting.id) if waiting.reminder else None
     return Dropped(
         kind=_kind_of(waiting),
         id=waiting.id,

@@ -1,4 +1,9 @@
-"""Stored values as JSON data, for tools that do not have the user's classes."""
+"""Shows stored values as JSON data, for tools that do not have the user's classes.
+
+A job that is submitted by name is stored as it was given, so its secrets are plain strings that no
+tool could recognize. Engines therefore record which flows take secrets, and tools mask such input
+of those flows.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +23,8 @@ from holon_actors.flows.signatures.schema import takes_secrets
 from holon_actors.storage.store import ABSENT, Write
 from holon_actors.util.values.secret_types import MASK
 
-_PREFIX = b"vs"  # see `keys`
+# The prefix of the rows that name the flows which take secrets; see `keys`.
+_PREFIX = b"vs"
 
 
 class Plain(NamedTuple):
@@ -33,7 +39,9 @@ class Plain(NamedTuple):
         if self.type is None:
             return self.value
         is_flat = isinstance(self.value, dict) and "type" not in self.value
-        return {"type": self.type} | (self.value if is_flat else {"value": self.value})
+        if is_flat:
+            return {"type": self.type, **self.value}
+        return {"type": self.type, "value": self.value}
 
 
 def plain_of(data: bytes) -> Plain:
@@ -43,7 +51,9 @@ def plain_of(data: bytes) -> Plain:
         name = record_name(data[2:])
     except CodecError as error:
         return Plain(None, f"<{error}>")
-    return Plain(name and name.rpartition(".")[2], value)
+    if name:
+        _, _, name = name.rpartition(".")
+    return Plain(name, value)
 
 
 def plain_message(stored: Stored) -> Plain:
@@ -74,18 +84,17 @@ async def _result_of(client: JobClient, job_id: str) -> bytes:
     return outcome.data
 
 
-# The names of the flows that take secrets, for tools that do not have the flows.
-#
-# A job that is submitted by name is stored as it was given, so its secrets are plain strings.
-# Engines record which flows take secrets, and tools show no such input of those.
+# --- the flows that take secrets ---
 
 
 async def record_secret_flows(connection: StoreConnection, registry: Registry) -> None:
     """Add a row for each flow that takes secrets. It stays, as jobs outlive engines."""
-    flows = [(each.name, each.flow) for each in registry.catalog]
-    flows += [(name, each) for name, named in registry.imported.items() for each in named.values()]
+    flows = [(entry.name, entry.flow) for entry in registry.catalog]
+    for name, imported in registry.imported.items():
+        flows += [(name, flow) for flow in imported.values()]
     for name in [name for name, flow in flows if takes_secrets(flow)]:
-        key, version = _PREFIX + keys.text(name), connection.new_row_version()
+        key = _PREFIX + keys.text(name)
+        version = connection.new_row_version()
         async with connection.time_limit():
             await connection.write_now(Write(key, ABSENT, version, name.encode()))
 
@@ -98,8 +107,6 @@ async def read_secret_flows(connection: StoreConnection) -> frozenset[str]:
 
 def shown_input(data: bytes, flow: str, secret_flows: Collection[str]) -> Plain:
     """Return the stored input of a job, or a mask if it may have a secret."""
-    return (
-        Plain(None, MASK)
-        if flow in secret_flows and not values.is_validated(data)
-        else plain_of(data)
-    )
+    if flow in secret_flows and not values.is_validated(data):
+        return Plain(None, MASK)
+    return plain_of(data)

@@ -22,11 +22,13 @@ from holon_actors.storage.store import ABSENT, Range, Row, Snapshot, StoreFailur
 from holon_actors.util.wire_names import wire_named
 
 T = TypeVar("T")
-OnProgress = Callable[[Literal["copying", "verifying"], int, int], None]  # rows done, and all
+# Called with the phase, the rows that are done, and the number of all rows.
+OnProgress = Callable[[Literal["copying", "verifying"], int, int], None]
 
 _PAGE_ROWS = 2_000
 _PAGE_BYTES = 4 << 20
-_END = b"\xff" * 8  # behind all keys
+# This sorts behind all keys.
+_END = b"\xff" * 8
 
 
 @wire_named("holon.CopyFailed")
@@ -41,7 +43,8 @@ class CopyReport:
     source: str
     target: str
     rows: int
-    bytes: int  # of keys and values
+    # The size of all keys and values.
+    bytes: int
 
 
 class _Side:
@@ -67,20 +70,20 @@ class _Side:
     async def query(self, run: Callable[[CopyQueries], T]) -> T:
         return await self._retried(partial(self._store.query, run))
 
-    async def read(self, wanted: Range) -> Snapshot:
-        return await self._retried(partial(self._store.read, [wanted]))
+    async def read(self, key_range: Range) -> Snapshot:
+        return await self._retried(partial(self._store.read, [key_range]))
 
     async def commit(self, writes: Sequence[Write]) -> None:
         await self._retried(partial(self._store.commit, writes))
 
     async def totals(self) -> Totals:
-        return await self.query(lambda on: on.totals())
+        return await self.query(lambda queries: queries.totals())
 
     async def has_rows(self) -> bool:
-        return bool(await self.query(lambda on: on.value_sizes(b"", 1)))
+        return bool(await self.query(lambda queries: queries.value_sizes(b"", 1)))
 
     async def swap_format(self, expected: Format, new: Format) -> bool:
-        return await self.query(lambda on: on.swap_format(expected, new)) == new
+        return await self.query(lambda queries: queries.swap_format(expected, new)) == new
 
     async def pages(self) -> AsyncIterator[Sequence[Row]]:
         """Yield all rows in pages of a bounded size."""
@@ -94,7 +97,7 @@ class _Side:
                 yield rows
 
     async def _sizes_from(self, start: bytes) -> list[int]:
-        return await self.query(lambda on: on.value_sizes(start, _PAGE_ROWS))
+        return await self.query(lambda queries: queries.value_sizes(start, _PAGE_ROWS))
 
 
 def _page_lengths(sizes: Sequence[int]) -> Iterator[int]:
@@ -123,7 +126,8 @@ class StoreCopy:
         restart: bool = False,
         on_progress: OnProgress = lambda phase, done, total: None,
     ) -> None:
-        self.is_incomplete = False  # the target may have been left as an incomplete copy
+        # True while the target may have been left as an incomplete copy.
+        self.is_incomplete = False
         self._source = _Side(source, timeout_s)
         self._target = _Side(target, timeout_s)
         self._restart = restart
@@ -138,11 +142,11 @@ class StoreCopy:
         """
         source = self._source
         target = self._target
-        identity = await source.query(lambda on: on.identity())
+        identity = await source.query(lambda queries: queries.identity())
         await self._check_no_engine()
-        if await target.query(lambda on: on.identity()) == identity:
+        if await target.query(lambda queries: queries.identity()) == identity:
             raise ConfigError(f"the source and the target are the same store, {source.name}")
-        source_format = await source.query(lambda on: on.read_format())
+        source_format = await source.query(lambda queries: queries.read_format())
         totals = await source.totals()
         await self._reserve_target()
         copied_bytes = await self._copy(totals.rows)
@@ -176,8 +180,8 @@ class StoreCopy:
     async def _reserve_target(self) -> None:
         """Mark the target as an incomplete copy, and leave it without rows."""
         target = self._target
-        found = await target.query(lambda on: on.read_format())
-        is_copy = found.number == INCOMPLETE
+        target_format = await target.query(lambda queries: queries.read_format())
+        is_copy = target_format.number == INCOMPLETE
         if is_copy and not self._restart:
             raise ConfigError(
                 f"the target {target.name} is an incomplete copy: unless that copy is still"
@@ -188,19 +192,22 @@ class StoreCopy:
             raise not_empty
         self.is_incomplete = True
         try:
-            is_marked = await target.swap_format(found, self._mark)
-        except ConfigError:  # such as a missing privilege
+            is_marked = await target.swap_format(target_format, self._mark)
+        except ConfigError:
+            # The format was not changed, for example for lack of a privilege.
             self.is_incomplete = is_copy
             raise
         if not is_marked:
             self.is_incomplete = False
             raise ConfigError(f"another copy into {target.name} has just started")
         if is_copy:
-            async for first, *others in target.pages():
-                deletes = [row.key for row in others]
+            async for first, *rest in target.pages():
+                deletes = [row.key for row in rest]
                 await target.commit([Write(first.key, first.stamp, 1, None, deletes=deletes)])
-        elif await target.has_rows():  # a client was faster, and `restart` must not delete its rows
-            self.is_incomplete = not await target.swap_format(self._mark, found)
+        elif await target.has_rows():
+            # A client has written just before the mark. Remove the mark, so that a later `restart`
+            # does not delete the client's rows.
+            self.is_incomplete = not await target.swap_format(self._mark, target_format)
             raise not_empty
 
     async def _copy(self, total: int) -> int:
@@ -219,8 +226,8 @@ class StoreCopy:
         """Return whether the target has each row of the source."""
         done = 0
         async for rows in self._source.pages():
-            wanted = Range(rows[0].key, rows[-1].key + b"\x00", len(rows))
-            if (await self._target.read(wanted)).rows[0] != rows:
+            key_range = Range(rows[0].key, rows[-1].key + b"\x00", len(rows))
+            if (await self._target.read(key_range)).rows[0] != rows:
                 return False
             done += len(rows)
             self._on_progress("verifying", done, total)
