@@ -1,4 +1,9 @@
-"""Schedules: one job for each time of a cron expression or an interval."""
+"""Schedules: one job for each time of a cron expression or an interval.
+
+A schedule is *declared* in the code of an engine, or *stored* by `put_schedule`. It *fires* when it
+creates the job for one of its times. `planning.py` decides which times get a job, and
+`scheduler.py` writes those jobs.
+"""
 
 from typing import TYPE_CHECKING
 

@@ -1,4 +1,12 @@
-"""Decides which of the times that are due get a job, and which never get one."""
+"""Decides which of a schedule's due times get a job, and which are *missed* and never get one.
+
+A schedule's row says up to which time it is *decided*. After an outage several later times are due,
+and `catchup` chooses among them: "all" gives each a job, "skip" gives none to a time that is late,
+and otherwise the latest gets one.
+
+Times are integers, in units of which `SECOND` make a second. The module does no I/O and reads no
+clock.
+"""
 
 from __future__ import annotations
 
@@ -8,11 +16,15 @@ from typing import TypeVar
 
 from holon_actors.durable.rows import SECOND, ScheduleRow, Times, schedule_rows
 
-BATCH = 100  # jobs in one write
-_COUNTED = 10_000  # missed times of a cron expression in one plan
-_ON_TIME = SECOND  # an engine that is only this late has missed nothing
+# The most jobs in one write.
+BATCH = 100
+# The most missed times of a cron expression that one plan counts.
+_COUNTED = 10_000
+# An engine that is only this late has missed nothing.
+_ON_TIME = SECOND
 _SKIP_AFTER = 60 * SECOND
-_CHECK_MAX = 3_600 * SECOND  # between two checks of a stored schedule that waits for its last job
+# The longest time between two checks of a stored schedule that waits for its last job.
+_CHECK_MAX = 3_600 * SECOND
 
 R = TypeVar("R", bound=ScheduleRow)
 
@@ -36,9 +48,11 @@ def plan(
     max_jobs: int = BATCH,
     working_since: int | None = None,
 ) -> FiringPlan:
-    """Return the plan for the times after `decided`, with at most `max_jobs` jobs. An engine has
-    had the schedule `since` then. A time is not late for having waited behind other schedules, on
-    which the engine has been `working_since` then.
+    """Return the plan for the times after `decided`, with at most `max_jobs` jobs.
+
+    `since` is the time from which some engine has had the schedule. `working_since` is the time at
+    which this engine began to work through the schedules that are due. Lateness is measured at that
+    time, so that waiting behind other schedules does not make a time late.
     """
     if catchup == "all":
         jobs = _first(times, decided, now, max_jobs)
@@ -47,8 +61,11 @@ def plan(
     if not due:
         return FiringPlan(decided)
     seen_at = now if working_since is None else working_since
-    if catchup == "skip" and (not max_jobs or latest <= since or _is_late(times, latest, seen_at)):
-        return FiringPlan(latest, (), due)
+    if catchup == "skip":
+        is_missed = not max_jobs or latest <= since or _is_late(times, latest, seen_at)
+        if is_missed:
+            return FiringPlan(latest, (), due)
+    # The times after `before` get jobs: the latest one, and those that are still on time.
     on_time = max(decided, since, now - _ON_TIME) if max_jobs > 1 else latest
     before = min(on_time, latest - 1)
     missed, last_missed = times.between(decided, before, _COUNTED)
@@ -90,7 +107,9 @@ def after_plan(
 
 
 def _first(times: Times, after: int, now: int, limit: int) -> tuple[int, ...]:
-    return tuple(islice(takewhile(lambda time: time <= now, times.after(after)), limit))
+    """Return the first times after `after` that are due, at most `limit` of them."""
+    due = takewhile(lambda time: time <= now, times.after(after))
+    return tuple(islice(due, limit))
 
 
 def _is_late(times: Times, time: int, now: int) -> bool:

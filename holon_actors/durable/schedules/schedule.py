@@ -1,4 +1,6 @@
-"""`Schedule`: what users declare or store."""
+"""`Schedule`: what users declare or store. Its constructor checks all arguments, so that a wrong
+cron expression or time zone fails where it is written.
+"""
 
 from __future__ import annotations
 
@@ -22,8 +24,10 @@ from holon_actors.util.libraries import django_app, package_of_task
 
 Catchup = Literal["latest", "all", "skip"]
 
+# The name has to leave room for the time in the id of each job.
 _NAME_MAX = ID_MAX - len("@2026-03-29T01:00:00.000001Z")
-_CRON_MAX = 1_024  # characters; a list of all values of all fields has fewer
+# The characters of an expression. Even a list of all values of all fields has fewer.
+_CRON_MAX = 1_024
 _EVERY_MAX_S = 100 * 365 * 86_400
 
 
@@ -91,13 +95,15 @@ class Schedule:
         key: str | None = None,
         tags: str | Iterable[str] | None = None,
     ) -> None:
-        self._queue: str | None = None  # of a task
+        # The queue of a Django task.
+        self._queue: str | None = None
         priority = 0
         if package_of_task(flow):
             app = django_app()
             require("Schedule(flow)", flow, app is not None, "a flow, without Holon's Django app")
             flow, input = app._scheduled_call(flow, Args() if input is _Default.TIME else input)  # noqa: A001
-            self._queue, priority = input["queue_name"], input["priority"]
+            self._queue = input["queue_name"]
+            priority = input["priority"]
         is_flow = 0 < len(flow) <= _NAME_MAX if isinstance(flow, str) else callable(flow)
         require("Schedule(flow)", flow, is_flow, "a flow, a function, or the name of a flow")
         is_name = 0 < len(name) <= _NAME_MAX if isinstance(name, str) else name is None
@@ -106,7 +112,8 @@ class Schedule:
         require("Schedule(overlap)", overlap, isinstance(overlap, bool), "True or False")
         self.flow: Flow[Any, Any] | str
         if isinstance(flow, str):
-            self.flow = str.__str__(flow)  # such as a member of a `StrEnum`
+            # This makes a plain `str` of a subclass, such as a member of a `StrEnum`.
+            self.flow = str.__str__(flow)
             self.name = str.__str__(name or flow)
         else:
             served = Catalog().add(name, flow)
@@ -166,7 +173,11 @@ def _times_of(cron: str | None, every: Duration | None, tz: str) -> Times:
 
 
 def _zone_name(tz: str | tzinfo) -> str:
-    name = "UTC" if tz is UTC else tz.key if isinstance(tz, ZoneInfo) else tz
+    name: object = tz
+    if tz is UTC:
+        name = "UTC"
+    elif isinstance(tz, ZoneInfo):
+        name = tz.key
     expected = 'the name of a time zone, such as "Europe/Berlin"'
     require("Schedule(tz)", tz, isinstance(name, str), expected)
     try:

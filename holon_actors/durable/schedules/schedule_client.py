@@ -1,4 +1,9 @@
-"""The methods of a `DurableEngine` that declare, store, delete and list schedules."""
+"""The methods of a `DurableEngine` that declare, store, delete and list schedules.
+
+A stored schedule has one row, which guards all writes for its name. A *reservation* is such a row
+without a schedule. It is written before a new schedule, and after a deletion it remembers the last
+job if that is unfinished, so that a later schedule with the same name waits for it.
+"""
 
 from __future__ import annotations
 
@@ -50,12 +55,13 @@ class _Definition(NamedTuple):
     input_row: bytes | None
 
 
-class _Found(NamedTuple):
+class _RowsOfName(NamedTuple):
     """The rows with the name of a schedule that no running engine declares."""
 
     now: int
     stored: Row | None
-    declared: Row | None  # by an engine that has stopped
+    # The row of a schedule that an engine has declared before it stopped.
+    declared: Row | None
 
     @property
     def declared_keys(self) -> list[bytes]:
@@ -125,7 +131,8 @@ def _definition_of(schedule: Schedule, registry: Registry) -> _Definition:
     """Check a schedule, and return what to store. Its input is kept as it was given, because the
     version of the flow that runs a job validates it.
     """
-    flow, module = schedule.flow, None
+    flow = schedule.flow
+    module = None
     if not isinstance(flow, str):
         try:
             job = new_job("", b"", flow, schedule._input_at(0, flow), name=registry.name_of(flow))
@@ -136,9 +143,13 @@ def _definition_of(schedule: Schedule, registry: Registry) -> _Definition:
             raise
         if not schedule._has_input:
             warn_if_time_replaces_default(schedule.name, flow, registry.warned_schedules)
-        flow, module = job.head.flow, job.given.module
+        flow = job.head.flow
+        module = job.given.module
         check_flow_name("Schedule(flow)", flow)
-    input_row = pack(*encode_input(None, schedule._input)[:2]) if schedule._has_input else None
+    input_row = None
+    if schedule._has_input:
+        encoded = encode_input(None, schedule._input)
+        input_row = pack(encoded.data, encoded.digests)
     times = schedule._times
     stored = schedule_rows.StoredSchedule(
         name=schedule.name,
@@ -159,9 +170,9 @@ def _definition_of(schedule: Schedule, registry: Registry) -> _Definition:
     return _Definition(stored, input_row)
 
 
-async def _find(connection: StoreConnection, name: str) -> _Found:
-    own = [keys.only(schedule_rows.stored_key(name)), keys.only(schedule_key(name))]
-    snapshot = await connection.read([*own, keys.under(keys.LEASES)])
+async def _find(connection: StoreConnection, name: str) -> _RowsOfName:
+    ranges = [keys.only(schedule_rows.stored_key(name)), keys.only(schedule_key(name))]
+    snapshot = await connection.read([*ranges, keys.under(keys.LEASES)])
     stored, declared, leases = snapshot.rows
     for lease in Peers.of(leases, snapshot.now).leases:
         if declared_by(lease, name):
@@ -169,39 +180,46 @@ async def _find(connection: StoreConnection, name: str) -> _Found:
                 f"the running engine {lease.engine} declares the schedule {name!r}: change it in"
                 " that engine's `schedules=`, or use another name"
             )
-    return _Found(time_of(snapshot.now), next(iter(stored), None), next(iter(declared), None))
+    stored_row = stored[0] if stored else None
+    declared_row = declared[0] if declared else None
+    return _RowsOfName(time_of(snapshot.now), stored_row, declared_row)
 
 
 async def _put(connection: StoreConnection, definition: _Definition) -> None:
     new, input_row = definition
     while True:
-        found = await _find(connection, new.name)
-        guard = found.stored
+        rows = await _find(connection, new.name)
+        guard = rows.stored
         old = schedule_rows.schedule_in(guard)
         if old is not None and old.is_defined_as(new):
             return
         if old is None:
-            guard = await _reserve(connection, new.name, found)
+            guard = await _reserve(connection, new.name, rows)
         if guard is None:
             continue
-        changed = replacing(new, old, found.now)
-        if old is None:  # the last job of an earlier schedule may be unfinished
-            changed = replace(changed, last=found.last)
+        changed = replacing(new, old, rows.now)
+        # The last job of an earlier schedule with this name may be unfinished.
+        if old is None:
+            changed = replace(changed, last=rows.last)
         key = schedule_rows.input_key(new.name)
-        puts = [] if input_row is None else [(key, input_row)]
-        deletes = found.declared_keys + ([key] if input_row is None else [])
+        puts = []
+        deletes = rows.declared_keys
+        if input_row is None:
+            deletes.append(key)
+        else:
+            puts.append((key, input_row))
         row_version = connection.new_row_version()
         if await connection.write(schedule_rows.change(guard, changed, row_version, puts, deletes)):
             return
 
 
-async def _reserve(connection: StoreConnection, name: str, found: _Found) -> Row | None:
+async def _reserve(connection: StoreConnection, name: str, rows: _RowsOfName) -> Row | None:
     """Reserve a name, and return its row. Returns None after a conflict, and after a failed commit,
     whose late copy could write the same row version again.
     """
     failed = connection.failed_commits
     row_version = connection.new_row_version()
-    write = schedule_rows.reservation(name, found.stored, found.now, row_version, found.last)
+    write = schedule_rows.reservation(name, rows.stored, rows.now, row_version, rows.last)
     if await connection.write(write) and connection.failed_commits == failed:
         return Row(write.key, write.stamp, write.value or b"")
     return None
@@ -209,25 +227,28 @@ async def _reserve(connection: StoreConnection, name: str, found: _Found) -> Row
 
 async def _delete(connection: StoreConnection, name: str) -> bool:
     while True:
-        found = await _find(connection, name)
+        rows = await _find(connection, name)
         row_version = connection.new_row_version()
-        if found.stored is not None and schedule_rows.schedule_in(found.stored) is not None:
-            write = schedule_rows.deletion(name, found.stored, row_version, found.declared_keys)
-        elif found.declared is not None:
-            write = Write(found.declared.key, found.declared.stamp, row_version, None)
+        if rows.stored is not None and schedule_rows.schedule_in(rows.stored) is not None:
+            write = schedule_rows.deletion(name, rows.stored, row_version, rows.declared_keys)
+        elif rows.declared is not None:
+            write = Write(rows.declared.key, rows.declared.stamp, row_version, None)
         else:
             return False
-        if found.last is not None and await _is_unfinished(connection, job_id_of(name, found.last)):
-            kept = schedule_rows.reservation(name, found.stored, found.now, row_version, found.last)
-            deletes = sorted({*kept.deletes, *write.deletes, *found.declared_keys})
-            write = kept._replace(deletes=deletes)
+        if rows.last is not None and await _is_unfinished(connection, job_id_of(name, rows.last)):
+            reservation = schedule_rows.reservation(
+                name, rows.stored, rows.now, row_version, rows.last
+            )
+            deletes = sorted({*reservation.deletes, *write.deletes, *rows.declared_keys})
+            write = reservation._replace(deletes=deletes)
         if await connection.write(write):
             return True
 
 
 async def _is_unfinished(connection: StoreConnection, job_id: str) -> bool:
     (row,) = await connection.get([keys.head(job_id)])
-    with suppress(ConfigError):  # engines skip such a job
+    # Engines skip a job whose row cannot be read, so it holds up nothing.
+    with suppress(ConfigError):
         return row is not None and holds_up_schedule(Head.of(row.value))
     return False
 
@@ -245,22 +266,24 @@ def declare(
     """Register the flows of schedules, and return the flow of each. Raises `ConfigError`, and
     `CodecError` for an input that cannot be stored.
     """
-    given = [*schedules] if isinstance(schedules, Iterable) else [schedules]
-    are_valid = all(isinstance(each, Schedule) for each in given)
+    listed = [*schedules] if isinstance(schedules, Iterable) else [schedules]
+    are_valid = all(isinstance(schedule, Schedule) for schedule in listed)
     require("DurableEngine(schedules)", schedules, are_valid, "a list of `Schedule` objects")
     flows: dict[Schedule, NamedFlow] = {}
-    # Those with the name of a flow come last, as another one may register it.
-    for each in sorted(dict.fromkeys(given), key=lambda each: isinstance(each.flow, str)):
-        if any(other.name == each.name for other in flows):
-            raise ConfigError(f"two schedules have the name {each.name!r}: give one a `name=`")
-        flows[each] = _flow_of(each, registry)
+    # Schedules that only name their flow come last, because another schedule may register it.
+    ordered = sorted(dict.fromkeys(listed), key=lambda schedule: isinstance(schedule.flow, str))
+    for schedule in ordered:
+        name = schedule.name
+        if any(other.name == name for other in flows):
+            raise ConfigError(f"two schedules have the name {name!r}: give one a `name=`")
+        named = flows[schedule] = _flow_of(schedule, registry)
         try:
-            job_at(each, flows[each], 0, b"")
+            job_at(schedule, named, 0, b"")
         except FlowInputError as error:
-            add_note(error, f"The input of schedule {each.name!r} is its `input=`, or its time.")
+            add_note(error, f"The input of schedule {name!r} is its `input=`, or its time.")
             raise
-        if not each._has_input:
-            warn_if_time_replaces_default(each.name, flows[each].flow, registry.warned_schedules)
+        if not schedule._has_input:
+            warn_if_time_replaces_default(name, named.flow, registry.warned_schedules)
     return flows
 
 
@@ -268,7 +291,7 @@ def _flow_of(schedule: Schedule, registry: Registry) -> NamedFlow:
     flow = schedule.flow
     if not isinstance(flow, str):
         return NamedFlow(registry.adopt(flow, schedule.name), flow)
-    versions = [each.flow for each in registry.catalog if each.name == flow]
+    versions = [entry.flow for entry in registry.catalog if entry.name == flow]
     if not versions:
         raise ConfigError(
             f"schedule {schedule.name!r} is for the flow {flow!r}, which this engine does not have:"
@@ -278,6 +301,7 @@ def _flow_of(schedule: Schedule, registry: Registry) -> NamedFlow:
 
 
 def job_at(schedule: Schedule, named: NamedFlow, time: int, nonce: bytes) -> NewJob:
+    """Return the job of a declared schedule for one of its times."""
     job_id = job_id_of(schedule.name, time)
     data = schedule._input_at(time, named.flow)
     return new_job(job_id, nonce, named.flow, data, name=named.name)

@@ -1,4 +1,8 @@
-"""The jobs of schedules, whether an engine declares them or a client has stored them."""
+"""Creates the jobs of schedules, whether an engine declares them or a client has stored them.
+
+A `Firing` describes what to do for one schedule. `fire` turns it into one write, which advances the
+schedule's row and stores its jobs together. So no time gets two jobs, and a crash loses none.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +23,8 @@ from holon_actors.flows.signatures.shape import entry_of
 from holon_actors.jobs import FINISHED
 from holon_actors.storage.store import Row, Write
 
-BATCH_BYTES = 4 << 20  # of the inputs in one commit
+# The size of all inputs in one commit.
+BATCH_BYTES = 4 << 20
 
 _log = logging.getLogger("holon_actors.durable")
 
@@ -59,7 +64,10 @@ class Firing(NamedTuple):
     name: str
     plan: FiringPlan
     options: SubmitOptions
-    job_at: Callable[[int, bytes, Row | None], NewJob]  # from its time, nonce and row of input
+    # Returns a job, given its time, its nonce, and the row with the schedule's input.
+    job_at: Callable[[int, bytes, Row | None], NewJob]
+    # Returns the write that advances the schedule, given the plan, a row version and the jobs'
+    # rows.
     write_of: Callable[[FiringPlan, int, list[tuple[bytes, bytes]]], Write]
     input_key: bytes | None = None
 
@@ -70,28 +78,32 @@ class Firing(NamedTuple):
 
 async def fire(connection: StoreConnection, firings: Sequence[Firing]) -> list[bool]:
     """Store each plan and its jobs with one write. Returns which writes were applied."""
-    wanted = [each.head_key(time) for each in firings for time in each.plan.jobs]
-    wanted += (each.input_key for each in firings if each.input_key and each.plan.jobs)
-    found = {row.key: row for row in await connection.get(wanted) if row is not None}
-    writes = [_write_of(each, found, connection) for each in firings]
+    row_keys: list[bytes] = []
+    for firing in firings:
+        row_keys += map(firing.head_key, firing.plan.jobs)
+    row_keys += (firing.input_key for firing in firings if firing.input_key and firing.plan.jobs)
+    stored = {row.key: row for row in await connection.get(row_keys) if row is not None}
+    writes = [_write_of(firing, stored, connection) for firing in firings]
     return await asyncio.gather(*map(connection.write, writes))
 
 
-def _write_of(firing: Firing, found: Mapping[bytes, Row], connection: StoreConnection) -> Write:
+def _write_of(firing: Firing, stored: Mapping[bytes, Row], connection: StoreConnection) -> Write:
     """Return the write for a plan, or for its first jobs if they are large. A job that a client has
     submitted under the id of a time stays as it is.
     """
-    planned, options = firing.plan, firing.options
+    planned = firing.plan
+    options = firing.options
     row_version = connection.new_row_version()
-    given = found.get(firing.input_key or b"")
-    rows: dict[bytes, bytes] = {}  # jobs with a key share a marker
+    input_row = stored.get(firing.input_key or b"")
+    # A dict, because jobs with a key share a marker row, and a write may put each row only once.
+    rows: dict[bytes, bytes] = {}
     size = 0
-    for at, time in enumerate(planned.jobs):
+    for index, time in enumerate(planned.jobs):
         if size > BATCH_BYTES:
-            planned = replace(planned, until=planned.jobs[at - 1], jobs=planned.jobs[:at])
+            planned = replace(planned, until=planned.jobs[index - 1], jobs=planned.jobs[:index])
             break
-        if firing.head_key(time) not in found:
-            job = firing.job_at(time, connection.rng.randbytes(16), given)
+        if firing.head_key(time) not in stored:
+            job = firing.job_at(time, connection.rng.randbytes(16), input_row)
             size += len(job.given.value)
             options.apply_to(job.head)
             job.schedule(connection.ordered(connection.in_seconds(0)), timeout_s=options.timeout_s)

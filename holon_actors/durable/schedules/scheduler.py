@@ -1,7 +1,9 @@
-"""Fires the schedules that an engine declares, and those that clients have stored.
+"""Fires the schedules that an engine declares (`Scheduler`), and those that clients have stored
+(`StoredScheduler`).
 
-The newest engine that can fire a schedule does, and the others if it is late. One write advances
-the schedule's row and stores the jobs, so that one of them succeeds, and a crash loses nothing.
+Many engines may have the same schedule. The newest one fires it, and each older one waits a little
+longer, so it steps in only if the newer ones are late. One write advances the schedule's row and
+stores the jobs, so only one engine succeeds, and a crash loses nothing.
 """
 
 from __future__ import annotations
@@ -55,36 +57,39 @@ from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow
 from holon_actors.storage.store import ABSENT, Range, Row, Write
 
-_PAGE = 1_000  # due schedules of one flow in one round
-_WOKEN_MAX = 10_000  # names; other schedules find out at their next check
-_STALL = 5 * SECOND  # between two batches, beyond which the engine has not kept working
-_SKIPPED_S = 60.0  # after which an engine looks again at schedules that it could not read
-_ASLEEP = Idle(3_600.0)  # the poll triggers the task
+# The due schedules of one flow that one round reads.
+_PAGE = 1_000
+# The most schedules that are woken by the end of their last job. Any others find out at their next
+# check.
+_WOKEN_MAX = 10_000
+# After a longer gap between two batches, the engine does not count as having kept working.
+_STALL = 5 * SECOND
+# After this long, an engine looks again at schedules that it could not read.
+_SKIPPED_S = 60.0
+# The task sleeps until the poll triggers it.
+_ASLEEP = Idle(3_600.0)
 _ANY_VERSION = keys.version(None, is_any=True)
 
-_POLL_INTERVAL_S = 10.0  # the longest sleep, as a clock may be set
+# The longest sleep of a declared schedule, because the clock may be set meanwhile.
+_POLL_INTERVAL_S = 10.0
 
 _log = logging.getLogger("holon_actors.durable")
 
 
 def _delay_s(newer: int) -> float:
-    """Return for how long an engine leaves a due time to so many newer ones."""
+    """Return for how long an engine leaves a due time to the others, if `newer` are newer."""
     return min(newer * 0.2, 1.0)
 
 
 async def _alive(connection: StoreConnection, leases: Leases, now: float) -> Peers:
-    """Return the running engines. Those of the last poll do, unless a lease may have expired."""
+    """Return the running engines. The last poll's list is used unless a lease may have expired."""
     if leases.engine_id in leases.holders and leases.next_expiry > now:
         return leases.peers
     snapshot = await connection.read([keys.under(keys.LEASES)])
     return Peers.of(snapshot.rows[0], snapshot.now)
 
 
-# Creates the jobs of stored schedules.
-#
-# An engine keeps no schedule in memory. Its poll asks whether one of its flows has a due one, and a
-# periodic task then fires them in batches. As with declared schedules, one write advances a
-# schedule's row and stores its jobs, so one engine succeeds and a crash loses nothing.
+# --- stored schedules ---
 
 
 @dataclass(slots=True)
@@ -94,12 +99,18 @@ class _Due:
     row: Row
     schedule: schedule_rows.StoredSchedule
     flow: Flow[Any, Any]
-    waits_since: int | None = None  # the creation of its last job, if that holds it up
+    # If the schedule waits for its last job: the time at which that job was created.
+    waits_since: int | None = None
     plan: FiringPlan = field(init=False)
 
 
 class StoredScheduler:
-    """The stored schedules, on one engine. It is the `Watcher` of the engine's poller."""
+    """Fires the stored schedules, on one engine.
+
+    The engine keeps no schedule in memory. As the `Watcher` of its poller, this class has each poll
+    ask whether one of the engine's flows has a due schedule. A periodic task then fires those in
+    batches. The due schedules of one flow are listed under one *prefix*.
+    """
 
     def __init__(
         self,
@@ -120,13 +131,19 @@ class StoredScheduler:
         self._report = report
         self._on_created = on_created
         self._flows = FlowRanges(schedule_rows.DUE)
-        self._delays: dict[bytes, float] = {}  # by prefix, see `_delay_s`
-        self._gaps = 0  # among the ranges of the current poll
-        self._has_any = False  # the store has had a schedule, of any flow
+        # By prefix: how long this engine leaves a due schedule to newer ones.
+        self._delays: dict[bytes, float] = {}
+        # The number of gaps among the ranges of the current poll.
+        self._gaps = 0
+        # Whether the store has had a schedule, of any flow.
+        self._has_any = False
         self._is_due = False
-        self._woken: dict[str, None] = {}  # the names of those whose last job has just stopped
-        self._unreadable: set[str] = set()  # the names of those in this round
-        self._skipped: dict[bytes, tuple[bytes, float]] = {}  # by prefix: up to a key, until a time
+        # The names of the schedules whose last job has just stopped.
+        self._woken: dict[str, None] = {}
+        # The names of the schedules that could not be read in this round.
+        self._unreadable: set[str] = set()
+        # By prefix: the key up to which schedules are skipped, and the time until which they are.
+        self._skipped: dict[bytes, tuple[bytes, float]] = {}
         self._firsts: dict[bytes, Row] = {}  # by prefix: the first due row of the last round
         self._working_since = 0
         self._last_batch_at = 0
@@ -145,7 +162,8 @@ class StoredScheduler:
     def note_rows(self, rows: Sequence[Sequence[Row]]) -> None:
         """Take the rows that a poll has read."""
         if self._flows.take_gaps(rows[: self._gaps]) is None:
-            self._on_created()  # the next poll finds further flows
+            # Poll again at once, because the next poll finds further flows.
+            self._on_created()
         self.timers = self._prefixes()
         if any(rows):
             self._has_any = self._is_due = True
@@ -155,7 +173,8 @@ class StoredScheduler:
         """Note a job that this engine has unloaded. The next job of a schedule may wait for it."""
         if not self._has_any or holds_up_schedule(head) or len(self._woken) >= _WOKEN_MAX:
             return
-        if (name := schedule_of(head.id)) is not None:
+        name = schedule_of(head.id)
+        if name is not None:
             self._woken[name] = None
             self.periodic_task.trigger()
 
@@ -167,9 +186,11 @@ class StoredScheduler:
         Only the two newest engines look ahead.
         """
         connection = self._connection
-        soon = connection.in_seconds(IDLE_POLL_S if connection.is_listening else POLL_S)
+        poll_s = IDLE_POLL_S if connection.is_listening else POLL_S
+        soon = connection.in_seconds(poll_s)
         ranges = {}
-        for flow, prefix in () if self._capacity.is_draining else self._flows.in_use.items():
+        in_use = {} if self._capacity.is_draining else self._flows.in_use
+        for flow, prefix in in_use.items():
             newer = self._leases.peers.newer_than(self._leases.engine_id, flow)
             self._delays[prefix] = _delay_s(newer)
             until = soon if newer < 2 else connection.now()
@@ -197,11 +218,14 @@ class StoredScheduler:
             times = [keys.time_of(row.key[len(prefix) :]) + self._delays[prefix] for row in rows]
             due = {
                 unpack(row.value)[0]: row.key
-                for row, at in zip(rows, times, strict=True)
-                if at <= snapshot.now
+                for row, due_at in zip(rows, times, strict=True)
+                if due_at <= snapshot.now
             }
-            if due:  # a row that stays, as in a damaged store, must not keep the engine busy
-                delays.append(POLL_S if self._firsts.get(prefix) == rows[0] else 0.0)
+            if due:
+                # If the first row has stayed since the last round, as in a damaged store, pause so
+                # that it does not keep the engine busy.
+                pause_s = POLL_S if self._firsts.get(prefix) == rows[0] else 0.0
+                delays.append(pause_s)
                 self._firsts[prefix] = rows[0]
             elif rows:
                 delays.append(max(times[0] - snapshot.now, 1e-3))
@@ -215,14 +239,17 @@ class StoredScheduler:
         """Leave the schedules up to a key to other engines for a while."""
         now = self._connection.local_time()
         _, until = self._skipped.get(prefix, (b"", now))
-        self._skipped[prefix] = last, until if until > now else now + _SKIPPED_S
+        if until <= now:
+            until = now + _SKIPPED_S
+        self._skipped[prefix] = last, until
 
     # --- firing ---
 
     async def _fire_all(self, names: Sequence[str]) -> list[str]:
         """Do what is due for these schedules. Returns those that another writer has changed."""
-        batches = [names[at : at + BATCH] for at in range(0, len(names), BATCH)]
-        self._connection.rng.shuffle(batches)  # so that engines share a page
+        batches = [names[start : start + BATCH] for start in range(0, len(names), BATCH)]
+        # In a random order, engines that have read the same page mostly work on different batches.
+        self._connection.rng.shuffle(batches)
         changed = []
         for batch in batches:
             if not self._capacity.is_draining:
@@ -240,57 +267,63 @@ class StoredScheduler:
         await self._find_waiting(batch)
         self._plan(batch, await _alive(self._connection, self._leases, snapshot.now), now)
         changed = []
-        for group in _groups([each for each in batch if _needs_write(each, now)]):
+        for group in _groups([due for due in batch if _needs_write(due, now)]):
             changed += await self._write(group, now)
         return changed
 
     def _due_among(
-        self, names: Sequence[str], found: Sequence[Sequence[Row]], now: int
+        self, names: Sequence[str], rows_by_name: Sequence[Sequence[Row]], now: int
     ) -> list[_Due]:
         batch = []
         errors: dict[str, Exception] = {}
-        for name, rows in zip(names, found, strict=True):
+        for name, rows in zip(names, rows_by_name, strict=True):
             try:
                 schedule = schedule_rows.schedule_in(rows[0] if rows else None)
                 if schedule is None or not schedule.is_due(now):
                     continue
-            except (ConfigError, KeyError, ValueError) as error:  # such as a missing time zone
+            except (ConfigError, KeyError, ValueError) as error:
+                # This machine may lack the schedule's time zone, for example.
                 errors[name] = error
                 continue
-            if (flow := self._registry.flow_for(schedule.flow, _ANY_VERSION, Peers())) is not None:
+            flow = self._registry.flow_for(schedule.flow, _ANY_VERSION, Peers())
+            if flow is not None:
                 batch.append(_Due(rows[0], schedule, flow))
         if errors:
             self._unreadable.update(errors)
             text = "%d stored schedule(s) cannot be read here, and are skipped, such as %r: %r"
-            _log.error(text, len(errors), *next(iter(errors.items())))
+            first_name = next(iter(errors))
+            _log.error(text, len(errors), first_name, errors[first_name])
         return batch
 
     async def _find_waiting(self, batch: Sequence[_Due]) -> None:
         """Note the schedules that have to wait for their last job."""
-        asking = [each for each in batch if each.schedule.last and not each.schedule.overlap]
-        heads = [keys.head(each.schedule.last_job or "") for each in asking]
+        asking = [due for due in batch if due.schedule.last and not due.schedule.overlap]
+        heads = [keys.head(due.schedule.last_job or "") for due in asking]
         rows = await self._connection.get(heads)
-        for each, row in zip(asking, rows, strict=True):
+        for due, row in zip(asking, rows, strict=True):
             try:
                 head = None if row is None else Head.of(row.value)
-            except ConfigError:  # engines skip such a job, so it would never finish
+            except ConfigError:
+                # Engines skip a job whose row cannot be read, so it would never finish.
                 continue
             if head is not None and holds_up_schedule(head):
-                each.waits_since = time_of(head.created_at)
+                due.waits_since = time_of(head.created_at)
 
     def _plan(self, batch: Sequence[_Due], peers: Peers, now: int) -> None:
-        declared = {name for each in peers.leases for name in each.capabilities.get(SCHEDULING, ())}
+        declared: set[str] = set()
+        for lease in peers.leases:
+            declared.update(lease.capabilities.get(SCHEDULING, ()))
         since = schedule_rows.firing_since(peers)
-        for each in batch:
-            schedule = each.schedule
+        for due in batch:
+            schedule = due.schedule
             if schedule.name in declared:
-                each.plan = FiringPlan(max(now, schedule.decided))
+                due.plan = FiringPlan(max(now, schedule.decided))
                 continue
-            max_jobs = 1 if each.waits_since is None else 0
+            max_jobs = 1 if due.waits_since is None else 0
             if schedule.overlap:
                 fitting = BATCH_BYTES // (schedule.input_size + 1) + 1
                 max_jobs = min(max(BATCH // len(batch), 2), fitting)
-            each.plan = plan(
+            due.plan = plan(
                 schedule.times,
                 schedule.catchup,
                 decided=schedule.decided,
@@ -302,12 +335,16 @@ class StoredScheduler:
 
     async def _write(self, batch: Sequence[_Due], now: int) -> list[str]:
         """Store the plans. Returns the schedules that another writer has changed."""
-        applied = await fire(self._connection, [self._firing_of(each, now) for each in batch])
-        done = [each for each, is_applied in zip(batch, applied, strict=True) if is_applied]
-        if any(each.plan.jobs for each in done):
+        applied = await fire(self._connection, [self._firing_of(due, now) for due in batch])
+        done = [due for due, is_applied in zip(batch, applied, strict=True) if is_applied]
+        if any(due.plan.jobs for due in done):
             self._on_created()
         self._report_missed(done)
-        return [each.schedule.name for each, ok in zip(batch, applied, strict=True) if not ok]
+        return [
+            due.schedule.name
+            for due, is_applied in zip(batch, applied, strict=True)
+            if not is_applied
+        ]
 
     def _firing_of(self, due: _Due, now: int) -> Firing:
         def write_of(
@@ -316,7 +353,8 @@ class StoredScheduler:
             changed = after_plan(schedule, planned, now, due.waits_since)
             return schedule_rows.change(due.row, changed, row_version, puts)
 
-        schedule, name = due.schedule, due.schedule.name
+        schedule = due.schedule
+        name = schedule.name
         if schedule.input_hash is None:
             warn_if_time_replaces_default(name, due.flow, self._registry.warned_schedules)
         input_key = None if schedule.input_hash is None else schedule_rows.input_key(name)
@@ -326,36 +364,41 @@ class StoredScheduler:
     def _report_missed(self, batch: Sequence[_Due]) -> None:
         """Count and log by flow, as there may be any number of schedules."""
         by_flow = defaultdict(list)
-        for each in batch:
-            self._report.missed[f"stored:{each.schedule.flow}"] += each.plan.missed
-            if each.plan.missed:
-                by_flow[each.schedule.flow].append(each)
+        for due in batch:
+            self._report.missed[f"stored:{due.schedule.flow}"] += due.plan.missed
+            if due.plan.missed:
+                by_flow[due.schedule.flow].append(due)
         for flow, late in by_flow.items():
             first = late[0].schedule
-            reason = f"job {first.last_job!r} is unfinished"
+            reason = "no engine was running, or it was late"
+            if late[0].waits_since:
+                reason = f"job {first.last_job!r} is unfinished"
             _log.warning(
                 "%d stored schedule(s) of flow %r skip %d missed time(s), such as %r: %s",
                 len(late),
                 flow,
-                sum(each.plan.missed for each in late),
+                sum(due.plan.missed for due in late),
                 first.name,
-                reason if late[0].waits_since else "no engine was running, or it was late",
+                reason,
             )
 
 
 def _needs_write(due: _Due, now: int) -> bool:
-    """One that was only woken by its last job keeps the time of its next check."""
+    """Return whether a plan has to be stored. A schedule that was only woken by its last job, and
+    has decided nothing, keeps the time of its next check.
+    """
     check_at = due.schedule.check_at
-    return due.plan.until > due.schedule.decided or (check_at is not None and check_at <= now)
+    is_check_due = check_at is not None and check_at <= now
+    return due.plan.until > due.schedule.decided or is_check_due
 
 
 def _groups(batch: Sequence[_Due]) -> Iterator[list[_Due]]:
     """Split a batch, so that few large inputs are in memory at once."""
     group: list[_Due] = []
     size = 0
-    for each in batch:
-        group.append(each)
-        size += each.schedule.input_size * len(each.plan.jobs)
+    for due in batch:
+        group.append(due)
+        size += due.schedule.input_size * len(due.plan.jobs)
         if size > BATCH_BYTES:
             yield group
             group = []
@@ -364,13 +407,14 @@ def _groups(batch: Sequence[_Due]) -> Iterator[list[_Due]]:
         yield group
 
 
-def _job(due: _Due, time: int, nonce: bytes, given: Row | None) -> NewJob:
+def _job(due: _Due, time: int, nonce: bytes, input_row: Row | None) -> NewJob:
     """Return a job as if it was submitted by name, so that it runs on the newest version."""
     schedule = due.schedule
-    if given is None:  # or the schedule has changed since it was read, and the write will fail
+    if input_row is None:
+        # The schedule has no input. If it has lost one since it was read, the write will fail.
         data, digests, _ = encode_input(None, default_input(due.flow, schedule.times, time))
     else:
-        data, digests = unpack(given.value)[:2]
+        data, digests = unpack(input_row.value)[:2]
     head = Head(
         id=job_id_of(schedule.name, time),
         nonce=nonce,
@@ -383,9 +427,15 @@ def _job(due: _Due, time: int, nonce: bytes, given: Row | None) -> NewJob:
     return NewJob(head, JobInput(data, module=schedule.module))
 
 
+# --- declared schedules ---
+
+
 class Scheduler:
-    """The schedules that one engine declares. Each has a periodic task, so that one that fails
-    delays no other. It is a `Watcher` for those that it leaves to newer engines.
+    """Fires the schedules that one engine declares. Each has its own periodic task, so that one
+    that fails delays no other.
+
+    If several newer engines declare a schedule too, this one only *watches* it: its row is read as
+    part of the engine's poll, for which this class is a `Watcher`.
     """
 
     timers: Sequence[bytes] = ()
@@ -401,23 +451,24 @@ class Scheduler:
         report: Report,
         on_created: Callable[[], None],
     ) -> None:
-        self._each: list[_Declared] = []
+        self._declared: list[_Declared] = []
         for number, (schedule, flow) in enumerate(flows.items()):
-            each = _Declared(
+            declared = _Declared(
                 schedule, flow, connection, context, leases, capacity, report, on_created
             )
-            each.periodic_task = PeriodicTask(f"schedule-{number}", each.check)
-            leases.capabilities.setdefault(SCHEDULING, {})[each.name] = astuple(each.times)
-            report.missed[each.name] = 0
-            self._each.append(each)
+            declared.periodic_task = PeriodicTask(f"schedule-{number}", declared.check)
+            leases.capabilities.setdefault(SCHEDULING, {})[declared.name] = astuple(declared.times)
+            report.missed[declared.name] = 0
+            self._declared.append(declared)
         self._connection = connection
-        self._watched: list[_Declared] = []  # by the current poll
-        self._by_name = {each.name: each for each in self._each}
-        self.periodic_tasks = [each.periodic_task for each in self._each]
+        # The schedules whose rows the current poll reads.
+        self._watched: list[_Declared] = []
+        self._by_name = {declared.name: declared for declared in self._declared}
+        self.periodic_tasks = [declared.periodic_task for declared in self._declared]
 
     async def start(self) -> None:
         """Store the schedules that are new or have changed."""
-        checks = [each.check(is_start=True) for each in self._each]
+        checks = [declared.check(is_start=True) for declared in self._declared]
         for result in await asyncio.gather(*checks, return_exceptions=True):
             if isinstance(result, BaseException):
                 raise result
@@ -425,19 +476,19 @@ class Scheduler:
     def ranges(self) -> list[Range]:
         """Return the rows of the schedules that newer engines should have fired by now."""
         now = self._connection.now()
-        self._watched = [each for each in self._each if each.is_watched(now)]
-        return [keys.only(schedule_key(each.name)) for each in self._watched]
+        self._watched = [declared for declared in self._declared if declared.is_watched(now)]
+        return [keys.only(schedule_key(declared.name)) for declared in self._watched]
 
     def note_rows(self, rows: Sequence[Sequence[Row]]) -> None:
         """Take the rows that a poll has read."""
-        for each, found in zip(self._watched, rows, strict=True):
-            each.note_row(found)
+        for declared, schedule_row in zip(self._watched, rows, strict=True):
+            declared.note_row(schedule_row)
 
     def job_unloaded(self, head: Head) -> None:
         """Note a job that this engine has unloaded. The next job of a schedule may wait for it."""
-        each = self._by_name.get(head.id.rpartition("@")[0])
-        if each is not None and each.is_waiting:
-            each.wake()
+        declared = self._by_name.get(head.id.rpartition("@")[0])
+        if declared is not None and declared.is_waiting:
+            declared.wake()
 
 
 class _Declared:
@@ -458,7 +509,8 @@ class _Declared:
     ) -> None:
         self.name = schedule.name
         self.times = schedule._times
-        self.is_waiting = False  # for the previous job
+        # True while the schedule waits for its previous job.
+        self.is_waiting = False
         self._context = context
         self._capacity = capacity
         self._report = report
@@ -466,12 +518,15 @@ class _Declared:
         self._connection = connection
         self._schedule = schedule
         self._flow = flow
+        # The time of the first check on this engine.
         self._since: int | None = None
         self._logged = 0  # the last time that was logged as waiting
         self._leases = leases
-        self._watch_at: float | None = None  # while it is left to newer engines
-        self._peers: Peers | None = None  # at that time
-        self._newer = 0  # among those, that declare it
+        # While the schedule is left to newer engines: the time from which polls read its row.
+        self._watch_at: float | None = None
+        # The engines as of the last `_declared_in`, and how many newer ones declare the schedule.
+        self._peers: Peers | None = None
+        self._newer = 0
 
     def is_watched(self, now: float) -> bool:
         """Return whether a poll has to read the row."""
@@ -481,11 +536,12 @@ class _Declared:
                 self.wake()
         return self._watch_at is not None and self._watch_at <= now
 
-    def note_row(self, found: Sequence[Row]) -> None:
+    def note_row(self, rows: Sequence[Row]) -> None:
         """Take the row from a poll, and check the schedule if the newer engines are late."""
         try:
-            due = self.times.next_after(ScheduleRow.of(found[0].value).decided) if found else 0
-        except ConfigError:  # the check reports it
+            due = self.times.next_after(ScheduleRow.of(rows[0].value).decided) if rows else 0
+        except ConfigError:
+            # The row cannot be read. Wake the check, which reports that.
             due = 0
         self._watch_at = math.inf if due is None else due / SECOND + _delay_s(self._newer)
         if self._watch_at <= self._connection.now():
@@ -497,37 +553,50 @@ class _Declared:
         self.periodic_task.trigger()
 
     def _declared_in(self, peers: Peers) -> list[Times]:
-        """Return the times with which engines declare it, and count the newer ones."""
-        found = {each.engine: at for each in peers.leases if (at := declared_by(each, self.name))}
+        """Return the times with which engines declare the schedule, oldest engine first. It also
+        counts the engines that are newer than this one.
+        """
+        by_engine = {}
+        for lease in peers.leases:
+            times = declared_by(lease, self.name)
+            if times:
+                by_engine[lease.engine] = times
         self._peers = peers
-        self._newer = len([*takewhile(self._leases.engine_id.__ne__, reversed(found))])
-        return [*found.values()]
+        newer = takewhile(lambda engine: engine != self._leases.engine_id, reversed(by_engine))
+        self._newer = len([*newer])
+        return [*by_engine.values()]
 
     async def check(self, *, is_start: bool = False) -> float | Idle:
-        """Do what is due. Returns the seconds until the next check. The engine's start only stores
-        the schedule, and gets the store's errors.
+        """Do what is due, and return the seconds until the next check. With `is_start` it only
+        stores the schedule, and raises the store's errors instead of retrying.
         """
         connection = self._connection.foreground if is_start else self._connection
         if self._watch_at is not None:
-            if (left_s := self._watch_at + 2 * IDLE_POLL_S - connection.now()) > 0:
+            left_s = self._watch_at + 2 * IDLE_POLL_S - connection.now()
+            if left_s > 0:
                 return Idle(min(left_s + 1e-3, _POLL_INTERVAL_S), left_s)
-            self._watch_at = None  # no poll has come
+            self._watch_at = None  # No poll has read the row in time, so check it here.
         ranges = [keys.only(key(self.name)) for key in (schedule_key, schedule_rows.stored_key)]
         snapshot = await connection.read(ranges)
         now = time_of(snapshot.now)
-        found = next(iter(snapshot.rows[0]), None)
-        self._since = now if self._since is None else self._since
-        row = None if found is None else ScheduleRow.of(found.value)
+        declared_rows, stored_rows = snapshot.rows
+        declared_row = declared_rows[0] if declared_rows else None
+        if self._since is None:
+            self._since = now
+        row = None if declared_row is None else ScheduleRow.of(declared_row.value)
         is_changed = row is None or (row.times, row.flow) != (self.times, self._flow.name)
+        # Before a definition is written, `math.inf` forces a fresh read of the leases.
         fresh_at = math.inf if is_changed else snapshot.now
         declared = self._declared_in(await _alive(connection, self._leases, fresh_at))
-        if self._capacity.is_draining or (declared and declared[-1] != self.times):
+        is_outdated = bool(declared) and declared[-1] != self.times
+        if self._capacity.is_draining or is_outdated:
             return Idle(1.0)  # in a rolling deploy, the times of the newest engine apply
-        if found is None or row is None or is_changed:
-            await connection.write(self._definition(found, now))
+        if declared_row is None or row is None or is_changed:
+            await connection.write(self._definition(declared_row, now))
             return 0.0
-        stored_row = next(iter(snapshot.rows[1]), None)
-        if (last := schedule_rows.last_in(stored_row) or 0) > (row.last or 0):
+        stored_row = stored_rows[0] if stored_rows else None
+        last = schedule_rows.last_in(stored_row) or 0
+        if last > (row.last or 0):  # A stored schedule with this name has created a later job.
             row = replace(row, decided=max(row.decided, last), last=last)
         due = self.times.next_after(row.decided)
         due_at = math.inf if due is None else due / SECOND + _delay_s(self._newer)
@@ -540,11 +609,11 @@ class _Declared:
             return POLL_S  # an engine that was running at that time is about to create the job
         if stored_row is not None and not await self._overrule(stored_row, now):
             return 0.0
-        return await self._fire(row, found.stamp, now, self._since)
+        return await self._fire(row, declared_row.stamp, now, self._since)
 
     async def _overrule(self, row: Row, now: int) -> bool:
-        """Take the times until now away from the stored schedule with this name, whose jobs would
-        have the same ids. Returns False if that has changed meanwhile.
+        """Mark the times until now as decided in the stored schedule with this name, whose jobs
+        would have the same ids. Returns False if its row has changed meanwhile.
         """
         stored = schedule_rows.schedule_in(row)
         if stored is None or (self.times.next_after(stored.decided) or math.inf) > now:
@@ -553,14 +622,14 @@ class _Declared:
         write = schedule_rows.change(row, replace(stored, decided=now), row_version)
         return await self._connection.write(write)
 
-    def _definition(self, found: Row | None, now: int) -> Write:
+    def _definition(self, old_row: Row | None, now: int) -> Write:
         """Return the write for a new or changed schedule. Changed times apply from now on."""
         row = ScheduleRow(self.name, self._flow.name, *astuple(self.times), decided=now)  # type: ignore[misc]
-        if found is not None:
-            old = ScheduleRow.of(found.value)
+        if old_row is not None:
+            old = ScheduleRow.of(old_row.value)
             decided = old.decided if old.times == self.times else max(old.decided, now)
             row = replace(row, decided=decided, last=old.last, missed=old.missed)
-        expected = ABSENT if found is None else found.stamp
+        expected = ABSENT if old_row is None else old_row.stamp
         return Write(
             schedule_key(self.name), expected, self._connection.new_row_version(), row.packed()
         )
@@ -569,7 +638,12 @@ class _Declared:
         schedule = self._schedule
         previous = row.last_job
         self.is_waiting = not schedule.overlap
-        max_jobs = BATCH if schedule.overlap else 0 if await self._is_unfinished(previous) else 1
+        if schedule.overlap:
+            max_jobs = BATCH
+        elif await self._is_unfinished(previous):
+            max_jobs = 0
+        else:
+            max_jobs = 1
         self.is_waiting = not max_jobs
         planned = plan(
             self.times,
@@ -596,7 +670,8 @@ class _Declared:
             late = job_id_of(self.name, waiting)
             _log.warning("schedule %r missed %r: job %r is unfinished", self.name, late, previous)
         following = self.times.next_after(now)
-        return Idle(POLL_S, math.inf if following is None else (following - now) / SECOND)
+        next_s = math.inf if following is None else (following - now) / SECOND
+        return Idle(POLL_S, next_s)
 
     async def _is_unfinished(self, job_id: str | None) -> bool:
         if not job_id:
@@ -618,5 +693,6 @@ class _Declared:
         return is_applied
 
     def _job_at(self, time: int, nonce: bytes, _: Row | None) -> NewJob:
-        # Without the trace of whatever has woken this periodic task.
+        # The job is made in the engine's context, so that it does not get the trace of whatever has
+        # woken this periodic task.
         return self._context.copy().run(job_at, self._schedule, self._flow, time, nonce)
