@@ -1,4 +1,9 @@
-"""The real engine on a store in memory and a virtual clock, for tests of applications."""
+"""The real engine on a store in memory and a virtual clock, for tests of applications.
+
+Nothing runs in the background. `driver.py` does the engine's periodic work while a test waits for
+something, and skips the time in which nothing happens. `steps.py` and `attempts.py` run the steps
+in a repeatable order, and `faults.py` injects the faults of a crash test.
+"""
 
 from holon_actors.durable.testing.attempts import WaitingThread, current_attempt
 from holon_actors.durable.testing.case_engine import CaseEngine, Crash

@@ -1,7 +1,7 @@
 """Runs the steps of a test: in this process, in a repeatable order, and with fakes and faults.
 
-An attempt stops before its function, and in a crash test also after it. The driver lets it continue
-when the engine has nothing else to do.
+An `Attempt` stops before its function, and in a crash test also after it. The driver lets it
+continue when the engine has nothing else to do. Its *phase* says where it is.
 """
 
 from __future__ import annotations
@@ -36,22 +36,22 @@ Phase = Literal["before", "running", "after", "ending"]
 current_attempt: ContextVar[Attempt | None] = ContextVar("holon_test_attempt", default=None)
 
 
-# Runs sync steps in the thread of a test, while that waits for the engine.
-#
-# The steps then see what belongs to that thread, such as the transaction of a Django test.
-
-
 class WaitingThread:
-    """The thread that has made this object."""
+    """Runs sync steps in the thread of a test, while that thread waits for the engine.
+
+    The steps then see what belongs to the thread, such as the transaction of a Django test. The
+    test's thread is the one that has made this object.
+    """
 
     def __init__(self) -> None:
         self._id = threading.get_ident()
         self._changed = threading.Condition()
-        self._waits = 0  # more than one if a step waits too
+        # The calls of `wait` in progress. There is more than one if a step waits too.
+        self._waits = 0
         self._calls: deque[tuple[Callable[[], Any], Future[Any]]] = deque()
 
     def call(self, function: Callable[[], T]) -> T:
-        """Call a function in that thread if it is waiting, and else in the current one."""
+        """Call a function in the test's thread if that is waiting, and else in the current one."""
         result: Future[T] = Future()
         with self._changed:
             if self._waits:
@@ -65,7 +65,9 @@ class WaitingThread:
         return function() if result.cancelled() else result.result()
 
     def wait(self, start: Callable[[], Future[T]]) -> Future[T]:
-        """Call `start`. In that thread, then make the calls of others until its future is done."""
+        """Call `start`, and return its future. In the test's thread, first make the calls that
+        other threads pass to `call`, until that future is done.
+        """
         if threading.get_ident() != self._id:
             return start()
         with self._changed:
@@ -75,7 +77,7 @@ class WaitingThread:
             future = start()
             future.add_done_callback(self._notify)
             while (call := self._next_call(future)) is not None:
-                _make(*call)
+                _call_into(*call)
             return future
         except BaseException:
             if future is not None:
@@ -85,7 +87,8 @@ class WaitingThread:
             with self._changed:
                 self._waits -= 1
                 while self._calls and not self._waits:
-                    self._calls.popleft()[1].cancel()
+                    _, result = self._calls.popleft()
+                    result.cancel()
 
     def _next_call(self, future: Future[Any]) -> tuple[Callable[[], Any], Future[Any]] | None:
         with self._changed:
@@ -97,12 +100,14 @@ class WaitingThread:
             self._changed.notify()
 
 
-def _make(function: Callable[[], Any], result: Future[Any]) -> None:
+def _call_into(function: Callable[[], Any], result: Future[Any]) -> None:
     try:
         result.set_result(function())
-    except (Exception, SystemExit, asyncio.CancelledError) as error:  # noqa: BLE001  # its outcome
+    except (Exception, SystemExit, asyncio.CancelledError) as error:  # noqa: BLE001
+        # These errors are the outcome of the step.
         result.set_exception(error)
-    except BaseException as error:  # such as Ctrl-C or `pytest.fail`, which end the test
+    except BaseException as error:
+        # Anything else, such as Ctrl-C or `pytest.fail`, ends the test.
         result.set_exception(RuntimeError(f"the step was interrupted by {error!r}"))
         raise
 
@@ -118,7 +123,8 @@ class Attempt:
     `thread` if that is given and is waiting, or else in a thread of the engine.
     """
 
-    execution: Execution[Any]  # after `submit`
+    # Set by `submit`.
+    execution: Execution[Any]
 
     def __init__(
         self,
@@ -135,12 +141,17 @@ class Attempt:
         self.call = call
         self.step: Step = call.subject
         self.phase: Phase = "before"
-        self.is_checked = False  # for the faults of this phase
+        # Whether the faults of the current phase have been looked up.
+        self.is_checked = False
         self.is_lost = False
-        self.number = 0  # among the attempts with its name
-        self.injected: Exception | None = None  # it is raised in place of a result
-        self.waits = 0  # for other jobs
-        self.started_at = (0.0, 0.0)  # by the test's clock, and by `time.monotonic`
+        # The position among the attempts of steps with this name.
+        self.number = 0
+        # An error that is raised in place of a result.
+        self.injected: Exception | None = None
+        # The number of the step's waits for other jobs that are in progress.
+        self.waits = 0
+        # The start by the test's clock, and by `time.monotonic`.
+        self.started_at = (0.0, 0.0)
         self.is_async = self.step.flow.is_async if fake is None else FunctionBody(fake).is_async
         self._committed = committed
         self._fake = fake
@@ -153,16 +164,20 @@ class Attempt:
         self._may_end: Any = event()
 
     def submit(self, engine: Engine, *, keeps_isolation: bool) -> None:
-        """Start it. With `keeps_isolation`, it is an ordinary step, without a fake or a stop."""
+        """Start the attempt. With `keeps_isolation` it is an ordinary step, without a fake or a
+        stop.
+        """
         step = self.step
         placement = None
         keeps_isolation &= not step.has_transaction
         if not keeps_isolation and self.is_async:
             placement = Placement("loop", self._run_on_loop)
-            with suppress(WrongIsolation):  # a test ignores isolations
+            # A test ignores isolations, so a wrong one is no error here.
+            with suppress(WrongIsolation):
                 staged = engine._isolations.placement_of_step(step.flow, None)
                 if staged.isolation == "loop" and not staged.in_processes:
-                    self._apply_step = staged.apply  # its sync functions leave the event loop
+                    # This form runs the flow's sync functions outside of the event loop.
+                    self._apply_step = staged.apply
         elif not keeps_isolation:
             placement = Placement("thread", self._run_in_thread)
         self.execution = submit_valid(engine, step.flow, self.call.value, step.isolation, placement)
@@ -170,11 +185,11 @@ class Attempt:
 
     @property
     def is_stopped(self) -> bool:
-        """True while it waits for `proceed`."""
+        """True while the attempt waits for `proceed`."""
         return self.phase in ("before", "after")
 
     def proceed(self, now: float) -> None:
-        """Let it run its function, or return from that."""
+        """Let the attempt run its function, or return from it."""
         self.is_checked = False
         if self.phase == "before":
             self.phase = "running"
@@ -185,7 +200,7 @@ class Attempt:
             self._may_end.set()
 
     def lose(self) -> None:
-        """End it without a further stop. Its function does not run if it has not started."""
+        """End the attempt without a further stop. If its function has not started, it will not."""
         self.is_lost = True
         if self.phase == "before":
             self.injected = _Lost()
@@ -260,11 +275,11 @@ class Attempt:
         if self.injected is not None and not self._has_committed:
             raise self.injected
 
-    # --- its input ---
+    # --- the input ---
 
     def input(self) -> Any:
-        """Return a copy of its argument, or of a dict by parameter if it has several, or if the
-        input of its job has only a setting.
+        """Return a copy of the step's argument, for the timeline. It is a dict by parameter if the
+        step has several, or if the input of its job has only a setting.
         """
         value = self.call.value
         if type(value) is Submission:
@@ -290,12 +305,15 @@ def _arguments(step: Step, value: Any) -> CallArguments:
 
 
 def _input_of(step: Step, arguments: CallArguments, job_flow: str) -> Any:
-    args, kwargs = arguments.args, arguments.kwargs
-    if step.is_message:  # the entity, the name of the message's class, and the message
+    args = arguments.args
+    kwargs = arguments.kwargs
+    # The arguments of an ask or a send are the entity, a class name, and the message.
+    if step.is_message:
         return args[-1]
     parameters = _parameters(step)
     has_setting = parameters.shape != "many" and not parameters.settings.isdisjoint(kwargs)
-    if len(args) + len(kwargs) <= 1 and not (has_setting and step.name == job_flow):
+    is_setting_of_job = has_setting and step.name == job_flow
+    if len(args) + len(kwargs) <= 1 and not is_setting_of_job:
         return next(iter((*args, *kwargs.values())), None)
     names = () if parameters is AS_IT_IS else parameters.positional
     by_name: dict[str, Any] = dict(zip(names, args, strict=False))

@@ -56,10 +56,11 @@ class CaseEngine(DrivenEngine):
             except JobPaused as paused:
                 return str(paused)
             except JobStuck:
-                if driver.next_timer() < math.inf:  # only the timeout of the case limits its skips
+                # The driver has reached its limit of skips, but only its timeout limits a case.
+                if driver.next_timer() < math.inf:
                     continue
-                waits = [each for each in self._records() if each.status == "waiting"]
-                names = ", ".join(repr(each.name) for each in waits if each.kind == "event")
+                waits = [record for record in self._records() if record.status == "waiting"]
+                names = ", ".join(repr(record.name) for record in waits if record.kind == "event")
                 return (
                     f'the job waits for an event that the case does not have in "events": {names}'
                 )
@@ -84,16 +85,19 @@ class CaseEngine(DrivenEngine):
         rows = (
             row for head in unfinished for row in store.rows_in(keys.under(keys.records(head.id)))
         )
-        return sorted((JobRecord.of(row.value) for row in rows), key=lambda each: each.started_at)
+        return sorted(
+            (JobRecord.of(row.value) for row in rows), key=lambda record: record.started_at
+        )
 
 
 def _crash_at(commits: int, records: list[JobRecord]) -> Crash:
-    shown = [each for each in records if each.kind in ("step", "sleep", "event", "child")]
-    running = [each for each in shown if each.status == "running"]
+    steps = [record for record in records if record.kind in ("step", "sleep", "event", "child")]
+    running = [record for record in steps if record.status == "running"]
     place = "before the first step"
     if running:
-        place = f"in step {', '.join(dict.fromkeys(repr(each.name) for each in running))}"
-    elif shown:
-        last = shown[-1]
-        place = f"{'in' if last.status == 'waiting' else 'after'} {last.kind} {last.name!r}"
-    return Crash(f"after commit {commits}, {place}", any(each.at_most_once for each in running))
+        place = f"in step {', '.join(dict.fromkeys(repr(record.name) for record in running))}"
+    elif steps:
+        last = steps[-1]
+        relation = "in" if last.status == "waiting" else "after"
+        place = f"{relation} {last.kind} {last.name!r}"
+    return Crash(f"after commit {commits}, {place}", any(record.at_most_once for record in running))

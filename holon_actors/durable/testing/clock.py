@@ -13,7 +13,8 @@ from dataclasses import dataclass
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.storage.store import Store
 
-_ORDER_US = 200  # behind a millisecond, up to which a time counts as that millisecond
+# A time up to this many microseconds behind a millisecond counts as that millisecond.
+_ORDER_US = 200
 
 
 @dataclass(slots=True, eq=False)
@@ -22,7 +23,8 @@ class _Timer:
     due: float
     callback: Callable[[], None]
     context: Context
-    is_awaited: bool  # a job waits for it; the others only free memory or repeat a check
+    # Whether a job waits for the timer. Other timers only free memory or repeat a check.
+    is_awaited: bool
 
     def cancel(self) -> None:
         """Prevent the call."""
@@ -58,8 +60,10 @@ class VirtualClock:
 
     def pass_timer(self, due: float) -> None:
         """Set the clock to just behind the time of a timer."""
-        us = round(due * 1e6) + 3  # the row of a timer is a little later
-        self.move_to((us if us % 1_000 < _ORDER_US else us - us % 1_000 + 1_000) / 1e6)
+        us = round(due * 1e6) + 3  # The row of a timer has a slightly later time than the timer.
+        if us % 1_000 >= _ORDER_US:
+            us += 1_000 - us % 1_000  # Round up to the next millisecond.
+        self.move_to(us / 1e6)
 
     def add_timer(
         self, due: float, callback: Callable[[], None], context: Context | None, *, is_awaited: bool
@@ -82,7 +86,8 @@ class VirtualClock:
     def fire_timers(self) -> None:
         """Make the calls that are due, in the order of their times."""
         now = self.now()
-        for timer in sorted((t for t in self._timers if t.due <= now), key=lambda t: t.due):
+        due_timers = [timer for timer in self._timers if timer.due <= now]
+        for timer in sorted(due_timers, key=lambda timer: timer.due):
             if timer in self._timers:
                 timer.cancel()
                 timer.context.copy().run(timer.callback)

@@ -1,7 +1,8 @@
 """Runs the jobs of a test while a caller waits, and skips the time in which nothing happens.
 
 Each caller adds a `_Wait`. One task serves them all: it does the work that is due, ends the waits
-that are over, and only then moves the clock to the next timer.
+that are over, and only then moves the clock to the next timer, which is a *skip*. If there is no
+timer left, or too many skips have not helped, the caller gets `JobStuck`.
 """
 
 from __future__ import annotations
@@ -41,10 +42,12 @@ from holon_actors.storage.store import Store
 
 _REASONS_MAX = 5
 
-# The code of a paused job does not change during a test, and nothing scrapes the metrics.
+# These periodic tasks never run: the code of a paused job does not change during a test, and
+# nothing scrapes the metrics.
 _NEVER = ("paused-jobs", "metrics")
+# These run only when they are triggered.
 _ON_REQUEST = ("lease",)
-# Time is not skipped for these: nothing waits for them.
+# No time is skipped for these, because nothing waits for them.
 _UNAWAITED = ("retention", "ownership", "passivation", "entity-ids", *_ON_REQUEST)
 _JOB_TIMERS = (keys.TIMERS, keys.TIMED_KEY_MARKERS)
 # More iterations of the event loop than a job or an entity takes between two uses of the store.
@@ -52,13 +55,18 @@ _QUIET_ITERATIONS = 16
 
 T = TypeVar("T")
 
-_SKIPS_MAX = 1_000  # without those that only bring a timer closer for which the caller waits
+# The limit of skips for one wait. Skips that only bring closer a timer for which the caller waits
+# do not count for the first limit, but do for the second.
+_SKIPS_MAX = 1_000
 _ALL_SKIPS_MAX = 100_000
-_TOLERANCE_S = 5e-4  # by which a timer may follow the end of `advance`, in the same millisecond
-_OTHER_WORK_S = 1.0  # of real time, for which a caller whose job has finished waits for other jobs
+# A timer this far behind the end of `advance` is in the same millisecond, and still fires.
+_TOLERANCE_S = 5e-4
+# The real time for which a caller whose job has finished still waits for other jobs.
+_OTHER_WORK_S = 1.0
 _TURN_POLL_S = 0.002
 _STEP_POLL_S = 0.1
-_BLOCKED_S = 10.0  # after which an event loop that does not respond is reported
+# An event loop that does not respond for this long is reported as blocked.
+_BLOCKED_S = 10.0
 
 
 async def stuck_error(jobs: JobStore, job_id: str, skips: int) -> JobStuck:
@@ -86,10 +94,13 @@ async def stuck_error(jobs: JobStore, job_id: str, skips: int) -> JobStuck:
             elif step.kind != "child":
                 reasons.append(f"{who} waits in {step.name!r}")
         invalid = details.invalid_events
-        reasons += [f"{who} has rejected an event {each.name!r}: {each.error}" for each in invalid]
+        reasons += [
+            f"{who} has rejected an event {event.name!r}: {event.error}" for event in invalid
+        ]
     when = f"within {skips:,} skips of the clock" if skips else "and no timer is left"
     why = "; ".join(reasons[:_REASONS_MAX]) or "it waits for a backoff or a limit"
-    return JobStuck(f"job {job_id!r} has not finished{'' if skips else ','} {when}: {why}")
+    comma = "" if skips else ","
+    return JobStuck(f"job {job_id!r} has not finished{comma} {when}: {why}")
 
 
 class Work:
@@ -110,8 +121,10 @@ class Work:
         self._clock = clock
         self._steps = steps
         self._tasks = [task for task in runner.periodic_tasks if task.name not in _NEVER]
-        self._idle: dict[PeriodicTask, tuple[Idle, float]] = {}  # with the time of that result
-        self._seen: tuple[int, float] | None = None  # commits and time, before the last round
+        # The last result of each task, and the time at which it returned.
+        self._idle: dict[PeriodicTask, tuple[Idle, float]] = {}
+        # The number of commits and the time, before the last round.
+        self._last_state: tuple[int, float] | None = None
         for task in self._tasks:
             task.on_due = on_due
 
@@ -120,9 +133,9 @@ class Work:
         await self._until_quiet()
         state = self._store.commits, self._clock.now()
         is_asked = any(task.is_due for task in self._tasks) or self._clock.has_due_timers()
-        if state == self._seen and not is_asked:
+        if state == self._last_state and not is_asked:
             return False
-        self._seen = state
+        self._last_state = state
         self._clock.fire_timers()
         for task in self._tasks:
             if task.is_due or task.name not in _ON_REQUEST:
@@ -144,7 +157,7 @@ class Work:
                 return
 
     def _activity(self) -> tuple[int, int, bool]:
-        """Return what changes when the store is used, or code ends whose result it will get."""
+        """Return a value that changes when the store is used, or when a step or a turn ends."""
         return self._store.operations, self._steps.ended, self.has_turns_in_flight
 
     @property
@@ -155,7 +168,9 @@ class Work:
     def next_timer(self, *, only_of_jobs: bool = False) -> float:
         """Return the time of the next timer, which is infinite if there is none."""
         now = self._clock.now()
-        times = [*self._times_of_jobs(), *(() if only_of_jobs else self._other_times())]
+        times = [*self._times_of_jobs()]
+        if not only_of_jobs:
+            times += self._other_times()
         return min((time for time in times if time > now), default=math.inf)
 
     def _times_of_jobs(self) -> Iterator[float]:
@@ -165,9 +180,9 @@ class Work:
             yield from self._next_in(prefix)
 
     def _other_times(self) -> Iterator[float]:
-        for task, (idle, at) in self._idle.items():
+        for task, (idle, returned_at) in self._idle.items():
             if task.name not in _UNAWAITED:
-                yield at + idle.max_idle_s
+                yield returned_at + idle.max_idle_s
                 for prefix in idle.timers:
                     yield from self._next_in(prefix)
 
@@ -189,16 +204,22 @@ class _Wait:
     """What a caller waits for. Without any of the fields, that is until no work is due."""
 
     ended: asyncio.Future[None]
-    until: float | None = None  # a time
-    has_timers_to_skip: bool = False  # those of all jobs
+    # Wait until the clock has this time.
+    until: float | None = None
+    # Wait until no job has a timer.
+    has_timers_to_skip: bool = False
+    # Wait until `is_over` returns True for this job.
     job_id: str | None = None
-    is_over: Callable[[], bool] | None = None  # for that job
+    is_over: Callable[[], bool] | None = None
     skips_time: bool = True
-    is_nested: bool = False  # a step or a turn waits, so the test cannot continue before it does
+    # Whether the caller is a step or a turn. The test cannot continue before such a wait has ended.
+    is_nested: bool = False
     skips: int = 0
     all_skips: int = 0
-    own_timer: float = 0.0  # skips to earlier times are not among `skips`
-    over_since: float | None = None  # by `time.monotonic`
+    # The next timer of the awaited jobs. Skips to earlier times do not count among `skips`.
+    own_timer: float = 0.0
+    # Since when `is_over` has been true, by `time.monotonic`.
+    over_since: float | None = None
 
     @property
     def is_at_limit(self) -> bool:
@@ -237,7 +258,9 @@ class DrivenJobs(JobStore):
     async def submit_new(self, new: Callable[[], NewJob], options: SubmitOptions) -> Head:
         """See `JobStore.submit_new`."""
         head = await self.submit(new(), options)
-        return await self.submit(new(), options) if self._driver().is_repeated(head.flow) else head
+        if self._driver().is_repeated(head.flow):
+            return await self.submit(new(), options)
+        return head
 
 
 class RunningDriver:
@@ -262,8 +285,10 @@ class RunningDriver:
         self._loop = jobs.connection.loop
         self._work = Work(runner, entities.host, store, clock, steps, self._note_change)
         self._waits: dict[_Wait, None] = {}
-        self._passive: dict[_Wait, None] = {}  # of steps, while which the test continues
-        self._asks = 0  # in flight
+        # The waits of steps during which the test continues. They do not keep the driver running.
+        self._passive: dict[_Wait, None] = {}
+        # The number of asks in flight.
+        self._asks = 0
         self._has_changed = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
         self._is_closed = False
@@ -302,7 +327,7 @@ class RunningDriver:
     def jobs_of_test(self) -> list[Head]:
         """Return all jobs but those of schedules, and their descendants."""
         heads = tuple(self.store.heads.values())
-        scheduled = {h.nonce for h in heads if h.parent is None and schedule_of(h.id)}
+        scheduled = {head.nonce for head in heads if head.parent is None and schedule_of(head.id)}
         return [head for head in heads if (head.root or head.nonce) not in scheduled]
 
     def new_jobs(self) -> JobStore:
@@ -384,7 +409,8 @@ class RunningDriver:
         try:
             if attempt.is_async or self._steps.thread is None:
                 wait = self._let_test_continue_until(is_over)
-            else:  # the thread of the test is in this step
+            else:
+                # The test's thread is running this step, so the test cannot continue meanwhile.
                 wait = self._wait(job_id=job_id, is_over=is_over, skips_time=skips_time)
             await self._runner.without_slot(wait)
         finally:
@@ -429,21 +455,26 @@ class RunningDriver:
                     await self._wait_for_code()
                 elif not await self._end_waits():
                     await self._skip()
-        except Exception as error:  # noqa: BLE001  # the callers get it
+        except Exception as error:  # noqa: BLE001
+            # The error is raised in the callers.
             self._end_all(error)
         finally:
             self._task = None
 
     def _has_code_in_flight(self) -> bool:
-        if any(wait.is_nested for wait in self._waits):  # the asks and turns may wait for those
-            return any(not each.step.is_message for each in self._steps.in_flight)
+        # The asks and turns in flight may themselves be waiting for the nested waits.
+        if any(wait.is_nested for wait in self._waits):
+            return any(not attempt.step.is_message for attempt in self._steps.in_flight)
         return bool(self._asks or self._steps.in_flight or self._work.has_turns_in_flight)
 
     async def _wait_for_code(self) -> None:
         """Wait for steps and turns. They take no time, unless a step outlasts the next timer."""
         due = self._work.next_timer()
-        running = [each.started_at for each in self._steps.in_flight if each.phase == "running"]
-        left_s = min((real + due - at - time.monotonic() for at, real in running), default=math.inf)
+        left_s = math.inf
+        for attempt in self._steps.in_flight:
+            if attempt.phase == "running":
+                virtual_start, real_start = attempt.started_at
+                left_s = min(left_s, real_start + due - virtual_start - time.monotonic())
         if left_s <= 0:
             self._clock.pass_timer(due)
             return
@@ -455,7 +486,11 @@ class RunningDriver:
             timer.cancel()
 
     def _end_waits_of_steps(self) -> bool:
-        over = [w for w in self._passive if not w.ended.done() and w.is_over and w.is_over()]
+        over = [
+            wait
+            for wait in self._passive
+            if not wait.ended.done() and wait.is_over and wait.is_over()
+        ]
         for wait in over:
             wait.ended.set_result(None)
         return bool(over)
@@ -463,12 +498,13 @@ class RunningDriver:
     def _end_overdue_waits(self) -> None:
         """End the waits whose jobs have stopped, although other work goes on and on."""
         now = time.monotonic()
-        for wait in [each for each in self._waits if each.is_over and each.is_over()]:
+        for wait in [wait for wait in self._waits if wait.is_over and wait.is_over()]:
             wait.over_since = wait.over_since or now
             if now - wait.over_since > _OTHER_WORK_S:
                 self._end(wait)
 
     def _served(self) -> list[_Wait]:
+        """Return the waits that are served now: the nested ones if there are any, or else all."""
         return [wait for wait in self._waits if wait.is_nested] or [*self._waits]
 
     async def _end_waits(self) -> bool:
@@ -506,12 +542,14 @@ class RunningDriver:
 
     def _own_timer(self, wait: _Wait) -> tuple[float, str]:
         """Return the next timer of the jobs that a caller waits for, and its job, or (0, "")."""
-        if (job := self.store.heads.get(wait.job_id or "")) is None:
+        job = self.store.heads.get(wait.job_id or "")
+        if job is None:
             heads = self.jobs_of_test()
         else:
             root = job.root or job.nonce
             heads = [head for head in self.store.heads.values() if root in (head.root, head.nonce)]
-        now, in_memory = self._clock.now(), {run.head.id: run.due for run in self._runner.programs}
+        now = self._clock.now()
+        in_memory = {run.head.id: run.due for run in self._runner.programs}
         timers = (
             (time, head.id)
             for head in heads
@@ -529,12 +567,16 @@ class RunningDriver:
         is_timer = due <= until + _TOLERANCE_S
         for wait in served:
             if wait.until is None and wait.own_timer <= self._clock.now():
-                wait.own_timer = self._own_timer(wait)[0]
-                if wait.has_timers_to_skip and not wait.own_timer:  # such as that of an entity
+                wait.own_timer, _ = self._own_timer(wait)
+                # The timer may belong to a job that is not the test's own, such as that of an
+                # entity.
+                if wait.has_timers_to_skip and not wait.own_timer:
                     wait.own_timer = self._work.next_timer(only_of_jobs=True)
-            wait.skips += due + _TOLERANCE_S >= wait.own_timer
+            if due + _TOLERANCE_S >= wait.own_timer:
+                wait.skips += 1
             wait.all_skips += 1
-        await self._work.release_waiting_jobs((due if is_timer else until) - self._clock.now())
+        target = due if is_timer else until
+        await self._work.release_waiting_jobs(target - self._clock.now())
         if is_timer:
             self._clock.pass_timer(due)
         else:

@@ -1,4 +1,9 @@
-"""An engine whose periodic work is done on request, on a store in memory with a virtual clock."""
+"""`DrivenEngine`: a `DurableEngine` on a store in memory with a virtual clock.
+
+It starts no periodic tasks, and leaves their work to a `RunningDriver`. A crash is simulated by
+dropping all that the engine has in memory, after which it recovers from the store as another engine
+would.
+"""
 
 from __future__ import annotations
 
@@ -31,9 +36,12 @@ from holon_actors.serving.catalog import Catalog, Flows
 from holon_actors.typed_values.setting_checks import require
 from holon_actors.util.libraries import django_app, package_of_task
 
-_FOREVER_S = 1e11  # no skip of the clock ends a lease or the retention of a job
+# This is so long that no skip of the clock ends a lease or the retention of a job.
+_FOREVER_S = 1e11
 
-_ORDER_S = 4e-4  # behind a millisecond; more than that is the time that many submits have taken
+# A clock this little behind a millisecond counts as being at that millisecond. More than that is
+# the time that many submits have taken, and is kept.
+_ORDER_S = 4e-4
 
 _opening = threading.Lock()  # held while an engine is open
 
@@ -51,7 +59,8 @@ class _AllLabels(frozenset[str]):
 class DrivenEngine(DurableEngine):
     """The async API of `holon_actors.testing.TestEngine`."""
 
-    _is_for_the_process = True  # other engines become its clients, and `flows.now` follows it
+    # Whether other engines become this one's clients, and `flows.now` follows its clock.
+    _is_for_the_process = True
 
     def __init__(
         self,
@@ -66,7 +75,8 @@ class DrivenEngine(DurableEngine):
         self._clock = VirtualClock(start_s)
         self._timeline = Timeline(self._clock)
         self._observed = ObservedStore(self._clock, self._timeline)
-        self._points: Points | None = None  # a crash test sets them before the start
+        # A crash test sets the points before the start.
+        self._points: Points | None = None
         self._running_driver: RunningDriver | None = None
         self._steps = Steps(self._clock, self._timeline)
         settings = {"retention": _FOREVER_S, **settings}
@@ -75,8 +85,8 @@ class DrivenEngine(DurableEngine):
         self._registry.is_in_test = True
         if "labels" not in settings:
             self._registry.labels = _AllLabels()
-        for each in Catalog(flows):
-            self._registry.add(each.name, each.flow)
+        for entry in Catalog(flows):
+            self._registry.add(entry.name, entry.flow)
         self._schedules = declare(schedules, self._registry)
 
     # --- for tests ---
@@ -111,11 +121,12 @@ class DrivenEngine(DurableEngine):
             return
         require("fake(step)", step, callable(step), "a flow, or a callable of flows.step")
         flow = step_flow(step)
-        name, names = step_name(flow), step_names_in(flow)
+        name = step_name(flow)
+        names = step_names_in(flow)
         if name not in names:
-            what = f"has the steps {', '.join(names)}" if names else "is no step"
+            problem = f"has the steps {', '.join(names)}" if names else "is no step"
             raise ConfigError(
-                f"fake({name}): this flow {what}; fake the steps that a durable function or a"
+                f"fake({name}): this flow {problem}; fake the steps that a durable function or a"
                 " composition calls"
             )
         self._steps.fakes[name] = function
@@ -136,7 +147,8 @@ class DrivenEngine(DurableEngine):
         else:
             seconds = seconds_of("advance(time)", time, zero=True)
             is_exact = clock.now() - clock.millisecond() < _ORDER_S
-            until = (clock.millisecond() if is_exact else clock.now()) + seconds
+            start = clock.millisecond() if is_exact else clock.now()
+            until = start + seconds
         await self._open_driver.advance_to(round(until * 1e6) / 1e6)
 
     @property
@@ -147,7 +159,7 @@ class DrivenEngine(DurableEngine):
             )
         return self._running_driver
 
-    # --- in place of those of a `DurableEngine` ---
+    # --- overrides of `DurableEngine` ---
 
     @property
     def _driver(self) -> Driver | None:
@@ -177,7 +189,8 @@ class DrivenEngine(DurableEngine):
         )
         runner.steps.stand_in = self._steps
         self._observed.on_wait = faults.at_wait
-        if (host := self._entities.host) is not None:
+        host = self._entities.host
+        if host is not None:
             host.on_turn = faults.at_turn
             host.after_turn = compare_with_load
         driver = self._running_driver = RunningDriver(
@@ -208,12 +221,13 @@ class DrivenEngine(DurableEngine):
         has_unknown_outcome = self._drop_jobs()
         if self._entities.host is not None:
             self._entities.host.drop_without_hooks()
-        self._observed.commits += 1  # so that the next round recovers them
+        # A change of the count makes the driver run another round, which recovers the jobs.
+        self._observed.commits += 1
         return has_unknown_outcome
 
     async def _cancel(self, head: Head) -> None:
         heads = self._observed.heads
         while head.parent is not None and head.parent[0] in heads:
             head = heads[head.parent[0]]
-        # With a connection of its own, as that of the engine may be in the middle of a commit.
+        # This uses a connection of its own, as the engine's may be in the middle of a commit.
         await JobStore(self._observed, self._retention_s).cancel(head.id)

@@ -1,4 +1,9 @@
-"""Injects the faults that are planned for a run of a crash test."""
+"""Injects the faults that are planned for a run of a crash test.
+
+A *point* is a place at which a run can have a fault, written as in "crash after charge#1". `Points`
+records each point that a run passes, so that later runs can plan faults there. `Faults` is called
+at steps, waits, turns and calls, and injects what is planned.
+"""
 
 from __future__ import annotations
 
@@ -18,10 +23,8 @@ from holon_actors.durable.testing.timeline import Timeline
 Fault = Literal["crash", "duplicate", "error", "cancel"]
 FAULTS: tuple[Fault, ...] = ("crash", "duplicate", "error", "cancel")
 
-_RETRIES_MAX = 100  # that an error before a step fails too
-
-
-# The points at which a run can have a fault, such as "crash after charge#1".
+# An error that is injected before a step also fails this many of its retries.
+_RETRIES_MAX = 100
 
 
 class Reached(NamedTuple):
@@ -29,7 +32,8 @@ class Reached(NamedTuple):
 
     point: str
     fault: Fault
-    name: str  # of the step, wait, turn or call
+    # The name of the step, wait, turn or call.
+    name: str
     is_cleanup: bool
     follows_fault: bool
 
@@ -38,10 +42,12 @@ class Points:
     """Counts the calls of one run. `planned` has the points of its faults, separated by ", "."""
 
     def __init__(self, planned: str = "") -> None:
-        self.planned = planned  # those that are still to come
+        # The points that are still to come.
+        self.planned = planned
         self.reached: list[Reached] = []
         self.injected: list[Fault] = []
-        self.may_raise = False  # a fault may have changed the outcome of a job
+        # Whether a fault may have changed the outcome of a job.
+        self.may_raise = False
         self.is_on = True
         self._counts: Counter[tuple[str, str]] = Counter()
 
@@ -54,7 +60,9 @@ class Points:
         self, faults: Sequence[Fault], where: str, name: str, number: int, *, is_cleanup: bool
     ) -> tuple[Fault, str] | None:
         """Note the points of a location. Returns the fault that is planned there, and its point."""
-        for fault in faults if self.is_on else ():
+        if not self.is_on:
+            return None
+        for fault in faults:
             point = f"{fault} {where} {name}#{number}"
             self.reached.append(Reached(point, fault, name, is_cleanup, bool(self.injected)))
             if self.planned == point or self.planned.startswith(f"{point}, "):
@@ -67,16 +75,17 @@ class Points:
 
 @dataclass(eq=False, repr=False)
 class Faults:
-    """Without `points` there are none. `crash` makes the engine lose all that it has in memory, and
-    returns whether that included a step with `idempotent=False`. `cancel` cancels the top-level job
-    above a job.
+    """Injects the faults of one run. Without `points` there are none.
+
+    `crash` makes the engine lose all that it has in memory, and returns whether that included a
+    step with `idempotent=False`. `cancel` cancels the top-level job above a job.
     """
 
     _points: Points | None
     _timeline: Timeline
     _crash: Callable[[], bool]
     _cancel: Callable[[Head], Awaitable[None]]
-    # By the idempotency key of a step: its further errors.
+    # By the idempotency key of a step: how many more of its attempts fail.
     _failing: dict[str, int] = field(default_factory=dict)
 
     @property
@@ -88,7 +97,8 @@ class Faults:
         """Act before or after the function of a step. Returns True after a crash or a cancel."""
         if self._points is None or not self._points.is_on:
             return False
-        name, key = attempt.step.name, attempt.call.key.text
+        name = attempt.step.name
+        key = attempt.call.key.text
         if attempt.phase == "before":
             attempt.number = self._points.number("step", name)
             if self._failing.get(key):
@@ -119,7 +129,8 @@ class Faults:
 
     def at_turn(self, entity: Name, message_class: type) -> None:
         """Act when the handler of an entity has returned, before its turn is committed."""
-        name, lane = f"{entity.type}.{message_class.__name__}", str(entity)
+        name = f"{entity.type}.{message_class.__name__}"
+        lane = str(entity)
         self._timeline.add(lane, "turn", f"handles {message_class.__name__}")
         if self._points is not None:
             number = self._points.number("turn", name)
@@ -143,11 +154,12 @@ class Faults:
         is_cleanup: bool,
     ) -> Fault | None:
         assert self._points is not None
-        found = self._points.reach(faults, where, name, number, is_cleanup=is_cleanup)
-        if found is None:
+        planned = self._points.reach(faults, where, name, number, is_cleanup=is_cleanup)
+        if planned is None:
             return None
-        self._timeline.add(lane, "fault", found[1])
-        return found[0]
+        fault, point = planned
+        self._timeline.add(lane, "fault", point)
+        return fault
 
     async def _inject(self, fault: Fault | None, head: Head) -> None:
         if fault == "crash":

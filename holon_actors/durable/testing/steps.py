@@ -1,4 +1,8 @@
-"""The steps of a test: which one continues next, and the fakes that replace them."""
+"""Decides which step of a test continues next, and holds the fakes that replace steps.
+
+The engine submits its steps to `Steps` instead of running them. Each becomes an `Attempt`, which
+waits until the driver calls `continue_some`. That makes their order the same in every run.
+"""
 
 from __future__ import annotations
 
@@ -25,9 +29,11 @@ class Steps:
 
     def __init__(self, clock: VirtualClock, timeline: Timeline) -> None:
         self.fakes: dict[str, Callable[..., Any]] = {}  # by the name of a step
-        self.ended = 0  # attempts
+        # The number of attempts that have ended.
+        self.ended = 0
         self.thread: WaitingThread | None = None
-        self.keeps_isolation = False  # steps start at once, where a real engine would run them
+        # If this is true, steps start at once, and run where a real engine would run them.
+        self.keeps_isolation = False
         self.on_change: Callable[[], None] = lambda: None
         self._clock = clock
         self._timeline = timeline
@@ -57,27 +63,30 @@ class Steps:
         self.ended += 1
         execution = attempt.execution
         if execution.cancelled():
-            attempt.lose()  # its thread may be waiting
-        elif (error := execution.exception()) is not None and not attempt.is_lost:
+            # The attempt's thread may still be waiting for `proceed`.
+            attempt.lose()
+            return
+        error = execution.exception()
+        if error is not None and not attempt.is_lost:
             text = f"{attempt.step.name} raises {error_line(error)}"
             self._timeline.add(attempt.head.id, "error", text)
 
     @property
     def in_flight(self) -> list[Attempt]:
-        """Those that will continue by themselves, and whose jobs wait for them."""
+        """The attempts that will continue by themselves, and whose jobs wait for them."""
         return [
-            each
-            for each in self._attempts
-            if not each.waits and (each.is_stopped or not each.call.is_abandoned)
+            attempt
+            for attempt in self._attempts
+            if not attempt.waits and (attempt.is_stopped or not attempt.call.is_abandoned)
         ]
 
     async def continue_some(self) -> bool:
-        """Let the attempts continue that may. A fault comes first, and then the engine has to act
-        on it. Returns whether anything has happened.
+        """Let the stopped attempts continue. After a crash or a cancel it returns at once, so that
+        the engine can act on that first. Returns whether anything has happened.
         """
         has_changed = False
         is_thread_busy = any(map(_uses_thread, self._attempts))
-        for attempt in [each for each in self._attempts if each.is_stopped]:
+        for attempt in [attempt for attempt in self._attempts if attempt.is_stopped]:
             needs_thread = self.thread is not None and not attempt.is_async
             if attempt.phase == "before" and needs_thread and is_thread_busy:
                 continue
@@ -93,16 +102,19 @@ class Steps:
         return has_changed
 
     def _note_start(self, attempt: Attempt) -> None:
-        name, job_id, value = attempt.step.name, attempt.head.id, attempt.input()
+        name = attempt.step.name
+        job_id = attempt.head.id
+        value = attempt.input()
         self._timeline.steps.append(Call(name, value, job_id, self._timeline.now()))
-        self._timeline.add(job_id, "step", f"{name}({'' if value is None else shown(value)})")
+        argument = "" if value is None else shown(value)
+        self._timeline.add(job_id, "step", f"{name}({argument})")
 
     def lose_all(self) -> bool:
         """Let no attempt start its function. Returns whether one has `idempotent=False`."""
-        attempts = [each for each in self._attempts if not each.is_lost]
-        for each in attempts:
-            each.lose()
-        return any(each.step.at_most_once for each in attempts)
+        attempts = [attempt for attempt in self._attempts if not attempt.is_lost]
+        for attempt in attempts:
+            attempt.lose()
+        return any(attempt.step.at_most_once for attempt in attempts)
 
 
 def _uses_thread(attempt: Attempt) -> bool:

@@ -1,4 +1,7 @@
-"""The store of a test. It follows the jobs and their waits through the rows that are written."""
+"""The store of a test. It follows the jobs and their waits through the rows that are written.
+
+So the timeline, and the points of faults at waits, need no hooks in the engine.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,8 @@ from holon_actors.storage.memory_store import Table
 from holon_actors.storage.store import Range, Row, Snapshot, Write
 
 _JOBS = keys.job("")[:-1]
-_LAST_TIME = 253_402_300_799.0  # of a `datetime`
+# The last time that a `datetime` can hold.
+_LAST_TIME = 253_402_300_799.0
 _WAITS = ("event", "sleep", "backoff")
 
 
@@ -34,7 +38,8 @@ class ObservedStore:
     def __init__(self, clock: VirtualClock, timeline: Timeline) -> None:
         self.heads: dict[str, Head] = {}
         self.commits = 0
-        self.operations = 0  # reads and commits
+        # The number of reads and commits.
+        self.operations = 0
         self.on_commit: Callable[[], None] = lambda: None
         self.on_wait: Callable[[Head, JobRecord], Awaitable[None]] | None = None
         self.rejects: Callable[[Sequence[Write]], bool] = lambda writes: False
@@ -42,8 +47,10 @@ class ObservedStore:
         self._timeline = timeline
         self._table = Table()
         self._lock = threading.Lock()
-        self._inputs: dict[bytes, Any] = {}  # as they were given, by the nonce of a new job
-        self._waiting: set[tuple[bytes, int]] = set()  # the nonce of a job, and a record's number
+        # The inputs of new jobs as the caller gave them, by nonce.
+        self._inputs: dict[bytes, Any] = {}
+        # The waits in progress, each as the nonce of its job and the number of its record.
+        self._waiting: set[tuple[bytes, int]] = set()
 
     def holon_connection(self, context: Context | None) -> VirtualConnection:
         """Return a connection for the running event loop."""
@@ -51,13 +58,14 @@ class ObservedStore:
 
     def note_input(self, nonce: bytes, data: Any) -> None:
         """See `Driver.note_input`."""
-        with suppress(Exception):  # the stored input stands in for one that cannot be copied
+        # If the input cannot be copied, the stored input is reported instead.
+        with suppress(Exception):
             self._inputs[nonce] = None if data is NO_INPUT else deepcopy(data)
 
-    def rows_in(self, wanted: Range) -> Sequence[Row]:
+    def rows_in(self, key_range: Range) -> Sequence[Row]:
         """Read without counting as an operation."""
         with self._lock:
-            return self._table.read(0.0, [wanted], ()).rows[0]
+            return self._table.read(0.0, [key_range], ()).rows[0]
 
     async def read(self, ranges: Sequence[Range], counted: Sequence[Range] = ()) -> Snapshot:
         """See `Store.read`."""
@@ -73,9 +81,10 @@ class ObservedStore:
         with self._lock:
             self.operations += 1
             applied = self._table.commit(writes)
-            for write in (each for each, holds in zip(writes, applied, strict=True) if holds):
-                self.commits += 1
-                started += self._observe(write)
+            for write, is_applied in zip(writes, applied, strict=True):
+                if is_applied:
+                    self.commits += 1
+                    started += self._observe(write)
         self.on_commit()
         for head, record in started:
             if self.on_wait is not None:
@@ -93,7 +102,9 @@ class ObservedStore:
             if not key.startswith(_JOBS) or key != keys.with_next_text(key, _JOBS) + b"h":
                 continue
             if value is None:
-                self.heads = {i: head for i, head in self.heads.items() if keys.head(i) != key}
+                self.heads = {
+                    job_id: head for job_id, head in self.heads.items() if keys.head(job_id) != key
+                }
                 continue
             head = Head.of(value)
             if head.is_being_deleted:
@@ -102,20 +113,23 @@ class ObservedStore:
             if head.id not in self.heads:
                 self._note_submit(head, rows.get(keys.job_input(head.id)))
             prefix = keys.records(head.id)
-            records = [JobRecord.of(row) for at, row in write.puts if at.startswith(prefix)]
-            started += [(head, each) for each in records if self._note_record(head, each)]
+            records = [
+                JobRecord.of(row) for row_key, row in write.puts if row_key.startswith(prefix)
+            ]
+            started += [(head, record) for record in records if self._note_record(head, record)]
             self._note_status(self.heads.get(head.id), head)
             self.heads[head.id] = head
         return started
 
     def _note_submit(self, head: Head, stored: bytes | None) -> None:
-        self._clock.move_to(head.created_at)  # jobs with a key get their order without the clock
+        # Jobs with a key get their times without the clock, which has to catch up.
+        self._clock.move_to(head.created_at)
         if head.nonce in self._inputs:
-            given = self._inputs.pop(head.nonce)
+            data = self._inputs.pop(head.nonce)
         else:
-            given = None if stored is None else values.load_as_given(JobInput.of(stored).value)
+            data = None if stored is None else values.load_as_given(JobInput.of(stored).value)
         timeline = self._timeline
-        timeline.submitted.append(Call(head.flow, given, head.id, timeline.now()))
+        timeline.submitted.append(Call(head.flow, data, head.id, timeline.now()))
         timeline.add(head.id, "job", f"job {head.flow} is submitted")
 
     def _note_status(self, before: Head | None, head: Head) -> None:
@@ -131,24 +145,25 @@ class ObservedStore:
             self._timeline.add(head.id, "job", "job is resumed")
 
     def _note_record(self, head: Head, record: JobRecord) -> bool:
-        """Returns whether a wait has started."""
+        """Add the start or the end of a wait to the timeline. Returns True for a start."""
         position = head.nonce, record.seq
         if record.kind not in _WAITS or (record.status == "waiting") == (position in self._waiting):
             return False
         name = record.event_name or record.name
-        what = f"event {shown(name)}" if record.kind == "event" else record.kind
+        subject = f"event {shown(name)}" if record.kind == "event" else record.kind
         if record.status != "waiting":
             self._waiting.remove(position)
             if record.kind == "event":
                 ends = {"done": "is received", "failed": "has not come in time"}
                 end = ends.get(record.status, "is no longer awaited")
-                self._timeline.add(head.id, "wait", f"{what} {end}")
+                self._timeline.add(head.id, "wait", f"{subject} {end}")
             return False
         self._waiting.add(position)
-        text = f"waits for {what}" if record.kind == "event" else what
+        text = f"waits for {subject}" if record.kind == "event" else subject
         if record.due is not None and record.due < _LAST_TIME:
             length = whole_milliseconds(max(record.due, self._clock.now())) - self._timeline.now()
-            text += f"{', at most' if record.kind == 'event' else ''} {duration_text(length)}"
+            limit = ", at most" if record.kind == "event" else ""
+            text += f"{limit} {duration_text(length)}"
         self._timeline.add(head.id, "wait", text)
         return True
 

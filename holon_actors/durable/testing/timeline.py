@@ -1,4 +1,7 @@
-"""What has happened in a test, for its assertions and for the report of its failure."""
+"""What has happened in a test, for its assertions and for the report of its failure.
+
+Each entry is in a *lane*: the job or the entity to which it belongs, or "test".
+"""
 
 from __future__ import annotations
 
@@ -14,8 +17,10 @@ from holon_actors.util.wire_names import wire_named
 
 Kind = Literal["job", "step", "wait", "turn", "error", "fault"]
 
-_LINES_MAX = 100  # of the text; the middle of a longer one is left out
-_TEXT_MAX = 200  # characters of an entry
+# The middle of a timeline with more entries is left out.
+_LINES_MAX = 100
+# The characters of one entry.
+_TEXT_MAX = 200
 _LANE_MAX = 40
 _RANDOM_ID = re.compile(r"^([0-9a-f]{8})[0-9a-f]{24}\b")
 
@@ -71,8 +76,8 @@ class Timeline:
         half = _LINES_MAX // 2
         entries = []
         left_out = 0
-        for at, (time, lane, kind, text) in enumerate(happened):
-            if half <= at < len(happened) - half and kind != "fault":
+        for index, (time, lane, kind, text) in enumerate(happened):
+            if half <= index < len(happened) - half and kind != "fault":
                 left_out += 1
                 continue
             if left_out:
@@ -85,11 +90,11 @@ class Timeline:
     def text(self) -> str:
         """Return the entries as lines."""
         entries = self.entries()
-        after_width = max((len(each.after) for each in entries), default=0)
-        lane_width = max((len(each.lane) for each in entries), default=0)
+        after_width = max((len(entry.after) for entry in entries), default=0)
+        lane_width = max((len(entry.lane) for entry in entries), default=0)
         lines = [
-            f"  {each.after:<{after_width}}  {each.lane:<{lane_width}}  {each.text}"
-            for each in entries
+            f"  {entry.after:<{after_width}}  {entry.lane:<{lane_width}}  {entry.text}"
+            for entry in entries
         ]
         title = f"Timeline of the test engine, from {self._start:%F %T} UTC:"
         return "\n".join([title, *(lines or ["  no job was submitted"])])
@@ -113,9 +118,13 @@ def _lane(name: str) -> str:
     """Shorten a name in its middle, as the id of a child has its own part at the end."""
     name = _RANDOM_ID.sub(r"\1", name)
     half = _LANE_MAX // 2
-    return _printable(name if len(name) <= _LANE_MAX else f"{name[: half - 3]}...{name[-half:]}")
+    if len(name) > _LANE_MAX:
+        name = f"{name[: half - 3]}...{name[-half:]}"
+    return _printable(name)
 
 
 def _printable(text: str) -> str:
     text = text if len(text) <= _TEXT_MAX else f"{text[:_TEXT_MAX]}..."
-    return "".join(each if each.isprintable() else ascii(each)[1:-1] for each in text)
+    return "".join(
+        character if character.isprintable() else ascii(character)[1:-1] for character in text
+    )
