@@ -1,4 +1,9 @@
-"""Durable files: an interface to the disk, and its implementation for the operating system."""
+"""Storage without any knowledge of jobs or actors, in two independent parts.
+
+A *store* is an ordered table of rows in SQLite, PostgreSQL or memory, on which durable jobs and
+entities are built. Start with `store.py`. A *disk* is a directory of files that survive a crash,
+for journals. Start with `disk.py`. Only the names of the disk are exported here.
+"""
 
 from typing import TYPE_CHECKING
 

@@ -23,8 +23,10 @@ def background_thread(name: str) -> ThreadPoolExecutor:
 
 
 def _lower_priority() -> None:
-    if sys.platform == "linux":  # elsewhere the niceness is that of the whole process
-        with suppress(OSError):  # it may be forbidden, and only makes the work more polite
+    # On other systems the niceness would apply to the whole process.
+    if sys.platform == "linux":
+        # The call may be forbidden, and the work is correct without it.
+        with suppress(OSError):
             os.nice(_NICE)  # added to the niceness that the process already has
 
 
@@ -47,8 +49,10 @@ def _copy_outcome(done: Future[T], job: asyncio.Future[T]) -> None:
     error = done.exception()
     if error is None:
         job.set_result(done.result())
-    else:  # a future rejects a `StopIteration`
-        job.set_exception(RuntimeError(repr(error)) if type(error) is StopIteration else error)
+    elif type(error) is StopIteration:  # A future would reject this class.
+        job.set_exception(RuntimeError(repr(error)))
+    else:
+        job.set_exception(error)
 
 
 def end_of(job: asyncio.Future[T]) -> asyncio.Future[T]:

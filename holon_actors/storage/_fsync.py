@@ -28,9 +28,11 @@ if TYPE_CHECKING:
 # Called when a flush has ended, with its `errno`, or 0 if it succeeded.
 Ended: TypeAlias = Callable[[int], None]
 
-_THREADS_MAX = 4  # flushes at the same time in threads
-_QUEUED_MAX = 64  # flushes at the same time in the kernel
-_ERRNO_MASK = 0xFFFF  # mask of an errno: some versions of caio return the result without its sign
+# The most flushes that run at the same time in threads, and in the kernel.
+_THREADS_MAX = 4
+_QUEUED_MAX = 64
+# The result is masked to get an errno, as some versions of caio return it without its sign.
+_ERRNO_MASK = 0xFFFF
 
 
 class Flusher(Protocol):
@@ -101,7 +103,9 @@ class KernelFlusher:
         self._running[self._last_id] = operation, ended
         try:
             taken = self._context.submit(operation)
-        except Exception:  # noqa: BLE001  # queue full, or bad file: the thread reports it
+        except Exception:  # noqa: BLE001
+            # The queue is full, or the file is bad. In the latter case the thread reports the
+            # error.
             taken = 0
         if not taken:
             del self._running[self._last_id]

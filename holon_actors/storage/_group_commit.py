@@ -29,7 +29,8 @@ class SharedSync:
         self._over = over
         self._waiting: list[Told] = []  # the callbacks for the next sync
         self.busy = False  # a sync is running
-        self._loop: asyncio.AbstractEventLoop | None = None  # to which the sync reports
+        # The event loop to which the running sync reports.
+        self._loop: asyncio.AbstractEventLoop | None = None
 
     @property
     def lost(self) -> bool:
@@ -53,7 +54,8 @@ class SharedSync:
         return end
 
     def _start(self) -> None:
-        waiting, self._waiting = self._waiting, []
+        waiting = self._waiting
+        self._waiting = []
         self.busy = True
         self._loop = asyncio.get_running_loop()
         try:
@@ -67,7 +69,8 @@ class SharedSync:
         if error is not None:
             # The system may report the error only once, and call a sync that starts now a success.
             # So the callers of the next sync get this error as well.
-            waiting, self._waiting = waiting + self._waiting, []
+            waiting = waiting + self._waiting
+            self._waiting = []
         try:
             _call_all(iter([self._over, *waiting]), error)
         finally:

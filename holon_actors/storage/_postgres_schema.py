@@ -11,7 +11,9 @@ from holon_actors.storage._store_threads import FORMAT_SINCE
 from holon_actors.storage.shared_table import DATABASE_IDENTITY
 from holon_actors.storage.store import FORMAT
 
-# A connection is replaced when this changes, as it does behind a pooler or in a switchover.
+# The state of a session: whether it is read-only, whether its isolation is stricter than "read
+# committed", and its database. A connection is replaced when this changes, as it does behind a
+# pooler or in a switchover.
 _STATE = f"""boolsend(current_setting('transaction_read_only')::bool)
     || boolsend(current_setting('default_transaction_isolation') <> 'read committed')
     || {DATABASE_IDENTITY}"""
@@ -20,7 +22,7 @@ READ = f"SELECT *, CASE place WHEN 0 THEN {_STATE} END FROM holon_read_1($1, $2,
 COMMIT = "SELECT holon_commit_1($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)"
 COMMIT_MANY = "SELECT holon_commit_many_1($1, $2, $3, $4, $5, $6, $7)"
 COMMIT_WITH_TIME = f"{COMMIT}, (date_part('epoch', clock_timestamp()) * 1e6)::bigint"
-# The same for a write that only creates rows. It is faster if it is prepared.
+# Like `COMMIT_WITH_TIME`, for a write that only creates rows. It is faster if it is prepared.
 CREATE_WITH_TIME = """
 WITH guard AS (
     INSERT INTO holon_rows VALUES ($1, $2, $3) ON CONFLICT DO NOTHING RETURNING stamp
@@ -33,24 +35,27 @@ SELECT CASE WHEN EXISTS (SELECT FROM guard) THEN 't' ELSE 'f' END,
     CASE current_setting('synchronous_commit')
         WHEN 'off' THEN set_config('synchronous_commit', 'on', true) END
 """
-# By their text. Only a connection that does not lead to a pooler prepares them.
+# The names of prepared statements, by their text. A connection to a pooler prepares none.
 PREPARED = {READ: "holon_read", COMMIT: "holon_commit", CREATE_WITH_TIME: "holon_create"}
 PREPARE = "SET lock_timeout = '8s'; SET default_transaction_isolation = 'read committed';"
 PREPARE += "".join(f"PREPARE {name} AS {statement};" for statement, name in PREPARED.items())
-# In a transaction of its own: within a commit, its lock would be held during the sync.
+# This runs in a transaction of its own. Within a commit, its lock would be held during the sync.
 NOTIFY = "NOTIFY holon_1, '{signals:d}'"
 LISTEN = "LISTEN holon_1"
+# A commit for writes with `requires`. It is rejected unless it can lock all rows in $12.
 COMMIT_IF_PRESENT = f"""
 SELECT CASE WHEN cardinality($12::bytea[]) = (
     SELECT count(*) FROM (SELECT FROM holon_rows WHERE key = ANY ($12) FOR UPDATE SKIP LOCKED) r
 ) THEN ({COMMIT}) END
 """  # noqa: S608 - constants
+# Returns the qualified name of the table, and the state of the session.
 LOCATE = f"""
 SELECT relnamespace::regnamespace || '.holon_rows', encode({_STATE}, 'hex')
 FROM pg_class WHERE oid = 'holon_rows'::regclass
 """  # noqa: S608 - constants
 
-TIMELINE = "SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)"  # each promotion raises it
+# The server's timeline, which rises each time that a replica is promoted.
+TIMELINE = "SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)"
 READ_FORMAT = "SELECT format, since_version FROM holon_format"
 
 # For a copy of the store.

@@ -10,7 +10,7 @@ import json
 import logging
 import re
 from functools import lru_cache
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 from urllib.parse import quote, unquote
 
 from holon_actors.errors import ConfigError
@@ -22,15 +22,18 @@ from holon_actors.storage.store import StoreFailure
 
 _log = logging.getLogger("holon_actors.durable")
 
-_EXISTS = ("23505", "42P06", "42P07", "42710", "42723")  # error codes
+# The error codes that mean that another client has just created the same object.
+_EXISTS = ("23505", "42P06", "42P07", "42710", "42723")
 _APPLY = "apply the SQL of `holon store schema`"
 _BEFORE_QUERY = re.compile(r"^(\w+://(?:[^@/]*@)?[^?]*)\??")
+# Matches the names that need a schema: a table in quotes, a bare table, or a function call.
 _NAMES = re.compile(
     r"'(holon_rows|holon_format)'(?=::regclass|\))"
     r"|(?<![.'\w])(holon_rows|holon_format)\b|(holon_\w+_\d+)\(\$1\b"
 )
-# `tables` has whether the role sees rows of each. Older releases created the functions at the start
-# of the search path, also if the tables were elsewhere.
+# Returns one JSON object. Its member `tables` says for each of the two tables whether the role sees
+# its rows. The functions are searched separately, because older releases created them at the start
+# of the search path, even if the tables were elsewhere.
 _INSPECT = f"""-- Finds a Holon store.
 SELECT to_json(found) FROM pg_settings,
 LATERAL (SELECT coalesce({{schema}}, {first_store_in("setting")}) AS schema) chosen, LATERAL (
@@ -63,32 +66,42 @@ class KnownServer:
 
     def __init__(self) -> None:
         self.table: SharedTable | None = None
-        self.last_read_at: float | None = None  # by its clock
+        # The time of the last read, by the server's clock.
+        self.last_read_at: float | None = None
         self.is_read_only = False
         self._timeline: int | None = None
 
-    def move_to(self, found: SharedTable, timeline: int | None) -> None:
+    def move_to(self, table: SharedTable, timeline: int | None) -> None:
         """Use the server of a new connection. Raises `StoreFailure` if that has a restored copy."""
-        if self.table is not None and self.table.database != found.database:
-            if self._is_copy(found, timeline):
+        if self.table is not None and self.table.database != table.database:
+            if self._is_copy(table, timeline):
                 raise StoreFailure(
-                    f"the server at {found.address} has a copy of the store, and is no promoted"
+                    f"the server at {table.address} has a copy of the store, and is no promoted"
                     f" replica of that at {self.table.address}: remove it from the address"
                 )
-            _log.warning("the server of the store %s has restarted or was replaced", found.store)
-        self.table = found
+            _log.warning("the server of the store %s has restarted or was replaced", table.store)
+        self.table = table
         self._timeline = timeline
 
-    def _is_copy(self, found: SharedTable, timeline: int | None) -> bool:
-        """Return whether it took writes at another address while the known server did. A store that
-        an administrator moves keeps its address, or is made read-only first.
+    def _is_copy(self, table: SharedTable, timeline: int | None) -> bool:
+        """Return whether a server took writes at another address while the known server did too.
+        That is no move: a store that an administrator moves keeps its address, or is made read-only
+        first.
         """
         assert self.table is not None
-        if self.is_read_only or found.address == self.table.address:
+        if self.is_read_only or table.address == self.table.address:
             return False
         if timeline is None or self._timeline is None or timeline > self._timeline:
             return False
-        return self.last_read_at is None or found.server_started_at < self.last_read_at
+        return self.last_read_at is None or table.server_started_at < self.last_read_at
+
+
+class _Place(NamedTuple):
+    """Where a store is within its database. The schemas are empty until they are known."""
+
+    tables: str = ""
+    functions: str = ""
+    has_policies: bool = False  # of row-level security
 
 
 class Setup:
@@ -99,23 +112,24 @@ class Setup:
         self._may_create_tables = create
         self._is_copy_target = is_copy_target
         self._options = {"create": "true"}
-        self._place = ("", "", False)  # see `_qualified`
+        self._place = _Place()
 
     def take_options(self, url: str) -> str:
         """Read Holon's own options, and return the URL for libpq. Raises `ConfigError`."""
         _, place, query = _BEFORE_QUERY.split(url)
-        kept = []
+        for_libpq = []
         for option in filter(None, query.split("&")):
             key, _, value = option.partition("=")
             if key in ("schema", "create"):
                 self._options[key] = unquote(value, errors="surrogateescape")
             else:
-                kept.append(option)
-        if (schema := self._options.get("schema")) is not None:
-            self._place = checked_schema(schema), schema, False
+                for_libpq.append(option)
+        schema = self._options.get("schema")
+        if schema is not None:
+            self._place = _Place(checked_schema(schema), schema)
         if self._options["create"] not in ("true", "false", "all"):
             raise ConfigError("the option create of the store: expected true, false or all")
-        return f"{place}?{'&'.join([*kept, 'client_encoding=UTF8'])}"
+        return f"{place}?{'&'.join([*for_libpq, 'client_encoding=UTF8'])}"
 
     def with_schema(self, url: str) -> str:
         """Return the URL by which another process finds the same store."""
@@ -129,80 +143,91 @@ class Setup:
 
     def open(self, connection: _Connection) -> bool:
         """Check or create the store. Return whether the role can call `holon_commit_many_1`."""
-        may_create = self._may_create_tables  # before another connection has seen the new store
-        found = self._inspect(connection)
-        if not (found["tables"] and found["functions"]):
-            if self._options["create"] != "false" and (found["tables"] or may_create):
-                if found["stores"] and not found["schema"]:
+        # This is read first, because another connection clears it when it sees the new store.
+        may_create = self._may_create_tables
+        report = self._inspect(connection)
+        if not (report["tables"] and report["functions"]):
+            may_complete = report["tables"] or may_create
+            if self._options["create"] != "false" and may_complete:
+                if report["stores"] and not report["schema"]:
                     message = "creating a store at %s, although there is one in the schemas %s"
-                    _log.warning(message, self._name, found["stores"])
-                connection.first_row(creation_script(found["schema"]), _EXISTS)
-                found = self._inspect(connection)
+                    _log.warning(message, self._name, report["stores"])
+                connection.first_row(creation_script(report["schema"]), _EXISTS)
+                report = self._inspect(connection)
         elif self._options["create"] == "all":
             try:
-                connection.first_row(creation_script(found["schema"]), _EXISTS)
+                connection.first_row(creation_script(report["schema"]), _EXISTS)
             except ConfigError as error:
                 _log.warning("the store works, but lacks optional parts: %s (%s)", _APPLY, error)
-        if not found["tables"]:
+        if not report["tables"]:
             hint = f": {_APPLY}" if self._may_create_tables else ""
             raise ConfigError(f"there is no store at {self._name}: its tables do not exist{hint}")
-        if not found["functions"]:
+        if not report["functions"]:
             raise ConfigError(f"the store {self._name} lacks its functions: {_APPLY}")
-        return found["functions"] in found["with_commit_many"]
+        return report["functions"] in report["with_commit_many"]
 
     def _inspect(self, connection: _Connection) -> dict[str, Any]:
-        known = self._place[0]
+        known_schema = self._place.tables
         statement = _INSPECT.format(
-            schema=literal(known) if known else "NULL", is_named="schema" in self._options
+            schema=literal(known_schema) if known_schema else "NULL",
+            is_named="schema" in self._options,
         )
-        found: dict[str, Any] = json.loads(connection.first_row(statement)[0])
-        if found["is_standby"]:  # its rows may be out of date
+        report: dict[str, Any] = json.loads(connection.first_row(statement)[0])
+        if report["is_standby"]:  # its rows may be out of date
             raise StoreFailure("it is a standby server, not the primary")
-        if not known and found["usual"] not in (None, found["schema"]):
+        if not known_schema and report["usual"] not in (None, report["schema"]):
             problem = (
                 f"a pooler or its client has changed the search path of {self._name}, which hides"
-                f" the store in the schema {found['usual']!r}: add schema=NAME to the URL"
+                f" the store in the schema {report['usual']!r}: add schema=NAME to the URL"
             )
-            if not found["tables"]:
+            if not report["tables"]:
                 raise ConfigError(problem)
             _log.warning("%s", problem)
-        if found["tables"]:
-            self._check(connection, found)
-        return found
+        if report["tables"]:
+            self._check(connection, report)
+        return report
 
-    def _check(self, connection: _Connection, found: dict[str, Any]) -> None:
-        if len(found["tables"]) == 1:
+    def _check(self, connection: _Connection, report: dict[str, Any]) -> None:
+        if len(report["tables"]) == 1:
             raise ConfigError(
                 f"{self._name} is not a Holon store, or is damaged: it has only some of the tables "
                 "holon_format and holon_rows"
             )
-        if not all(found["tables"]):
+        if not all(report["tables"]):
             raise ConfigError(
                 f"row-level security hides the rows of the store {self._name}: disable it for "
                 "holon_format and holon_rows, or give this role a policy for all rows"
             )
         self._may_create_tables = False
-        self._place = found["schema"], found["functions"] or found["schema"], found["has_policies"]
+        functions = report["functions"] or report["schema"]
+        self._place = _Place(report["schema"], functions, report["has_policies"])
         check_format(self._name, *connection.read_format(), is_copy_target=self._is_copy_target)
 
 
 @lru_cache(maxsize=1024)
 def _qualified(statement: str, tables: str, functions: str, has_policies: bool) -> bytes:
-    """`tables` and `functions` are their schemas. A function finds the tables by the search path,
-    so its first argument sets that for the transaction.
+    """Return a statement whose tables and functions are qualified with these schemas.
+
+    A function finds the tables by the search path. So the expression for its first argument also
+    sets that path for the transaction.
     """
     if not tables or statement.startswith("--"):
         return statement.encode()
     tables, functions = ('"' + name.replace('"', '""') + '"' for name in (tables, functions))
     path = f"concat_ws(',', {literal(tables)}, nullif(current_setting('search_path'), ''))"
     is_set = f"set_config('search_path', {path}, true) IS NOT NULL"
-    if not has_policies:  # the cast fails, and the next connection checks the new policies
+    # If row-level security has been turned on since, the cast of the text to a boolean fails. The
+    # next connection then checks the new policies.
+    if not has_policies:
         is_set += f""" AND CASE WHEN row_security_active({literal(f"{tables}.holon_rows")})
             THEN 'row-level security was turned on' END::boolean IS NULL"""
 
-    def replace(name: re.Match[str]) -> str:
-        if name[3]:
-            return f"{functions}.{name[3]}(CASE WHEN {is_set} THEN $1::bytea[] END"
-        return literal(f"{tables}.{name[1]}") if name[1] else f"{tables}.{name[2]}"
+    def replace(match: re.Match[str]) -> str:
+        quoted_table, bare_table, function = match.groups()
+        if function:
+            return f"{functions}.{function}(CASE WHEN {is_set} THEN $1::bytea[] END"
+        if quoted_table:
+            return literal(f"{tables}.{quoted_table}")
+        return f"{tables}.{bare_table}"
 
     return _NAMES.sub(replace, statement).encode()

@@ -39,22 +39,23 @@ from holon_actors.util.loops.green_threads import (
 T = TypeVar("T")
 
 FORMAT_SINCE = "0.2.0"  # the first version of Holon that reads `FORMAT`
-TIMEOUT_S = 10.0  # without progress, after which an operation fails
+# An operation fails after this long without progress.
+TIMEOUT_S = 10.0
 _IDLE_S = 60.0
 _CLOSE_S = 0.5  # the longest wait for a thread to end
 
 
-def check_format(store: str, found: int, since: str, *, is_copy_target: bool = False) -> None:
+def check_format(store: str, number: int, since: str, *, is_copy_target: bool = False) -> None:
     """Raise `ConfigError` if a store has a format that this version cannot read."""
-    if found == INCOMPLETE:
+    if number == INCOMPLETE:
         if not is_copy_target:
             raise ConfigError(
                 f"the store {store} is an incomplete copy: wait for `holon store copy`, or if that "
                 "has stopped, run it again with --restart"
             )
-    elif found > FORMAT:
+    elif number > FORMAT:
         raise ConfigError(
-            f"the store {store} has format {found}, which needs Holon {since} or newer: this "
+            f"the store {store} has format {number}, which needs Holon {since} or newer: this "
             f"version reads format {FORMAT}"
         )
 
@@ -93,7 +94,8 @@ Connect = Callable[[Callable[[], bool]], Connection]
 class _Request:
     run: Callable[[Connection], Any]
     future: asyncio.Future[Any] | None  # None if no caller waits
-    number: int = 0  # of the requests that its worker got before it
+    # The number of requests that its worker got before this one.
+    number: int = 0
 
 
 class ThreadedStore:
@@ -125,13 +127,15 @@ class ThreadedStore:
 
     async def read(self, ranges: Sequence[Range], counted: Sequence[Range] = ()) -> Snapshot:
         """See `Store.read`."""
-        found: Snapshot = await self._submit("reader", lambda on: on.read(ranges, counted))
-        return found
+        snapshot: Snapshot = await self._submit(
+            "reader", lambda connection: connection.read(ranges, counted)
+        )
+        return snapshot
 
     async def commit(self, writes: Sequence[Write]) -> Sequence[bool]:
         """See `Store.commit`."""
         future = asyncio.get_running_loop().create_future()
-        request = _Request(lambda on: on.commit(writes), future)
+        request = _Request(lambda connection: connection.commit(writes), future)
         self._enqueue("writer", request).send_commit(request, writes)
         applied: Sequence[bool] = await future
         return applied
@@ -153,7 +157,8 @@ class ThreadedStore:
         locked: list[object] = []
         try:
             locked_stores.set(locked)
-            locked.append(self.name if self._close_before_fork else self)  # SQLite locks its file
+            # SQLite locks its file, so any store object with the same name is locked too.
+            locked.append(self.name if self._close_before_fork else self)
             return worker.run_here(run)
         finally:
             locked.clear()
@@ -170,14 +175,16 @@ class ThreadedStore:
 
     def notify(self, signals: int) -> None:
         """See `NotifyingStore`."""
-        reader = self._workers.get("reader")  # so that the next commit need not wait for it
+        # An idle reader sends it, so that the next commit need not wait for it.
+        reader = self._workers.get("reader")
         role = "reader" if reader is not None and reader.is_idle else "writer"
         with suppress(RuntimeError):  # no thread can start, as at the exit
-            self._enqueue(role, _Request(lambda on: on.notify(signals), None))
+            self._enqueue(role, _Request(lambda connection: connection.notify(signals), None))
 
     def close(self) -> None:
         """See `Store.close`."""
-        if (listener := self._listeners.get(os.getpid())) is not None:
+        listener = self._listeners.get(os.getpid())
+        if listener is not None:
             listener.close()
         _stop_in_turn(self._workers.values())
 
@@ -187,10 +194,13 @@ class ThreadedStore:
         return future
 
     def _enqueue(self, role: str, request: _Request) -> _Worker:
-        if _process.pid != os.getpid():  # forked by C code that runs no handlers, such as uWSGI
+        # The process was forked by C code that runs no fork handlers, such as uWSGI.
+        if _process.pid != os.getpid():
             _process.after_fork_in_child()
-        if not _process.is_green and threads_are_green():  # patched after the import
-            _process.is_green, _process.lock = True, threading.Lock()
+        # gevent has patched the threads after this module was imported.
+        if not _process.is_green and threads_are_green():
+            _process.is_green = True
+            _process.lock = threading.Lock()
         with _process.lock:
             worker = self._workers.get(role)
             if worker is None or worker.is_closing:
@@ -209,21 +219,27 @@ class _Worker:
 
     def __init__(self, role: str, connect: Connect, close_before_fork: bool) -> None:
         self.requests: queue.SimpleQueue[_Request | None] = queue.SimpleQueue()
-        self.received = 0  # requests
+        # The number of requests that the worker has got.
+        self.received = 0
         self.is_closing = False
-        self.in_use = threading.Lock()  # of the connection
+        # Held by whichever thread uses the connection.
+        self.in_use = threading.Lock()
         self.close_before_fork = close_before_fork
         self.thread = threading.Thread(target=self._run, name=f"holon-store-{role}", daemon=True)
         self._connect = connect
         self._connection: Connection | None = None
         self._pid = os.getpid()
+        # Whether `run_here` has used the connection lately, which keeps the worker from ending as
+        # idle.
         self._was_lent = False
-        self._taken = 0  # requests; it changes only while the connection is `in_use`
-        self._complete_sent: Callable[[], Any] | None = None  # for the next request
+        # The number of requests that were started. It changes only while `in_use` is held.
+        self._taken = 0
+        # If `send_commit` has started the next request, the function that completes it.
+        self._complete_sent: Callable[[], Any] | None = None
 
     @property
     def is_idle(self) -> bool:
-        """True if it would start a request at once."""
+        """True if the worker would start a request at once."""
         return not self.is_closing and self._taken == self.received and not self.in_use.locked()
 
     def stop(self) -> None:
@@ -232,7 +248,8 @@ class _Worker:
         self.requests.put(None)
 
     def disconnect(self) -> None:
-        connection, self._connection = self._connection, None
+        connection = self._connection
+        self._connection = None
         if connection is not None:
             connection.close()
 
@@ -249,7 +266,8 @@ class _Worker:
             connection = self._connection if self._complete_sent is None else None
             return run(connection) if connection and connection.is_usable() else None
         except BaseException as error:
-            if acquired:  # a Ctrl-C may leave it in the middle of a statement
+            # A Ctrl-C may have left the connection in the middle of a statement.
+            if acquired:
                 self.disconnect()
             if isinstance(error, StoreFailure | ConfigError):
                 return None
@@ -278,11 +296,13 @@ class _Worker:
     def _run(self) -> None:
         while (request := self._next_request()) is not None:
             self._serve(request)
-            del request  # or it would keep the caller's event loop alive during the wait
+            # The request would keep the caller's event loop alive during the next wait.
+            del request
         with _process.lock:  # waits for a caller that is adding a request
             self.is_closing = True
         while not self.requests.empty():
-            if (request := self.requests.get()) is not None:
+            request = self.requests.get()
+            if request is not None:
                 self._serve(request)
         with self.in_use:
             self.disconnect()
@@ -304,7 +324,8 @@ class _Worker:
         started = time.monotonic()
         with self.in_use:
             self._taken = request.number + 1
-            complete, self._complete_sent = self._complete_sent, None
+            complete = self._complete_sent
+            self._complete_sent = None
             if complete is None and request.future is not None and request.future.cancelled():
                 return
             try:
@@ -315,10 +336,13 @@ class _Worker:
                 if isinstance(error, StoreFailure) and time.monotonic() - started > TIMEOUT_S / 4:
                     self._fail_queued(str(error))
                 return
-        _respond(request.future, result, None)  # only now can its caller use the connection
+        # The response comes after the lock is released, so that the caller can use the connection.
+        _respond(request.future, result, None)
 
     def _call(self, function: Callable[[], T]) -> T:
-        """Under gevent, SQLite would block all greenlets. A socket must stay in its thread."""
+        """Call a function that uses the connection. Under gevent, SQLite would block all greenlets,
+        so it is called in a native thread. A socket has to stay in its own thread.
+        """
         return call_in_native_thread(function) if self.close_before_fork else function()
 
     def _connected(self) -> Connection:
@@ -344,7 +368,8 @@ class _Worker:
                 return None
             try:
                 return self._call(self._connection.maintain)
-            except (StoreFailure, ConfigError):  # the next operation reports it, if it lasts
+            except (StoreFailure, ConfigError):
+                # If the problem lasts, the next operation reports it.
                 self.disconnect()
                 return None
 
@@ -395,7 +420,8 @@ class _Process:
         self._fork_locks: dict[int, threading.Lock] = {}  # by process id
         self.workers: set[_Worker] = set()
         self._suspended: list[_Worker] = []
-        self._inherited: list[_Worker] = []  # kept, as their connections belong to the parent
+        # The parent's workers. They are kept, because collecting them would close its connections.
+        self._inherited: list[_Worker] = []
 
     def before_fork(self) -> None:
         self.lock.acquire()
@@ -418,10 +444,13 @@ class _Process:
                 return
             for worker in self.workers:
                 worker.is_closing = True
-                if worker.close_before_fork and not worker.in_use.locked():  # no handler has run
+                # The connection is still open only if the fork has not run `before_fork`.
+                if worker.close_before_fork and not worker.in_use.locked():
                     worker.disconnect()
             self._inherited += self.workers
-            self.lock, self.workers, self._suspended = threading.Lock(), set(), []
+            self.lock = threading.Lock()
+            self.workers = set()
+            self._suspended = []
             self.pid = os.getpid()
 
     def at_exit(self) -> None:

@@ -1,4 +1,7 @@
-"""Finds the store for an address. No error repeats an address that may contain a password."""
+"""Finds the store for an address: a SQLite file, a PostgreSQL URL or ":memory:".
+
+No error repeats an address that may contain a password.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,7 @@ from holon_actors.storage.store import Store
 _EXPECTED = 'expected the path of a SQLite file, "sqlite:///PATH", "postgresql://..." or ":memory:"'
 _SQLITE = "sqlite:///"
 _POSTGRES = ("postgresql://", "postgres://")
-# One slash is enough, as `Path` makes one of two.
+# A scheme with one slash counts too, because `Path` turns two slashes into one.
 _SCHEME = re.compile(r"\s*([A-Za-z][\w+.-]*:/+|(?:sqlite|postgres|postgresql|file|jdbc):)")
 _CREDENTIALS = re.compile(r"^[^/]*:.*@|(^|[\s;?&])(host|dbname|user|password)\s*=", re.IGNORECASE)
 
@@ -23,14 +26,16 @@ _CREDENTIALS = re.compile(r"^[^/]*:.*@|(^|[\s;?&])(host|dbname|user|password)\s*
 def store_at(
     address: str | os.PathLike[str] | Store, *, create: bool = True, is_copy_target: bool = False
 ) -> Store:
-    """Return the store at an address, without connecting to it. Without `create`, a store that does
-    not exist is an error of its first operation. So is an incomplete copy, without
-    `is_copy_target`. Raises `ConfigError` and `MissingExtra`.
+    """Return the store at an address, without connecting to it. Raises `ConfigError` and
+    `MissingExtra`.
+
+    Without `create`, the first operation fails if the store does not exist. Without
+    `is_copy_target`, it fails if the store is an incomplete copy.
     """
     if not isinstance(address, str | os.PathLike):
         if not all(hasattr(address, name) for name in ("name", "read", "commit", "close")):
-            given = "None" if address is None else f"a {type(address).__name__}"  # type: ignore[redundant-expr]
-            raise ConfigError(f"the store is {given}: {_EXPECTED}")
+            kind = "None" if address is None else f"a {type(address).__name__}"  # type: ignore[redundant-expr]
+            raise ConfigError(f"the store is {kind}: {_EXPECTED}")
         return address
     text = os.fsdecode(address)
     if text.startswith(_POSTGRES):

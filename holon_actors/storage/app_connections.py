@@ -1,6 +1,9 @@
-"""The application's own connections to PostgreSQL, whatever their library.
+"""Gives the application's own connections to PostgreSQL one interface, whatever their library.
 
-No library is imported here: an object of one means that the application has imported it. The
+Holon uses such a connection to write within the application's transaction: for a call with
+`connection=`, and for a step with `transaction=`. `adapt` wraps it in an `AppConnection`.
+
+No library is imported here: if the application has an object of one, it has imported it. The
 coroutines of a sync connection never wait, so one piece of code serves both kinds.
 """
 
@@ -30,18 +33,22 @@ _ASYNC = (
     " of SQLAlchemy"
 )
 _IDLE = 0  # libpq's status of a connection outside of a transaction
-_CALLBACKS = "holon_after_commit"  # in the `info` of a session
-_STEP = "holon_step"  # there too: the transaction that the session must not commit yet
+# Two keys in the `info` of a SQLAlchemy session: the callbacks for its next commit, and the
+# transaction of a step, which the session must not commit yet.
+_CALLBACKS = "holon_after_commit"
+_STEP = "holon_step"
 _NO_ROWS = ("SET ", "ROLLBACK ")
 _RULE = "a function with transaction= must not commit or roll back: use flush() or begin_nested()"
 _TRANSIENT_STATES = re.compile("40001|40P01|08...|57P0[1235]|25006")
-_LOST = re.compile(  # the drivers have no codes for these
+# The drivers have no error codes for a lost connection, so it is recognized by the text.
+_LOST = re.compile(
     "connection.*(closed|lost|refused|reset|time|released)|closed the conn|terminating conn"
     "|SSL SYSCALL|the database system is|server running|session is read-only|hot standby mode"
     "|None of the hosts match",
     re.IGNORECASE,
 )
-_TOO_LATE = re.compile(  # nor for these, of psycopg, psycopg2, asyncpg and SQLAlchemy
+# How psycopg, psycopg2, asyncpg and SQLAlchemy reject a setting within a transaction.
+_TOO_LATE = re.compile(
     r"can't change '\w+' now|set_session cannot be used inside|different isolation level"
     "|isolation_level may not be altered"
 )
@@ -52,11 +59,13 @@ class AppConnection(ABC):
     """A connection that Holon neither commits nor closes."""
 
     is_async = False
-    is_first_at_address = False  # so it has run a query that later ones will not
+    # Whether this is the first connection to its address, and so has run a query that later ones
+    # will not.
+    is_first_at_address = False
 
-    def __init__(self, given: Any) -> None:
-        self._given = given
-        self._driver_connection = given
+    def __init__(self, wrapped: Any) -> None:
+        self._wrapped = wrapped
+        self._driver_connection = wrapped
 
     async def open(self) -> str:
         """Connect, if the library does that on demand. Returns the kind of the database."""
@@ -70,30 +79,32 @@ class AppConnection(ABC):
 
     async def start_step(self, stamp: int) -> None:
         """Start the transaction, if the library would wait for the first statement, and mark it."""
-        # These take no snapshot, so SET TRANSACTION can follow. Only a commit keeps the first.
+        # These statements take no snapshot, so SET TRANSACTION can still follow. The first setting
+        # outlasts the transaction only if that is committed, and the second one never does.
         await self.execute(f"SET holon.step = '{stamp}'")
         await self.execute("SET LOCAL holon.step = 'on'")
 
     async def has_committed_step(self, stamp: int) -> bool:
         """Discard a failed transaction, and return whether that of `start_step` was committed."""
-        with suppress(Exception):  # there may be none
+        # There may be no transaction to discard.
+        with suppress(Exception):
             await self.execute("ROLLBACK AND CHAIN")
         with suppress(Exception):  # the connection may be lost
             return await self.execute("SHOW holon.step") == [str(stamp)]
         return False
 
     async def finish_step(self) -> bool:
-        """Return whether it is still in the transaction of `start_step`."""
+        """Return whether the connection is still in the transaction of `start_step`."""
         return await self.execute("SELECT current_setting('holon.step', true)") == ["on"]
 
     @property
     def address(self) -> Address | None:
-        """Where it is connected to, if that is known."""
+        """The address of the connection's database, if that is known."""
         return address_of(self._driver_connection)
 
     @property
     def is_in_transaction(self) -> bool:
-        """False if it commits each statement."""
+        """False if the connection commits each statement."""
         driver = self._driver_connection
         return not driver.autocommit or driver.info.transaction_status != _IDLE
 
@@ -106,7 +117,7 @@ class AppConnection(ABC):
 class _Psycopg(AppConnection):
     async def execute(self, statement: str, *parameters: Any) -> list[Any]:
         psycopg = sys.modules["psycopg"]
-        with psycopg.Cursor(self._given, row_factory=psycopg.rows.tuple_row) as cursor:
+        with psycopg.Cursor(self._wrapped, row_factory=psycopg.rows.tuple_row) as cursor:
             cursor.execute(_in_percent_style(statement), parameters, prepare=False)
             return _first_values(statement, cursor)
 
@@ -116,7 +127,7 @@ class _AsyncPsycopg(AppConnection):
 
     async def execute(self, statement: str, *parameters: Any) -> list[Any]:
         psycopg = sys.modules["psycopg"]
-        async with psycopg.AsyncCursor(self._given, row_factory=psycopg.rows.tuple_row) as cursor:
+        async with psycopg.AsyncCursor(self._wrapped, row_factory=psycopg.rows.tuple_row) as cursor:
             await cursor.execute(_in_percent_style(statement), parameters, prepare=False)
             rows = [] if statement.startswith(_NO_ROWS) else await cursor.fetchall()
             return [row[0] for row in rows]
@@ -124,7 +135,9 @@ class _AsyncPsycopg(AppConnection):
 
 class _Psycopg2(AppConnection):
     async def execute(self, statement: str, *parameters: Any) -> list[Any]:
-        with self._given.cursor(cursor_factory=sys.modules["psycopg2.extensions"].cursor) as cursor:
+        with self._wrapped.cursor(
+            cursor_factory=sys.modules["psycopg2.extensions"].cursor
+        ) as cursor:
             cursor.execute(_in_percent_style(statement), parameters)
             return _first_values(statement, cursor)
 
@@ -133,36 +146,39 @@ class _Asyncpg(AppConnection):
     is_async = True
 
     async def execute(self, statement: str, *parameters: Any) -> list[Any]:
-        if statement.startswith(_NO_ROWS):  # a stamp would fill the cache of prepared statements
-            await self._given.execute(statement)
+        # Such a statement may have a random stamp in its text, and would fill the cache of prepared
+        # statements.
+        if statement.startswith(_NO_ROWS):
+            await self._wrapped.execute(statement)
             return []
-        return [row[0] for row in await self._given.fetch(statement, *parameters)]
+        return [row[0] for row in await self._wrapped.fetch(statement, *parameters)]
 
     @property
     def is_in_transaction(self) -> bool:
-        return bool(self._given.is_in_transaction())
+        return bool(self._wrapped.is_in_transaction())
 
 
 class _Django(AppConnection):
     async def open(self) -> str:
-        vendor: str = getattr(self._given, "vendor", "no database")  # a cache has a proxy too
+        # Django's proxy for a cache has the same class, but no `vendor`.
+        vendor: str = getattr(self._wrapped, "vendor", "no database")
         if vendor == "postgresql":
-            self._given.ensure_connection()
-            self._driver_connection = self._given.connection
+            self._wrapped.ensure_connection()
+            self._driver_connection = self._wrapped.connection
         return vendor
 
     async def execute(self, statement: str, *parameters: Any) -> list[Any]:
-        with self._given.cursor() as cursor:
+        with self._wrapped.cursor() as cursor:
             cursor.execute(_in_percent_style(statement), parameters)
             return _first_values(statement, cursor)
 
     @property
     def is_in_transaction(self) -> bool:
-        return not self._given.get_autocommit()
+        return not self._wrapped.get_autocommit()
 
     def after_commit(self, callback: Callable[[], None]) -> None:
-        if self._given.in_atomic_block:
-            self._given.on_commit(callback)
+        if self._wrapped.in_atomic_block:
+            self._wrapped.on_commit(callback)
         else:
             super().after_commit(callback)
 
@@ -171,17 +187,18 @@ class _SqlAlchemy(AppConnection):
     """A `Connection` or a session."""
 
     async def open(self) -> str:
-        if hasattr(self._given, "session_factory"):  # a scoped one
-            self._given = self._given()
+        # A scoped session is called to get the real one.
+        if hasattr(self._wrapped, "session_factory"):
+            self._wrapped = self._wrapped()
         return await self._run(self._open)
 
     async def _run(self, function: Callable[[Any], T]) -> T:
-        return function(self._given)
+        return function(self._wrapped)
 
-    def _open(self, given: Any) -> str:
-        self._session = None if hasattr(given, "dialect") else given
+    def _open(self, wrapped: Any) -> str:
+        self._session = None if hasattr(wrapped, "dialect") else wrapped
         try:
-            self._connection = given if self._session is None else given.connection()
+            self._connection = wrapped if self._session is None else wrapped.connection()
         except sys.modules["sqlalchemy.exc"].UnboundExecutionError:
             return "no single database: pass session.connection(bind_arguments=...)"
         self._driver_connection = self._connection.connection.driver_connection
@@ -197,7 +214,8 @@ class _SqlAlchemy(AppConnection):
 
     async def start_step(self, stamp: int) -> None:
         await super().start_step(stamp)
-        if (session := self._session) is not None and session.bind is not self._connection:
+        session = self._session
+        if session is not None and session.bind is not self._connection:
             if _STEP not in session.info:
                 sys.modules["sqlalchemy.event"].listen(session, "before_commit", _reject_commit)
             session.info[_STEP] = session.get_transaction()
@@ -230,7 +248,7 @@ class _AsyncSqlAlchemy(_SqlAlchemy):
     is_async = True
 
     async def _run(self, function: Callable[[Any], T]) -> T:
-        result: T = await self._given.run_sync(function)
+        result: T = await self._wrapped.run_sync(function)
         return result
 
 
@@ -265,31 +283,35 @@ _KINDS: list[tuple[str, str, type[AppConnection]]] = [
 ]
 
 
-async def adapt(where: str, given: object, *, is_async: bool | None) -> AppConnection:
+async def adapt(where: str, wrapped: object, *, is_async: bool | None) -> AppConnection:
     """Return a connection that is async, or sync, or with None either. Raises `ConfigError`, whose
     message starts with `where`.
     """
     for module, name, kind in _KINDS:
         is_allowed = is_async in (None, kind.is_async)
-        if is_allowed and isinstance(given, getattr(sys.modules.get(module), name, ())):
-            connection = kind(given)
-            if (database := await connection.open()) != "postgresql":
+        if is_allowed and isinstance(wrapped, getattr(sys.modules.get(module), name, ())):
+            connection = kind(wrapped)
+            database = await connection.open()
+            if database != "postgresql":
                 raise ConfigError(
                     f"{where}: expected a connection to the store's PostgreSQL database, but it is"
                     f" one to {database}"
                 )
             return connection
     expected = {None: f"{_ASYNC}, or {_SYNC}", True: _ASYNC, False: _SYNC}[is_async]
-    found = f"{type(given).__module__}.{type(given).__qualname__}"  # its repr may have a password
-    raise ConfigError(f"{where}: expected {expected}; got a {found.removeprefix('builtins.')}")
+    # Only the class is named, because the object's repr may have a password.
+    class_name = f"{type(wrapped).__module__}.{type(wrapped).__qualname__}"
+    raise ConfigError(f"{where}: expected {expected}; got a {class_name.removeprefix('builtins.')}")
 
 
 def address_of(driver_connection: Any) -> Address | None:
     """Return where a connection of psycopg, psycopg2 or asyncpg leads."""
     try:
-        if (info := getattr(driver_connection, "info", None)) is not None:
+        info = getattr(driver_connection, "info", None)
+        if info is not None:
             return info.host, info.port, info.dbname
-        # asyncpg has no public names for them. Without these, each call asks the server.
+        # asyncpg has no public names for these. If the private ones are missing, each call asks the
+        # server instead.
         place = driver_connection._addr
         host, port = place.split("/.s.PGSQL.") if isinstance(place, str) else place
         return host, int(port), driver_connection._params.database
@@ -299,13 +321,16 @@ def address_of(driver_connection: Any) -> Address | None:
 
 def sqlstate(error: BaseException) -> str:
     """Return the server's code for an error or for its cause, or an empty string."""
-    codes = (getattr(each, name, "") for each in _causes(error) for name in ("sqlstate", "pgcode"))
+    codes = (
+        getattr(cause, name, "") for cause in _causes(error) for name in ("sqlstate", "pgcode")
+    )
     return str(next(filter(None, codes), ""))
 
 
 def is_transient(error: BaseException) -> bool:
-    """Return whether it comes from a conflict, a lost connection or a read-only server."""
-    if code := sqlstate(error):
+    """Return whether an error comes from a conflict, a lost connection or a read-only server."""
+    code = sqlstate(error)
+    if code:
         return bool(_TRANSIENT_STATES.match(code))
     return any(map(_is_lost_connection, _causes(error)))
 
@@ -319,7 +344,8 @@ def is_setting_too_late(error: BaseException) -> bool:
 
 
 def _is_lost_connection(error: BaseException) -> bool:
-    if type(error) is OSError or isinstance(error, ConnectionError):  # asyncpg passes them on
+    # asyncpg passes on the errors of its socket as they are.
+    if type(error) is OSError or isinstance(error, ConnectionError):
         frames = walk_tb(error.__traceback__)
         return any(frame.f_globals.get("__package__") == "asyncpg" for frame, _ in frames)
     is_of_driver = type(error).__module__.startswith(("psycopg", "asyncpg"))
@@ -327,10 +353,10 @@ def _is_lost_connection(error: BaseException) -> bool:
 
 
 def _causes(error: BaseException) -> list[BaseException]:
-    found = [error]
-    while (cause := found[-1].__cause__) is not None and cause not in found:
-        found.append(cause)
-    return found
+    chain = [error]
+    while (cause := chain[-1].__cause__) is not None and cause not in chain:
+        chain.append(cause)
+    return chain
 
 
 def run_now(work: Coroutine[Any, Any, T]) -> T:
@@ -345,6 +371,10 @@ def run_now(work: Coroutine[Any, Any, T]) -> T:
 
 
 def _in_percent_style(statement: str) -> str:
-    return _PARAMETER_OR_NAME.sub(
-        lambda found: "%s" if found[0].startswith("$") else found[0].replace("%", "%%"), statement
-    )
+    """Return a statement with `%s` in place of `$1`, `$2` and so on."""
+
+    def convert(match: re.Match[str]) -> str:
+        text = match.group()
+        return "%s" if text.startswith("$") else text.replace("%", "%%")
+
+    return _PARAMETER_OR_NAME.sub(convert, statement)

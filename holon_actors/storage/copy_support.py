@@ -25,14 +25,15 @@ class Totals(NamedTuple):
     """A summary of all rows at one moment. As stamps are random, any write changes it."""
 
     rows: int
-    stamps: int  # their sum, each modulo `STAMP_MODULUS`
+    # The sum of all stamps, each taken modulo `STAMP_MODULUS`.
+    stamps: int
 
 
 class CopyQueries(Protocol):
     """The queries of a copy, on a blocking connection."""
 
     def identity(self) -> str:
-        """Return what is equal for all addresses of this store, and differs for any other."""
+        """Return a string that is the same for all addresses of this store, and for no other."""
         ...
 
     def totals(self) -> Totals:

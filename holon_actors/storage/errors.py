@@ -9,7 +9,7 @@ from typing import Any
 from holon_actors.errors import HolonError
 from holon_actors.util.wire_names import wire_named
 
-# The numbers of `DiskFull`.
+# The values of `errno` that are raised as `DiskFull`.
 FULL = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
 
 

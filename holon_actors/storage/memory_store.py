@@ -1,4 +1,7 @@
-"""A store in the memory of one process, for tests."""
+"""A store in the memory of one process, for tests.
+
+`Table` is also the shortest exact statement of what the operations of any store mean.
+"""
 
 from __future__ import annotations
 
@@ -21,8 +24,11 @@ class Table:
 
     def read(self, now: float, ranges: Sequence[Range], counted: Sequence[Range]) -> Snapshot:
         """See `Store.read`."""
-        found = [[self.rows[self._keys[at]] for at in self._positions(each)] for each in ranges]
-        return Snapshot(now, found, [len(self._positions(each)) for each in counted])
+        rows = [
+            [self.rows[self._keys[index]] for index in self._positions(key_range)]
+            for key_range in ranges
+        ]
+        return Snapshot(now, rows, [len(self._positions(key_range)) for key_range in counted])
 
     def commit(self, writes: Sequence[Write]) -> list[bool]:
         """See `Store.commit`."""
@@ -31,7 +37,8 @@ class Table:
         guarded = {write.key for write in writes}
         for write in applied:
             for start, end in write.clears:
-                for key in [self._keys[at] for at in self._positions(Range(start, end))]:
+                inside = [self._keys[index] for index in self._positions(Range(start, end))]
+                for key in inside:
                     if key not in guarded:
                         self._set(key, write.stamp, None)
         for write in applied:
@@ -45,11 +52,16 @@ class Table:
         if write.requires and not all(key in self.rows for key in write.requires):
             return False
         row = self.rows.get(write.key)
-        return write.expected == (ABSENT if row is None else row.stamp)
+        stamp = ABSENT if row is None else row.stamp
+        return write.expected == stamp
 
-    def _positions(self, wanted: Range) -> range:
-        inside = range(bisect_left(self._keys, wanted.start), bisect_left(self._keys, wanted.end))
-        return (inside[::-1] if wanted.reverse else inside)[: wanted.limit]
+    def _positions(self, key_range: Range) -> range:
+        inside = range(
+            bisect_left(self._keys, key_range.start), bisect_left(self._keys, key_range.end)
+        )
+        if key_range.reverse:
+            inside = inside[::-1]
+        return inside[: key_range.limit]
 
     def _set(self, key: bytes, stamp: int, value: bytes | None) -> None:
         if value is not None:
@@ -65,7 +77,8 @@ class LoopClock:
 
     def __init__(self) -> None:
         self._origins: weakref.WeakKeyDictionary[object, float] = weakref.WeakKeyDictionary()
-        self._latest = 0.0  # of virtual times, from which the next virtual loop continues
+        # The latest virtual time, from which the next loop with virtual time continues.
+        self._latest = 0.0
 
     def __call__(self) -> float:
         loop = asyncio.get_running_loop()

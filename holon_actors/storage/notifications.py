@@ -16,11 +16,15 @@ from typing import Protocol, TypeGuard
 from holon_actors.errors import HolonError
 from holon_actors.util.loops.green_threads import halt_if_forked
 
-MISSED = 1 << 8  # for a listener: it has connected or lost its connection, and may have missed any
+# The signal that a listener gets when it has connected or lost its connection, and so may have
+# missed any notification.
+MISSED = 1 << 8
 
 _RETRY_S = 0.5
-_CHECK_S = 2.0  # after which a silent channel can report that the store has moved
-_UNUSED_S = 30.0  # without a callback, after which the thread and its channel end
+# A silent channel is checked at this interval, so that it can report that the store has moved.
+_CHECK_S = 2.0
+# After this long without a callback, the thread ends and closes its channel.
+_UNUSED_S = 30.0
 _CLOSE_S = 0.5
 
 Callback = Callable[[int], None]
@@ -52,7 +56,7 @@ class Channel(Protocol):
     def close(self) -> None: ...
 
     def take_signals(self) -> int:
-        """Return those of all notifications that have arrived, without waiting."""
+        """Return the signals of all notifications that have arrived, without waiting."""
 
 
 # The argument returns True once the store is closed. The result is None if there is no channel.
@@ -72,7 +76,8 @@ class Listener:
         self._thread: threading.Thread | None = None
         self._stopper: socket.socket | None = None  # the thread ends when this is shut down
         self._has_channel = True
-        self._is_closed = False  # since the last `add`
+        # Whether `close` was called since the last `add`.
+        self._is_closed = False
 
     def add(self, callback: Callback) -> Callable[[], None]:
         """See `NotifyingStore.listen`."""
@@ -93,17 +98,18 @@ class Listener:
         return remove
 
     def _start(self) -> None:
-        pair = socket.socketpair()
+        stopper, stopped = socket.socketpair()
         thread = threading.Thread(
-            target=self._run, args=pair, name="holon-store-listener", daemon=True
+            target=self._run, args=(stopper, stopped), name="holon-store-listener", daemon=True
         )
-        self._stopper = pair[0]
+        self._stopper = stopper
         thread.start()
         self._thread = thread
 
     def stop(self) -> None:
         """End the thread soon. Takes no lock, as a finalizer may call it anywhere."""
-        stopper, self._stopper = self._stopper, None
+        stopper = self._stopper
+        self._stopper = None
         self._thread = None
         self.is_listening = False
         if stopper is not None and self.pid == os.getpid():
@@ -138,7 +144,8 @@ class Listener:
             self._deliver(MISSED)
             while self._is_needed(stopper):
                 self._wait(min(_CHECK_S, _UNUSED_S), stopped, channel)
-                if signals := channel.take_signals():
+                signals = channel.take_signals()
+                if signals:
                     self._deliver(signals)
         finally:
             if self._stopper is stopper:

@@ -2,6 +2,9 @@
 
 Reads and writes go to the system's cache, on the caller's thread. Syncs wait for the device outside
 of the event loop. `store` and `fetch` have threads of their own.
+
+A file is *poisoned* once a sync of it has failed. The system may then have dropped its changes and
+would call the next sync a success, so all later syncs of the file raise `SyncFailed`.
 """
 
 from __future__ import annotations
@@ -31,13 +34,16 @@ from holon_actors.storage.errors import (
     storage_error,
 )
 
-PIECE = 1 << 20  # bytes per device write, for which syncs of other files have to wait
-ALIGNED = 4_096  # bytes; no usual device or file system needs a larger alignment
+# The bytes of one write to the device. Syncs of other files have to wait for such a write.
+PIECE = 1 << 20
+# No usual device or file system needs direct I/O to be aligned to more bytes than this.
+ALIGNED = 4_096
 
-_LOCK = ".lock"  # `checked_name` allows no such name
+# The name of the lock file. `checked_name` allows no such name, so no other file can have it.
+_LOCK = ".lock"
 _FILE_MODE = 0o600
 
-_MODE = 0o700
+_DIRECTORY_MODE = 0o700
 
 # Starts the sync of an open directory.
 _Sync: TypeAlias = Callable[[int, Told], None]
@@ -50,15 +56,14 @@ T = TypeVar("T")
 _OVERLAPPING_FROM = 2
 
 
-# Writes large amounts of data to the device, outside of the event loop.
-#
-# Data that will not be read soon is written with direct I/O (`O_DIRECT`), past the system's page
-# cache: finding memory for the cache takes several times as long as writing to a fast device. Where
-# direct I/O is not available, the data goes through the cache, which is then advised to drop it.
-
-
 class DirectWriter:
-    """Writes data durably, for one thread at a time."""
+    """Writes large amounts of data durably, for one thread at a time.
+
+    Data that will not be read soon is written with direct I/O (`O_DIRECT`), past the system's page
+    cache: finding memory for the cache takes several times as long as writing to a fast device.
+    Where direct I/O is not available, the data goes through the cache, which is then advised to
+    drop it.
+    """
 
     def __init__(self) -> None:
         self._buffer: mmap | None = None  # page-aligned, as direct I/O requires
@@ -71,20 +76,21 @@ class DirectWriter:
         be durable before. Raises `OSError` if a write fails.
         """
         if not keep:
-            past = self._write_direct(fd, offset, data)
-            if past == len(data):
+            written = self._write_direct(fd, offset, data)
+            if written == len(data):
                 # The flush is still needed: the device may have a cache, and the file's size is
                 # new.
                 return flush(fd) if flushes else 0
-            offset, data = offset + past, data[past:]
-        for at in range(0, len(data), PIECE):
-            piece = data[at : at + PIECE]
-            write(fd, offset + at, piece)
-            number = flush(fd)
-            if number:
-                return number
+            offset += written
+            data = data[written:]
+        for start in range(0, len(data), PIECE):
+            piece = data[start : start + PIECE]
+            write(fd, offset + start, piece)
+            error_number = flush(fd)
+            if error_number:
+                return error_number
             if not keep:
-                advise(fd, offset + at, len(piece), "POSIX_FADV_DONTNEED")
+                advise(fd, offset + start, len(piece), "POSIX_FADV_DONTNEED")
         return 0
 
     def _write_direct(self, fd: int, offset: int, data: memoryview) -> int:
@@ -122,29 +128,27 @@ def write(fd: int, offset: int, data: memoryview) -> None:
     """Write all data to the system's cache. Raises `OSError`."""
     while data:
         done = os.pwrite(fd, data, offset)
-        data, offset = data[done:], offset + done
-
-
-# The lock of a directory, which ends with the process that has taken it.
-#
-# The lock (`flock`) belongs to the open file, and a fork has the same open file. It would stay
-# locked for as long as the fork lives, also after the process itself was killed. So each forked
-# process closes its copy at once. Programs that are started never get one, as the file is closed by
-# `exec`.
-#
-# A record lock (`fcntl`) is not passed on to forks, but does not keep out another disk of the same
-# process, nor a process that uses `flock`, as older versions do.
+        data = data[done:]
+        offset += done
 
 
 class DirectoryLock:
     """The lock of a directory, until `release` is called or this process ends. Raises `DiskLocked`
     if the directory is locked already, and `OSError`.
+
+    The lock (`flock`) belongs to the open file, and a fork has the same open file. It would stay
+    locked for as long as the fork lives, even after this process was killed. So each forked process
+    closes its copy at once. Programs that are started never get one, as `exec` closes the file.
+
+    A record lock (`fcntl`) is not passed on to forks, but would not keep out another disk of the
+    same process, nor a process that uses `flock`, as older versions do.
     """
 
     def __init__(self, folder: Path) -> None:
         fd = os.open(folder / _LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, _FILE_MODE)
         self._fd: int | None = fd
-        _held.add(self)  # first, as another thread may fork at any time
+        # The lock is registered before it is taken, because another thread may fork at any time.
+        _held.add(self)
         try:
             fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except OSError as error:
@@ -157,7 +161,8 @@ class DirectoryLock:
     def release(self) -> None:
         """Unlock the directory."""
         if self._fd is not None:
-            fcntl.flock(self._fd, fcntl.LOCK_UN)  # also for a copy that some fork has kept
+            # Unlock explicitly, because closing is not enough if some fork has kept a copy.
+            fcntl.flock(self._fd, fcntl.LOCK_UN)
             self.leave()
 
     def leave(self) -> None:
@@ -180,23 +185,22 @@ def _leave_all() -> None:
 os.register_at_fork(after_in_child=_leave_all)
 
 
-# Creates directories durably. A new one survives a crash only after a sync of the directory that it
-# is in.
-
-
 def make_directory(folder: Path) -> list[Path]:
-    """Create a directory and its missing parents. Returns the directories whose sync makes all of
-    them durable. Raises `OSError`, but not if there is a file in place of the directory.
+    """Create a directory and its missing parents. Raises `OSError`, but not if there is a file in
+    place of the directory.
+
+    A new directory survives a crash only after a sync of the one that it is in. Returns the
+    directories that need such a sync.
     """
     missing = []
-    for each in (folder, *folder.parents):
-        if each.exists():
+    for path in (folder, *folder.parents):
+        if path.exists():
             break
-        missing.append(each)
-    for each in reversed(missing):
+        missing.append(path)
+    for path in reversed(missing):
         with suppress(FileExistsError):  # another process was faster, or it is a file
-            each.mkdir(mode=_MODE if each is folder else 0o777)
-    return [each.parent for each in missing]
+            path.mkdir(mode=_DIRECTORY_MODE if path is folder else 0o777)
+    return [path.parent for path in missing]
 
 
 def sync_all(folders: list[Path], last: int, sync: _Sync, told: Told) -> None:
@@ -206,7 +210,8 @@ def sync_all(folders: list[Path], last: int, sync: _Sync, told: Told) -> None:
     opened: list[int] = []
     try:
         for directory in folders:
-            with suppress(PermissionError):  # it may allow new names, and forbid reading
+            # A directory may allow new names but forbid reading, and then cannot be synced.
+            with suppress(PermissionError):
                 opened.append(os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC))
     except OSError:
         _close(opened)
@@ -217,7 +222,8 @@ def sync_all(folders: list[Path], last: int, sync: _Sync, told: Told) -> None:
         errors.append(error)
         if len(errors) > len(opened):
             _close(opened)
-            told(next((each for each in errors if each is not None), None))
+            first_error = next((failure for failure in errors if failure is not None), None)
+            told(first_error)
 
     for fd in (*opened, last):
         sync(fd, ended)
@@ -242,7 +248,8 @@ class OsDisk:
             self.folder = Path(folder).absolute()  # the program may go to another directory
         self._closed = False
         self._files: dict[OsFile, None] = {}
-        self._poisoned: set[tuple[int, int]] = set()  # files of which a sync failed, by `_identity`
+        # The `_identity` of each poisoned file.
+        self._poisoned: set[tuple[int, int]] = set()
         self._flusher: Flusher | None = None
         self._store_thread = background_thread("holon-store")
         # One thread, so fetches end in their order.
@@ -252,7 +259,8 @@ class OsDisk:
         self._writer = DirectWriter()
         self._names = SharedSync(self._start_names_sync, self._names_synced)
         with _storage_errors(str(self.folder), "open"):
-            self._changed = make_directory(self.folder)  # others that `sync_names` has to sync
+            # The parents of new directories, which the first `sync_names` has to sync too.
+            self._changed = make_directory(self.folder)
             self._directory_fd = os.open(self.folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         self._lock: DirectoryLock | None = None
         if lock:
@@ -265,7 +273,9 @@ class OsDisk:
 
     def open(self, name: str, *, create: bool = False) -> OsFile:
         path = self._path(name, "open")
-        flags = os.O_RDWR | os.O_CLOEXEC | os.O_NOFOLLOW | (os.O_CREAT if create else 0)
+        flags = os.O_RDWR | os.O_CLOEXEC | os.O_NOFOLLOW
+        if create:
+            flags |= os.O_CREAT
         with _storage_errors(str(path), "open"):
             file = OsFile(self, name, os.open(path, flags, _FILE_MODE))
         self._files[file] = None
@@ -277,7 +287,11 @@ class OsDisk:
     def names(self) -> list[str]:
         self._check_open("names")
         with _storage_errors(str(self.folder), "names"), os.scandir(self.folder) as entries:
-            return sorted(e.name for e in entries if e.is_file() and not e.name.startswith("."))
+            return sorted(
+                entry.name
+                for entry in entries
+                if entry.is_file() and not entry.name.startswith(".")
+            )
 
     def remove(self, name: str) -> None:
         path = self._path(name, "remove")
@@ -287,7 +301,8 @@ class OsDisk:
         self._unlinked(gone)
 
     def rename(self, old: str, new: str) -> None:
-        source, target = self._path(old, "rename"), self._path(new, "rename")
+        source = self._path(old, "rename")
+        target = self._path(new, "rename")
         with _storage_errors(str(source), "rename"):
             gone = _identity(target.lstat()) if target.exists() else None
             source.replace(target)
@@ -325,7 +340,7 @@ class OsDisk:
         if not self._names.busy:
             os.close(self._directory_fd)
 
-    # Within
+    # --- internals ---
 
     def _check_open(self, operation: str) -> None:
         if self._closed:
@@ -397,7 +412,8 @@ class OsFile:
         check_range(offset, 0)
         if self._closed:
             raise StorageClosed(self._path, "write")
-        try:  # like `_operation`, whose context manager would take longer than the write itself
+        # This does what `_operation` does, whose context manager would take longer than the write.
+        try:
             write(self._fd, offset, memoryview(data).cast("B"))
         except OSError as error:
             raise storage_error(self._path, "write", error) from error
@@ -466,7 +482,8 @@ class OsFile:
             try:
                 self.sync_then(partial(conclude, end))
                 return
-            except (StorageClosed, StorageError) as refused:  # or an earlier sync has failed
+            except (StorageClosed, StorageError) as refused:
+                # The file is closed, or an earlier sync has failed.
                 error = refused
         conclude(end, error)
 
@@ -542,7 +559,8 @@ def _read(fd: int, offset: int, size: int) -> bytes:
         return data
     parts = [data]  # a read may return less than there is
     while data and size > len(data):
-        offset, size = offset + len(data), size - len(data)
+        offset += len(data)
+        size -= len(data)
         data = os.pread(fd, size, offset)
         parts.append(data)
     return b"".join(parts)

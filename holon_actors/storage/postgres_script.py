@@ -1,6 +1,11 @@
-"""The SQL that creates what a store in PostgreSQL lacks.
+"""The SQL that creates whatever a store in PostgreSQL lacks.
 
 It is one statement, so it is atomic with any client, both inside and outside of a transaction.
+
+Besides the tables and functions it creates the view `holon_jobs`, which decodes the rows by which
+Holon lists its jobs. Such a row has the key `l STATUS FLOW TIME ID`, and the id and nonce in
+MessagePack: see `durable.rows.keys`. The view calls no function of the store, so a dump of the
+tables restores it.
 """
 
 from __future__ import annotations
@@ -12,12 +17,6 @@ from holon_actors.storage._postgres_schema import CREATE_FUNCTIONS, CREATE_TABLE
 from holon_actors.storage.shared_table import first_store_in
 
 _NAME_BYTES_MAX = 63
-
-
-# The view `holon_jobs`, which decodes the rows by which Holon lists its jobs.
-#
-# Such a row has the key `l STATUS FLOW TIME ID`, and the id and nonce in MessagePack: see
-# `durable.rows.keys`. The view calls no function of the store, so a dump of the tables restores it.
 
 
 def _string_in(data: str) -> str:
@@ -38,8 +37,9 @@ def _text_of(data: str) -> str:
         THEN convert_from({data}, 'UTF8') ELSE encode({data}, 'escape') END"""
 
 
-# A condition on the status reads only that part of the index. OFFSET 0 keeps all other conditions
-# away from rows of other kinds. A job's own row has the names that a key shortens or escapes.
+# A condition on the status reads only that part of the index. OFFSET 0 keeps the planner from
+# applying other conditions to rows of other kinds. If a key has shortened or escaped the name of a
+# flow, the name is taken from the job's own row.
 CREATE_VIEW = f"""
 CREATE OR REPLACE VIEW holon_jobs AS
 SELECT {_text_of("id")} AS id,
@@ -76,7 +76,7 @@ def checked_schema(name: str) -> str:
 
 def literal(text: str) -> str:
     """Return a string of SQL, without anything that a driver could take for a parameter."""
-    escaped = re.sub(r"['\\$%:\0-\x1f]", lambda found: f"\\x{ord(found[0]):02x}", text)
+    escaped = re.sub(r"['\\$%:\0-\x1f]", lambda match: f"\\x{ord(match[0]):02x}", text)
     return f"'{text}'" if escaped == text else f"E'{escaped}'"
 
 

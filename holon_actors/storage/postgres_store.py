@@ -1,7 +1,12 @@
 """A store in PostgreSQL, for the processes of any number of machines.
 
-Statements go through psycopg's libpq layer, where a wait can end after a time without progress.
-Errors of psycopg refer to their connection and its password, so none becomes the context of ours.
+Each read and each commit is one call of a function from `_postgres_schema.py`, with arrays as its
+parameters. Statements go through psycopg's libpq layer, where a wait can end after a time without
+progress. A connection is *direct* unless it leads to a pooler, such as PgBouncer. Only a direct one
+prepares statements and receives notifications.
+
+Errors of psycopg refer to their connection and its password. So ours are raised outside of the
+`except` block, where those would become their context.
 """
 
 from __future__ import annotations
@@ -33,21 +38,29 @@ from holon_actors.storage.shared_table import SharedTable, find_table
 from holon_actors.storage.store import ABSENT, Range, Row, Snapshot, StoreFailure, Write
 
 _VERSION_MIN = 12
-_STATEMENT_BYTES_MAX = 64 * 1024 * 1024  # a larger batch is split: a message has at most 1 GB
-_SENT_BYTES_MAX = 1024 * 1024  # of a batch that an event loop encodes and sends itself
+# A larger batch is split into several statements, because a message has at most 1 GB.
+_STATEMENT_BYTES_MAX = 64 * 1024 * 1024
+# Up to this size, an event loop encodes and sends a batch itself; see `send_commit`.
+_SENT_BYTES_MAX = 1024 * 1024
 _BYTES_PER_S = 4 * 1024 * 1024  # the slowest rate at which a working server stores a statement
-_MANY = 8  # writes
+# From this many writes on, a batch uses `COMMIT_MANY`.
+_MANY = 8
 _POLL_MS = 200
-_READ_ONLY_S = 5.0  # after which a read-only connection is replaced, as the primary may have moved
+# A read-only connection is replaced after this long, because the primary may have moved.
+_READ_ONLY_S = 5.0
 _READ_COMMITTED = b"SET transaction_isolation = 'read committed'"
-# A listener sends nothing, so only these tell it that its server is gone.
+# A listener sends nothing, so only keepalives tell it that its server is gone.
 _KEEPALIVE = {"keepalives_idle": 3, "keepalives_interval": 1, "keepalives_count": 3}
-_TOTALS_S = 3_600.0  # for a statement that reads all rows
-_BYTEA, _BIGINT = 17, 20  # the ids of these types
+# The time limit of the statement that reads all rows.
+_TOTALS_S = 3_600.0
+# The ids of PostgreSQL's types.
+_BYTEA = 17
+_BIGINT = 20
 _NULL = struct.pack("!i", -1)
 _pack_length = struct.Struct("!i").pack
 _pack_bigint = struct.Struct("!iq").pack
-_COUNTED = 2  # the kind of a range; 0 is forwards, and 1 in reverse
+# The kind of a range that is counted. A range that is read has 0, or 1 in reverse.
+_COUNTED = 2
 
 # Error codes, or their prefixes.
 _CONFLICTS = ("40P01", "40001")  # a deadlock, or a serialization failure: nothing was applied
@@ -56,7 +69,8 @@ _NOT_PREPARED = "26000"
 _NOT_ALLOWED = "42501"
 _READ_ONLY = "25006"
 _CANNOT_NOTIFY = ("0A000", "54000")  # it is not supported, or the queue is full
-_NO_TIMELINE = ("0A000", "42501", "42883", "55000")  # a provider may withhold it
+# A provider may withhold the functions that show the timeline.
+_NO_TIMELINE = ("0A000", "42501", "42883", "55000")
 _PERMANENT = ("28", "3D", "3F", "42501", "42703", "42809", "54", "XX001", "XX002")
 # libpq has no codes for failed connections, and PgBouncer has one code for all its errors.
 _REFUSED = re.compile(
@@ -77,17 +91,20 @@ class PostgresStore(ThreadedStore):
         name = _without_password(url)
         setup = Setup(name, create=create, is_copy_target=is_copy_target)
         options = _options_of(setup.take_options(url))
-        known = KnownServer()
-        self._known, self._setup, self._options = known, setup, options
+        server = KnownServer()
+        self._known = server
+        self._setup = setup
+        self._options = options
 
-        def connect(is_closing: Callable[[], bool], given: _Options = options) -> _Connection:
+        def connect(is_closing: Callable[[], bool], chosen: _Options = options) -> _Connection:
             try:
-                return _Connection(name, given, setup, known, is_closing)
+                return _Connection(name, chosen, setup, server, is_closing)
             except StoreFailure as error:
-                if "standby" in str(error):  # a service or a host name may stand for more servers
-                    given = _Options(given, target_session_attrs="read-write")
+                # A service or a host name may stand for several servers, one of them the primary.
+                if "standby" in str(error):
+                    chosen = _Options(chosen, target_session_attrs="read-write")
                     with suppress(StoreFailure):
-                        return _Connection(name, given, setup, known, is_closing)
+                        return _Connection(name, chosen, setup, server, is_closing)
                 raise
 
         def open_channel(is_closing: Callable[[], bool]) -> _Connection | None:
@@ -109,27 +126,35 @@ class PostgresStore(ThreadedStore):
 
     async def table_through(self, connection: AppConnection) -> SharedTable | None:
         """See `SharedStore`."""
-        known, given = self.known_table, _with_defaults(self._options)
-        own = known.address if known else _first_address(given)
-        if (known and known.is_direct) or _canonical(connection.address) != _canonical(own):
+        table = self.known_table
+        options = _with_defaults(self._options)
+        if table is not None and table.is_direct:
             return None
-        named = self._setup.qualified("FROM holon_rows").decode()[5:].rpartition(".")[0]
-        if not named and ("search_path" in given.get("options", "") or "service" in given):
+        store_address = _first_address(options) if table is None else table.address
+        if _canonical(connection.address) != _canonical(store_address):
             return None
-        return await find_table(self.name, connection, named, given.get("user", ""))
+        # The quoted name of the schema, or an empty string if that is not known yet.
+        qualified = self._setup.qualified("FROM holon_rows").decode().removeprefix("FROM ")
+        schema_name, _, _ = qualified.rpartition(".")
+        may_set_search_path = "search_path" in options.get("options", "") or "service" in options
+        if not schema_name and may_set_search_path:
+            return None
+        return await find_table(self.name, connection, schema_name, options.get("user", ""))
 
 
 class _Options(dict[str, Any]):
     def __repr__(self) -> str:
-        return "<connection options>"  # for tracebacks that show local variables
+        # A traceback that shows local variables must not show the password.
+        return "<connection options>"
 
 
 def _options_of(url: str) -> _Options:
     options = None
-    with suppress(psycopg.Error, ValueError):  # its message would repeat a part of the URL
+    # The message of the error would repeat a part of the URL.
+    with suppress(psycopg.Error, ValueError):
         options = _Options(conninfo_to_dict(url))
     # An unescaped "@" or "/" moves a part of the password into the host, the port or the database.
-    rest = url.partition("://")[2]
+    _, _, rest = url.partition("://")
     authority, _, path = rest.partition("/")
     if (
         options is None
@@ -143,8 +168,8 @@ def _options_of(url: str) -> _Options:
             "postgresql://USER:PASSWORD@HOST:PORT/DATABASE?OPTION=VALUE, with options of libpq, "
             "and with special characters percent-encoded (%40 for @, %2F for /, %25 for %)"
         )
-    given = _with_defaults(options)
-    hosts = max(given.get(name, "").count(",") for name in ("host", "hostaddr")) + 1
+    effective = _with_defaults(options)
+    hosts = max(effective.get(name, "").count(",") for name in ("host", "hostaddr")) + 1
     options.setdefault("connect_timeout", max(2, round(TIMEOUT_S / hosts)))
     options.setdefault("fallback_application_name", "holon")
     if hosts > 1:
@@ -154,8 +179,12 @@ def _options_of(url: str) -> _Options:
 
 def _with_defaults(options: _Options) -> _Options:
     """Add what libpq takes from the environment."""
-    found = pq.Conninfo.get_defaults()
-    return _Options({o.keyword.decode(): os.fsdecode(o.val) for o in found if o.val} | options)
+    defaults = {
+        option.keyword.decode(): os.fsdecode(option.val)
+        for option in pq.Conninfo.get_defaults()
+        if option.val
+    }
+    return _Options(defaults | options)
 
 
 def _first_address(options: _Options) -> Address:
@@ -164,15 +193,18 @@ def _first_address(options: _Options) -> Address:
 
 
 def _canonical(address: Address | None) -> Address | None:
-    return ("127.0.0.1", *address[1:]) if address and address[0] == "localhost" else address
+    if address is None:
+        return None
+    host, port, database = address
+    return ("127.0.0.1", port, database) if host == "localhost" else address
 
 
 def _without_password(url: str) -> str:
     url = re.sub(r"^(\w+://[^:/@]*):[^/@]*@", r"\1@", url)
     place, _, query = url.partition("?")
     secret = re.compile(r"[^=]*(password|secret|scram_\w+_key)=")
-    shown = [option for option in query.split("&") if not secret.match(unquote(option))]
-    return f"{place}?{'&'.join(shown)}".removesuffix("?")
+    harmless = [option for option in query.split("&") if not secret.match(unquote(option))]
+    return f"{place}?{'&'.join(harmless)}".removesuffix("?")
 
 
 class _Failed(Exception):
@@ -184,8 +216,10 @@ class _Failed(Exception):
 
 
 class _Connection:
-    """See `Connection` and `Channel`. The connections of a store share `known`, the server that
-    the newest has found. One to another server is no longer used.
+    """A `Connection`, which can also serve as a `Channel`.
+
+    The connections of a store share `server`, which is the one that the newest connection has
+    found. A connection to any other server is no longer used.
     """
 
     def __init__(
@@ -193,14 +227,15 @@ class _Connection:
         name: str,
         options: _Options,
         setup: Setup,
-        known: KnownServer,
+        server: KnownServer,
         is_closing: Callable[[], bool],
     ) -> None:
         self._name = name
         self._setup = setup
         self._is_closing = is_closing
-        self._known = known
-        self._has_prepared = self._is_strict = False
+        self._known = server
+        self._has_prepared = False
+        self._is_strict = False  # The default isolation is stricter than "read committed".
         failed = None
         try:
             self._owner = psycopg.connect(autocommit=True, **options)
@@ -222,23 +257,27 @@ class _Connection:
             raise
 
     def _open(self) -> None:
-        if (version := self._libpq.server_version // 10_000) < _VERSION_MIN:
+        version = self._libpq.server_version // 10_000
+        if version < _VERSION_MIN:
             raise ConfigError(
                 f"the store {self._name} needs PostgreSQL {_VERSION_MIN} or newer, not {version}"
             )
         self._has_commit_many = self._setup.open(self)
 
     def _identify(self, *, has_other_hosts: bool) -> None:
+        """Find out to which server and table the connection leads, and tell the other ones."""
         name, state = self.first_row(schema.LOCATE)
         self._state = bytes.fromhex(state.decode())
         is_read_only, is_strict, database = struct.unpack(f"??{len(self._state) - 2}s", self._state)
         self._is_strict = is_strict and psycopg.Pipeline.is_supported()
-        self._expires_at = time.monotonic() + (_READ_ONLY_S if is_read_only else math.inf)
+        lifetime_s = _READ_ONLY_S if is_read_only else math.inf
+        self._expires_at = time.monotonic() + lifetime_s
         table = name.decode(self._owner.info.encoding.replace("ascii", "utf-8"))
         address = address_of(self._owner)
         self.table = SharedTable(self._name, table, database, address, self._has_prepared)
-        found = self.first_row(schema.TIMELINE, _NO_TIMELINE) if has_other_hosts else []
-        self._known.move_to(self.table, int(found[0], 16) if found else None)
+        timeline_row = self.first_row(schema.TIMELINE, _NO_TIMELINE) if has_other_hosts else []
+        timeline = int(timeline_row[0], 16) if timeline_row else None
+        self._known.move_to(self.table, timeline)
         self._known.is_read_only = is_read_only
 
     def _is_current(self) -> bool:
@@ -260,24 +299,31 @@ class _Connection:
         self._owner.close()
 
     def read(self, ranges: Sequence[Range], counted: Sequence[Range]) -> Snapshot:
-        wanted = (*ranges, *counted)
+        all_ranges = (*ranges, *counted)
         result = self._execute(
             schema.READ,
-            _bytea_array([each.start for each in wanted]),
-            _bytea_array([each.end for each in wanted]),
-            _bigint_array([each.limit for each in wanted]),
-            _bigint_array([int(each.reverse) for each in ranges] + [_COUNTED] * len(counted)),
+            _bytea_array([key_range.start for key_range in all_ranges]),
+            _bytea_array([key_range.end for key_range in all_ranges]),
+            _bigint_array([key_range.limit for key_range in all_ranges]),
+            _bigint_array(
+                [int(key_range.reverse) for key_range in ranges] + [_COUNTED] * len(counted)
+            ),
         )
-        places: list[list[Row]] = [[] for _ in range(1 + len(wanted))]
+        # The result has the time at place 0, and then a place for each range; see `holon_read_1`.
+        places: list[list[Row]] = [[] for _ in range(1 + len(all_ranges))]
         cell = result.get_value
-        if (state := cell(0, 4)) != self._state:
+        state = cell(0, 4)
+        if state != self._state:
             if self._is_current() and state[2:] == self.table.database:
                 self._known.is_read_only = bool(state[0])
             raise StoreFailure("its server was replaced, or has other settings for transactions")
-        for at in range(result.ntuples):
-            row = Row(cell(at, 1), int.from_bytes(cell(at, 2)), cell(at, 3))
-            places[int.from_bytes(cell(at, 0))].append(row)
-        rows = [sorted(places[at], reverse=each.reverse) for at, each in enumerate(ranges, 1)]
+        for index in range(result.ntuples):
+            row = Row(cell(index, 1), int.from_bytes(cell(index, 2)), cell(index, 3))
+            places[int.from_bytes(cell(index, 0))].append(row)
+        rows = [
+            sorted(places[index], reverse=key_range.reverse)
+            for index, key_range in enumerate(ranges, 1)
+        ]
         counts = [count.stamp for (count,) in places[1 + len(ranges) :]]
         now = self._known.last_read_at = places[0][0].stamp / 1e6
         return Snapshot(now, rows, counts)
@@ -285,12 +331,13 @@ class _Connection:
     def commit(self, writes: Sequence[Write]) -> Sequence[bool]:
         applied: dict[bytes, bool] = {}
         has_clears = any(write.clears for write in writes)
-        kept = [write.key for write in writes]  # from those
+        # The keys that the clears of this batch must not delete.
+        spared = [write.key for write in writes]
         for part in _statements(writes, _STATEMENT_BYTES_MAX):
-            statement, parameters = self._commit_statement(part, kept)
+            statement, parameters = self._commit_statement(part, spared)
             applied |= _applied_by_key(part, self._execute(statement, *parameters))
             if has_clears:
-                kept += [key for write in part if applied[write.key] for key, _ in write.puts]
+                spared += [key for write in part if applied[write.key] for key, _ in write.puts]
         return [applied[write.key] for write in writes]
 
     def send_commit(self, writes: Sequence[Write]) -> Callable[[], Sequence[bool]] | None:
@@ -313,12 +360,13 @@ class _Connection:
         raise self._error(failed)
 
     def _commit_statement(
-        self, part: Sequence[Write], kept: Sequence[bytes]
+        self, part: Sequence[Write], spared: Sequence[bytes]
     ) -> tuple[str, list[bytes]]:
-        parameters = _commit_parameters(part, kept)
+        parameters = _commit_parameters(part, spared)
         if part[0].requires:
             return schema.COMMIT_IF_PRESENT, [*parameters, _bytea_array(part[0].requires)]
-        if self._has_commit_many and len(part) >= _MANY and not any(each.clears for each in part):
+        if self._has_commit_many and len(part) >= _MANY and not any(write.clears for write in part):
+            # This function takes no clears, which are the last four parameters.
             return schema.COMMIT_MANY, parameters[:-4]
         return schema.COMMIT, parameters
 
@@ -328,7 +376,7 @@ class _Connection:
         return int(process) == self._libpq.backend_pid
 
     def commit_one(self, write: Write) -> tuple[bool, float]:
-        only_creates = write.expected == ABSENT and not (write.deletes or write.clears)
+        only_creates = write.expected == ABSENT and not write.deletes and not write.clears
         if only_creates and self._has_prepared:
             result = self._execute(
                 schema.CREATE_WITH_TIME,
@@ -349,8 +397,8 @@ class _Connection:
         self._execute(schema.NOTIFY.format(signals=signals), ignored=_CANNOT_NOTIFY)
 
     def listening(self) -> _Connection | None:
-        """Return it as a `Channel`, or close it if it leads to a pooler, which would drop the
-        notifications.
+        """Return this connection as a `Channel`. If it leads to a pooler, which would drop the
+        notifications, close it and return None.
         """
         with ExitStack() as stack:
             stack.callback(self.close)
@@ -371,7 +419,8 @@ class _Connection:
             self._libpq.consume_input()
             while (notification := self._libpq.notifies()) is not None:
                 text = notification.extra
-                signals |= int(text) & 0xFF if text.isdigit() and len(text) <= 3 else 0
+                if text.isdigit() and len(text) <= 3:
+                    signals |= int(text) & 0xFF
             if self._is_current():
                 return signals
         raise StoreFailure("the listener has lost its connection")
@@ -380,23 +429,28 @@ class _Connection:
         return _cells(self._execute(schema.IDENTITY), 0)[0].decode()
 
     def totals(self) -> Totals:
-        found = self._execute(schema.TOTALS, STAMP_MODULUS.to_bytes(8), timeout_s=_TOTALS_S)
-        return Totals(*map(int.from_bytes, _cells(found, 0)))
+        result = self._execute(schema.TOTALS, STAMP_MODULUS.to_bytes(8), timeout_s=_TOTALS_S)
+        return Totals(*map(int.from_bytes, _cells(result, 0)))
 
     def value_sizes(self, start: bytes, limit: int) -> list[int]:
-        found = self._execute(schema.SIZES, start, limit.to_bytes(8))
-        return [int.from_bytes(_cells(found, at)[0]) for at in range(found.ntuples)]
+        result = self._execute(schema.SIZES, start, limit.to_bytes(8))
+        return [int.from_bytes(_cells(result, row)[0]) for row in range(result.ntuples)]
 
     def read_format(self) -> Format:
-        found = self._execute(schema.READ_FORMAT)
-        if found.ntuples != 1:
+        result = self._execute(schema.READ_FORMAT)
+        if result.ntuples != 1:
             raise ConfigError(f"the store {self._name} is damaged: it has no format number")
-        number, since = _cells(found, 0)
+        number, since = _cells(result, 0)
         return Format(int(number), since.decode())
 
     def swap_format(self, expected: Format, new: Format) -> Format:
-        pairs = [(each.number.to_bytes(8), each.since.encode()) for each in (new, expected)]
-        self._execute(schema.SWAP_FORMAT, *pairs[0], *pairs[1])
+        self._execute(
+            schema.SWAP_FORMAT,
+            new.number.to_bytes(8),
+            new.since.encode(),
+            expected.number.to_bytes(8),
+            expected.since.encode(),
+        )
         return self.read_format()
 
     def _execute(
@@ -416,7 +470,8 @@ class _Connection:
             try:
                 if not is_sent:
                     self._send(statement, list(parameters))  # older psycopg rejects a tuple
-                is_sent = False  # for a retry
+                # A retry has to send the statement again.
+                is_sent = False
                 return self._receive(timeout_s)
             except psycopg.Error as error:
                 failed = _Failed("", str(error))
@@ -425,8 +480,12 @@ class _Connection:
             if failed.code in ignored:
                 return None
             if failed.code == _READ_ONLY and statement == schema.COMMIT_IF_PRESENT:
-                failed.code = _NOT_ALLOWED  # a reader tries it too, and must not keep retrying
-            if failed.code == _NOT_PREPARED and self._has_prepared:  # it is a pooler after all
+                # A client that may only read also tries to apply staged calls, and must not keep
+                # retrying.
+                failed.code = _NOT_ALLOWED
+            # The server has lost the prepared statements, so the connection leads to a pooler after
+            # all.
+            if failed.code == _NOT_PREPARED and self._has_prepared:
                 self._has_prepared = False
             elif failed.code not in _CONFLICTS or time.monotonic() > ends:
                 raise self._error(failed)
@@ -435,11 +494,14 @@ class _Connection:
         """Send as much of a statement as the socket takes without a wait."""
         libpq = self._libpq
         formats = [pq.Format.BINARY] * len(parameters)
-        if self._has_prepared and (name := schema.PREPARED.get(statement)):
+        name = schema.PREPARED.get(statement) if self._has_prepared else None
+        if name:
             libpq.send_query_prepared(name.encode(), parameters, formats, pq.Format.BINARY)
         elif parameters:
             text = self._setup.qualified(statement)
-            if self._is_strict:  # a pooler keeps no setting, and a pipeline is one transaction
+            # A pooler keeps no setting, so the isolation is set each time, in the same pipeline,
+            # which is one transaction.
+            if self._is_strict:
                 libpq.enter_pipeline_mode()
                 libpq.send_query_params(_READ_COMMITTED, None)
             libpq.send_query_params(text, parameters, None, formats, pq.Format.BINARY)
@@ -454,10 +516,12 @@ class _Connection:
             self._wait(select.POLLIN | select.POLLOUT, TIMEOUT_S)
         results: list[PGresult] = []
         try:
-            while True:  # to the end, as the transaction is committed after its last result
+            # Read to the end, because the transaction is committed only after its last result.
+            while True:
                 while libpq.is_busy():
                     self._wait(select.POLLIN, timeout_s)
-                if (result := libpq.get_result()) is None:
+                result = libpq.get_result()
+                if result is None:
                     if not (self._is_strict and libpq.pipeline_status):
                         return results[-1]
                     libpq.consume_input()  # raises if the connection is lost
@@ -465,7 +529,8 @@ class _Connection:
                     libpq.exit_pipeline_mode()
                 else:
                     results.append(result)
-        finally:  # also if the server has closed the connection after its error
+        finally:
+            # The server's error also counts if it has closed the connection afterwards.
             _raise_first_error(results)
 
     def _wait(self, events: int, timeout_s: float) -> None:
@@ -499,6 +564,7 @@ def _cells(result: PGresult, row: int) -> list[bytes]:
 
 
 def _applied_by_key(writes: Sequence[Write], result: PGresult) -> dict[bytes, bool]:
+    """Read a commit's result: "t" or "f" for each write, or NULL if a required row is missing."""
     flags = _cells(result, 0)[0].decode() or "f" * len(writes)
     return {write.key: flag == "t" for write, flag in zip(writes, flags, strict=True)}
 
@@ -511,6 +577,7 @@ def _size_of(write: Write) -> int:
 
 
 def _statements(writes: Sequence[Write], bytes_max: int) -> Iterator[list[Write]]:
+    """Split a batch into the writes of each statement: in key order, with the same `requires`."""
     part: list[Write] = []
     part_bytes = 0
     for write in sorted(writes, key=attrgetter("requires", "key")):
@@ -518,14 +585,18 @@ def _statements(writes: Sequence[Write], bytes_max: int) -> Iterator[list[Write]
         is_full = part_bytes + size > bytes_max
         if part and (is_full or write.requires != part[0].requires):
             yield part
-            part, part_bytes = [], 0
+            part = []
+            part_bytes = 0
         part.append(write)
         part_bytes += size
     if part:
         yield part
 
 
-def _commit_parameters(writes: Sequence[Write], kept: Sequence[bytes]) -> list[bytes]:
+def _commit_parameters(writes: Sequence[Write], spared: Sequence[bytes]) -> list[bytes]:
+    """Return the parameters of `holon_commit_1`. The *owner* of a change or of a clear is the
+    position of its write, from 1.
+    """
     changes: list[tuple[bytes, int, bytes | None]] = []
     clears = []
     for owner, write in enumerate(writes, 1):
@@ -534,7 +605,8 @@ def _commit_parameters(writes: Sequence[Write], kept: Sequence[bytes]) -> list[b
             changes += [(key, owner, None) for key in write.deletes]
         if write.clears:
             clears += [(owner, start, end) for start, end in write.clears]
-    changes.sort(key=itemgetter(0))  # one order of locks avoids most deadlocks
+    # Locking rows in the same order in all transactions avoids most deadlocks.
+    changes.sort(key=itemgetter(0))
     return [
         _bytea_array([write.key for write in writes]),
         _bigint_array([write.expected for write in writes]),
@@ -546,7 +618,7 @@ def _commit_parameters(writes: Sequence[Write], kept: Sequence[bytes]) -> list[b
         _bigint_array([owner for owner, _, _ in clears]),
         _bytea_array([start for _, start, _ in clears]),
         _bytea_array([end for _, _, end in clears]),
-        _bytea_array([key for _, low, high in clears for key in kept if low <= key < high]),
+        _bytea_array([key for _, low, high in clears for key in spared if low <= key < high]),
     ]
 
 
@@ -561,4 +633,5 @@ def _bigint_array(items: Sequence[int | None]) -> bytes:
 
 
 def _array_header(item_type: int, length: int) -> bytes:
-    return struct.pack("!5i", 1, 1, item_type, length, 1)  # one dimension, nulls, first index 1
+    # The fields: one dimension, "may have nulls", the type, the length, and the first index.
+    return struct.pack("!5i", 1, 1, item_type, length, 1)

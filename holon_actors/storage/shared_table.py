@@ -6,7 +6,7 @@ cause no serialization failure, and an open transaction holds up nobody.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from functools import lru_cache
 from typing import NamedTuple, Protocol, TypeGuard
 
@@ -58,7 +58,7 @@ WHERE nspname = {first_store_in(_PATH)} AND current_user = session_user AND NOT 
     AND session_user = $2::text
 """  # noqa: S608 - constants
 
-# A subquery without references to the rows runs once.
+# The server's time as 8 bytes. As a subquery without references to the rows, it runs only once.
 _NOW = "(SELECT int8send((date_part('epoch', clock_timestamp()) * 1e6)::bigint))"
 _IF_SAME = f"WHERE {DATABASE_IDENTITY} = $4::bytea RETURNING 1"
 _APPEND_ONE = f"INSERT INTO {{}} SELECT $1::bytea || {_NOW} || $2::bytea, 1, $3::bytea {_IF_SAME}"
@@ -84,7 +84,8 @@ class SharedTable(NamedTuple):
     name: str  # with its schema, and quoted
     database: bytes  # the result of `DATABASE_IDENTITY`
     address: Address | None  # of the store's own connections
-    is_direct: bool = False  # those are known to have no pooler
+    # Whether the store's own connections are known to have no pooler.
+    is_direct: bool = False
 
     @property
     def server_started_at(self) -> float:
@@ -95,16 +96,17 @@ class SharedTable(NamedTuple):
         """Raise `ConfigError` for a connection to another database. Only the first one to each
         address, other than the store's, costs a statement.
         """
-        known = _checked_addresses(self.store, self.address)
-        if connection.address is None or connection.address not in known:
+        checked = _checked_addresses(self.store, self.address)
+        if connection.address is None or connection.address not in checked:
             await self._compare(where, connection)
-            known.add(connection.address)
+            checked.add(connection.address)
             connection.is_first_at_address = connection.address is not None
 
     async def _compare(self, where: str, connection: AppConnection) -> None:
-        (found,) = map(bytes, await connection.execute(f"SELECT {DATABASE_IDENTITY}"))
-        if found != self.database:
-            server, name = found[:_SERVER_BYTES], found[_SERVER_BYTES:].decode()
+        (identity,) = map(bytes, await connection.execute(f"SELECT {DATABASE_IDENTITY}"))
+        if identity != self.database:
+            server = identity[:_SERVER_BYTES]
+            name = identity[_SERVER_BYTES:].decode()
             other = "" if self.database.startswith(server) else " of another server"
             raise ConfigError(
                 f"{where}: the connection is to the database {name!r}{other}, and not to that of"
@@ -124,12 +126,18 @@ class SharedTable(NamedTuple):
             rows += group
             size += sum(len(value) for _, _, value in group)
             if size > _STATEMENT_BYTES or number == len(groups):
-                statement = (_APPEND_ONE if len(rows) == 1 else _APPEND).format(self.name)
-                values = rows[0] if len(rows) == 1 else map(list, zip(*rows, strict=True))
+                values: Iterable[object]
+                if len(rows) == 1:
+                    statement = _APPEND_ONE.format(self.name)
+                    values = rows[0]
+                else:
+                    statement = _APPEND.format(self.name)
+                    values = map(list, zip(*rows, strict=True))  # An array for each column.
                 if not await connection.execute(statement, *values, self.database):
                     await self._compare(where, connection)
                     raise ConfigError(f"{where}: the server has inserted no row into {self.name}")
-                rows, size = [], 0
+                rows = []
+                size = 0
 
     async def replace(
         self, connection: AppConnection, key: bytes, expected: int, value: bytes, idle_s: float
@@ -139,10 +147,11 @@ class SharedTable(NamedTuple):
         """
         idle_ms = str(round(idle_s * 1000))
         statement = _REPLACE.format(self.name)
-        found = await connection.execute(statement, key, value, expected, idle_ms)
-        if found == [False]:  # the row is missing, as it is in a copy
+        result = await connection.execute(statement, key, value, expected, idle_ms)
+        # The row was missing, as it would be in a copy of the database.
+        if result == [False]:
             await self._compare("transaction=", connection)
-        return found == [True]
+        return result == [True]
 
 
 class SharedStore(Protocol):
@@ -165,8 +174,8 @@ async def find_table(
     """Return the usable table that a role finds in the database of a connection, if that is
     certain. `schema` is quoted, or empty for the role's search path.
     """
-    for found in await connection.execute(_FIND, schema, role):
-        database, _, quoted = bytes(found).rpartition(b"\0")
+    for result in await connection.execute(_FIND, schema, role):
+        database, _, quoted = bytes(result).rpartition(b"\0")
         schema = quoted.decode()
         if await connection.execute(f"SELECT format FROM {schema}.holon_format") == [FORMAT]:  # noqa: S608
             return SharedTable(store, f"{schema}.holon_rows", database, connection.address)
@@ -179,5 +188,8 @@ def is_shared(store: object) -> TypeGuard[SharedStore]:
 
 
 @lru_cache(maxsize=256)
-def _checked_addresses(_store: str, own: Address | None) -> set[Address | None]:
-    return {own}
+def _checked_addresses(_store: str, store_address: Address | None) -> set[Address | None]:
+    """Return the addresses that are known to lead to a store. The cache makes all callers share
+    the set, to which they add.
+    """
+    return {store_address}

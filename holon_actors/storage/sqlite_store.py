@@ -2,6 +2,11 @@
 
 Each call into SQLite releases the GIL, and getting it back from a busy event loop takes up to 5 ms.
 So a batch takes a few statements with many rows each, and a query returns its rows as one text.
+
+A second file, `PATH-lock`, is the writers' lock. It also carries the notifications: it has four
+random bytes for each signal. A sender replaces the bytes of its signals, and Linux reports the
+write to all listeners. That leaves nothing behind after a kill, and works between containers that
+share a volume.
 """
 
 from __future__ import annotations
@@ -26,23 +31,31 @@ from holon_actors.storage.copy_support import STAMP_MODULUS, Format, Totals
 from holon_actors.storage.store import FORMAT, Range, Row, Snapshot, StoreFailure, Write
 
 _SIGNALS = range(8)
+# The bytes of the lock file for each signal.
 _WIDTH = 4
 _IN_MODIFY = 0x2
 _IN_ATTRIB = 0x4  # includes the deletion of the file
 
-# Of one statement. Above the first they are a multiple of it, so that few statements are cached.
+# A statement with more rows than this has a multiple of it, so that few different statements are
+# cached.
 _ROWS_STEP = 128
-_ROWS_MAX = 512 if sqlite3.sqlite_version_info >= (3, 32) else 256  # older ones take 999 values
+# The most rows in one statement. Older versions of SQLite take only 999 parameters.
+_ROWS_MAX = 512 if sqlite3.sqlite_version_info >= (3, 32) else 256
 _SMALL_BYTES = 1024  # larger values are read one by one
-_LARGE_BYTES = 16 * 1024  # written one by one, as each cached statement keeps its last parameters
-_MAINTAIN_S = 0.05  # from a commit to a check of the files' sizes
-_FREE_PAGES_MAX = 128  # more are returned to the file system
-_VACUUM_PAGES = 256  # returned in one transaction
+# Larger values are written one by one, as each cached statement keeps its last parameters.
+_LARGE_BYTES = 16 * 1024
+# The time from a commit to a check of the files' sizes.
+_MAINTAIN_S = 0.05
+# Free pages beyond this number are returned to the file system.
+_FREE_PAGES_MAX = 128
+# The pages that one transaction returns.
+_VACUUM_PAGES = 256
 _WAL_BYTES_MAX = 8 * 1024 * 1024
-_MAINTAIN_WAIT_S = 0.1  # for other writers, and for readers
+# How long maintenance waits for other writers, and for readers.
+_MAINTAIN_WAIT_S = 0.1
 _MAINTAIN_RETRY_S = 2.0
 
-# With a rowid, because a search in a table without one loads the large values that it passes.
+# The table has a rowid, because a search in one without loads the large values that it passes.
 _CREATE = f"""
 PRAGMA auto_vacuum = INCREMENTAL;
 PRAGMA journal_mode = WAL;
@@ -109,10 +122,7 @@ _PERMANENT = {
 _PERMANENT_ERRNO = (errno.EACCES, errno.EPERM, errno.EROFS, errno.ENOTDIR, errno.ENAMETOOLONG)
 
 
-# Notifications through a file, which has four random bytes for each signal.
-#
-# A sender replaces those of its signals, and Linux reports the write to all listeners. That leaves
-# nothing behind after a kill, and works between containers that share a volume.
+# --- notifications ---
 
 
 def notify_through(path: str, signals: int) -> None:
@@ -120,8 +130,9 @@ def notify_through(path: str, signals: int) -> None:
     with suppress(OSError):
         file = os.open(path, os.O_WRONLY | os.O_NOFOLLOW)
         try:
-            for bit in (each for each in _SIGNALS if signals >> each & 1):
-                os.pwrite(file, os.urandom(_WIDTH), bit * _WIDTH)
+            for bit in _SIGNALS:
+                if signals >> bit & 1:
+                    os.pwrite(file, os.urandom(_WIDTH), bit * _WIDTH)
         finally:
             os.close(file)
 
@@ -134,7 +145,7 @@ def open_file_channel(path: str) -> FileChannel | None:
 
 
 class FileChannel:
-    """See `Channel`."""
+    """A `Channel` that watches the lock file with inotify."""
 
     def __init__(self, path: str) -> None:
         import ctypes  # noqa: PLC0415 - Python may lack it, and senders need none
@@ -163,12 +174,16 @@ class FileChannel:
             os.read(self._events, 4096)
         if not os.fstat(self._file).st_nlink:
             raise FileNotFoundError
-        before, self._seen = self._seen, self._read()
+        before = self._seen
+        self._seen = self._read()
         return sum(1 << bit for bit in _SIGNALS if before[bit] != self._seen[bit])
 
     def _read(self) -> list[int]:
         data = os.pread(self._file, len(_SIGNALS) * _WIDTH, 0)
         return [int.from_bytes(data[bit * _WIDTH : (bit + 1) * _WIDTH]) for bit in _SIGNALS]
+
+
+# --- the store ---
 
 
 class SqliteStore(ThreadedStore):
@@ -192,7 +207,7 @@ class SqliteStore(ThreadedStore):
 
 
 class _Connection:
-    """See `Connection`."""
+    """A `Connection` to the file."""
 
     def __init__(
         self,
@@ -210,16 +225,23 @@ class _Connection:
         with self._translated():
             self._path = Path(os.path.realpath(path))  # the same lock through every symlink
             self._check_path(create)
-            # SQLite would add files with the permissions of this user, which stop other writers.
+            # If this user may only read, the file is opened as immutable. Otherwise SQLite would
+            # add files with this user's permissions, which would stop other writers.
             self._is_immutable = self._is_read_only_at_rest()
             self._changed_ns = self._path.stat().st_mtime_ns if self._is_immutable else 0
-            mode = "ro&immutable=1" if self._is_immutable else "rwc" if create else "rw"
+            if self._is_immutable:
+                mode = "ro&immutable=1"
+            elif create:
+                mode = "rwc"
+            else:
+                mode = "rw"
             self._db = sqlite3.connect(
                 f"{self._path.as_uri()}?mode={mode}",
                 uri=True,
                 timeout=TIMEOUT_S,
                 isolation_level=None,
-                check_same_thread=False,  # a fork closes it
+                # The thread that forks closes the connection.
+                check_same_thread=False,
                 cached_statements=512,
             )
             try:
@@ -250,7 +272,9 @@ class _Connection:
     def _is_read_only_at_rest(self) -> bool:
         """Return whether this user cannot write to the file, and no process has it open."""
         path = self._path
-        if not path.exists() or (os.access(path, os.W_OK) and os.access(path.parent, os.W_OK)):
+        if not path.exists():
+            return False
+        if os.access(path, os.W_OK) and os.access(path.parent, os.W_OK):
             return False
         return not any(Path(f"{path}-{suffix}").exists() for suffix in ("wal", "journal"))
 
@@ -264,7 +288,8 @@ class _Connection:
                     self._db.executescript(_CREATE)
         if create and not self._is_immutable and self._value("PRAGMA journal_mode") != "wal":
             with self._write_lock(TIMEOUT_S):
-                self._value("PRAGMA journal_mode = WAL")  # of a copy by VACUUM INTO
+                # A copy that VACUUM INTO has made is not in WAL mode.
+                self._value("PRAGMA journal_mode = WAL")
 
     def _is_store(self) -> bool:
         """Return False for an empty database. Raises `ConfigError` for a foreign or newer one."""
@@ -277,8 +302,8 @@ class _Connection:
                 f"such as {names[0]!r}. Give the store a file of its own"
             )
         match self._db.execute(_READ_FORMAT).fetchall():
-            case [(int(found), str(since))]:
-                check_format(self._name, found, since, is_copy_target=self._is_copy_target)
+            case [(int(number), str(since))]:
+                check_format(self._name, number, since, is_copy_target=self._is_copy_target)
                 return True
         raise ConfigError(f"the store {self._name} is damaged: it has no format number")
 
@@ -287,7 +312,8 @@ class _Connection:
             state = self._path.stat()
             if self._is_immutable:  # SQLite takes no locks, and would not notice a writer
                 return state.st_mtime_ns == self._changed_ns and self._is_read_only_at_rest()
-            return state.st_ino == self._inode  # commits to a deleted file are lost
+            # The file must still be the same one, because commits to a deleted file are lost.
+            return state.st_ino == self._inode
         except OSError:
             return False
 
@@ -298,65 +324,71 @@ class _Connection:
             os.close(self._lock_fd)
             self._lock_fd = None
 
-    # Reading
+    # --- reading ---
 
     def read(self, ranges: Sequence[Range], counted: Sequence[Range]) -> Snapshot:
+        # Ranges with the same limit and order share one statement.
         alike = defaultdict(list)
-        for at, (start, end, limit, reverse) in enumerate(ranges):
-            alike[_limit(limit), "DESC" if reverse else "ASC"].append((at, start, end))
+        for index, (start, end, limit, reverse) in enumerate(ranges):
+            order = "DESC" if reverse else "ASC"
+            alike[_limit(limit), order].append((index, start, end))
         rows: list[list[Row]] = [[] for _ in ranges]
         with self._translated():
             self._db.execute("BEGIN")
             now = time.time()
-            for (limit, order), wanted in alike.items():
-                for found in self._query(_READ.replace("{order}", order), wanted, limit):
-                    place, key, stamp, value = found.split(" ")
+            for (limit, order), group in alike.items():
+                for text in self._query(_READ.replace("{order}", order), group, limit):
+                    place, key, stamp, value = text.split(" ")
                     rows[int(place)].append(self._row(bytes.fromhex(key), int(stamp), value))
             counts = self._counts(counted)
             self._db.execute("COMMIT")
         if self._is_immutable and not self.is_usable():
             raise StoreFailure("another process has opened the file during a read")
-        for each, inside in zip(ranges, rows, strict=True):
-            inside.sort(reverse=each.reverse)
+        for key_range, inside in zip(ranges, rows, strict=True):
+            inside.sort(reverse=key_range.reverse)
         return Snapshot(now, rows, counts)
 
     def _counts(self, counted: Sequence[Range]) -> list[int]:
         by_limit = defaultdict(list)
-        for at, each in enumerate(counted):
-            by_limit[_limit(each.limit)].append((at, each.start, each.end))
+        for index, key_range in enumerate(counted):
+            by_limit[_limit(key_range.limit)].append((index, key_range.start, key_range.end))
         counts = [0] * len(counted)
-        for limit, wanted in by_limit.items():
-            for found in self._query(_COUNT, wanted, limit):
-                place, count = found.split(" ")
+        for limit, group in by_limit.items():
+            for text in self._query(_COUNT, group, limit):
+                place, count = text.split(" ")
                 counts[int(place)] = int(count)
         return counts
 
     def _row(self, key: bytes, stamp: int, value: str) -> Row:
+        # The query has left out a large value.
         if value == "-":
             return Row(key, stamp, self._value("SELECT value FROM holon_rows WHERE key = ?", key))
         return Row(key, stamp, bytes.fromhex(value))
 
-    # Writing
+    # --- writing ---
 
     def commit(self, writes: Sequence[Write]) -> Sequence[bool]:
-        guards = [(at, write.key, write.expected) for at, write in enumerate(writes)]
+        guards = [(index, write.key, write.expected) for index, write in enumerate(writes)]
         with self._translated(), self._write_lock(TIMEOUT_S):
             self._db.execute("BEGIN IMMEDIATE")
             failed = set(map(int, self._query(_FAILED_GUARDS, guards)))
             for required in {write.requires for write in writes if write.requires}:
                 if self._query(_MISSING, [(key,) for key in required]):
-                    failed.update(at for at, each in enumerate(writes) if each.requires == required)
-            applied = [write for at, write in enumerate(writes) if at not in failed]
+                    failed.update(
+                        index for index, write in enumerate(writes) if write.requires == required
+                    )
+            applied = [write for index, write in enumerate(writes) if index not in failed]
             for start, end in chain.from_iterable(write.clears for write in applied):
                 self._clear(start, end, writes)
             self._apply(applied)
             self._db.execute("COMMIT")
         if self._maintain_at is None:
             self._maintain_at = time.monotonic() + _MAINTAIN_S
-        return [at not in failed for at in range(len(writes))]
+        return [index not in failed for index in range(len(writes))]
 
     def send_commit(self, writes: Sequence[Write]) -> None:
-        return None  # each statement may wait for the disk
+        # A commit is never started in the caller's thread, as each statement may wait for the disk.
+        return None
 
     def commit_one(self, write: Write) -> tuple[bool, float]:
         return self.commit([write])[0], time.time()
@@ -365,6 +397,7 @@ class _Connection:
         notify_through(f"{self._path}-lock", signals)
 
     def _clear(self, start: bytes, end: bytes, batch: Sequence[Write]) -> None:
+        """Delete a range, except for the rows that the batch guards."""
         for guarded in sorted(write.key for write in batch if start <= write.key < end):
             self._db.execute(_CLEAR, (start, guarded))
             start = guarded + b"\0"
@@ -408,7 +441,7 @@ class _Connection:
         finally:
             fcntl.flock(self._lock_fd, fcntl.LOCK_UN)
 
-    # Copying
+    # --- copying ---
 
     def identity(self) -> str:
         with self._translated():
@@ -432,12 +465,13 @@ class _Connection:
             self._db.execute(_SWAP_FORMAT, (*new, *expected))
         return self.read_format()
 
-    # Maintenance
+    # --- maintenance ---
 
     def maintain(self) -> float | None:
         if self._maintain_at is not None and self._maintain_at <= time.monotonic():
             pause_s: float | None = _MAINTAIN_RETRY_S
-            with suppress(StoreFailure), self._translated():  # locked, or the disk is full
+            # The store may be locked or the disk full, and then maintenance is retried later.
+            with suppress(StoreFailure), self._translated():
                 pause_s = self._shrink_files()
             self._maintain_at = None if pause_s is None else time.monotonic() + pause_s
         return None if self._maintain_at is None else max(0, self._maintain_at - time.monotonic())
@@ -455,15 +489,17 @@ class _Connection:
             started = time.monotonic()
             self._db.executescript(f"PRAGMA incremental_vacuum({_VACUUM_PAGES})")
             if free_pages - _VACUUM_PAGES > _FREE_PAGES_MAX and not is_wal_large:
-                return 2 * (time.monotonic() - started)  # commits get most of the time
+                # Pause twice as long as this part took, so that commits get most of the time.
+                return 2 * (time.monotonic() - started)
             self._value(f"PRAGMA busy_timeout = {round(_MAINTAIN_WAIT_S * 1000)}")
             try:
-                is_blocked = self._value("PRAGMA wal_checkpoint(TRUNCATE)")  # as by a backup
+                # A long reader, such as a backup, blocks the checkpoint.
+                is_blocked = self._value("PRAGMA wal_checkpoint(TRUNCATE)")
             finally:
                 self._value(f"PRAGMA busy_timeout = {round(TIMEOUT_S * 1000)}")
         return _MAINTAIN_RETRY_S if is_blocked else _MAINTAIN_S
 
-    # Statements and their errors
+    # --- statements and their errors ---
 
     def _value(self, statement: str, *parameters: object) -> Any:
         return self._db.execute(statement, parameters).fetchall()[0][0]
@@ -472,18 +508,22 @@ class _Connection:
         """Run a statement for all `rows`, and return the items of its `group_concat`, if any."""
         items: list[str] = []
         first = 0
-        while (left := len(rows) - first) > 0:
+        while first < len(rows):
+            left = len(rows) - first
             size = left if left < _ROWS_STEP else min(left - left % _ROWS_STEP, _ROWS_MAX)
             part = rows[first : first + size]
             first += size
-            marks = ",".join([f"({','.join('?' * len(part[0]))})"] * len(part))
+            row_marks = ",".join("?" * len(part[0]))
+            marks = ",".join([f"({row_marks})"] * len(part))
             parameters = (*chain.from_iterable(part), *last)
             for (text,) in self._db.execute(statement.replace("{rows}", marks), parameters):
-                items += text.split(",") if text else []
+                if text:
+                    items += text.split(",")
         return items
 
     @contextmanager
     def _translated(self) -> Iterator[None]:
+        """Raise the errors of SQLite and of the system as those of a `Store`."""
         try:
             yield
         except HolonError:

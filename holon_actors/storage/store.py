@@ -1,7 +1,10 @@
 """The interface of a store: one table of rows, ordered by key.
 
-A store has three operations: read ranges of keys, tell its time, and commit a batch of writes. A
-write is a compare-and-set on one guarded row, together with any number of puts and deletes.
+A store has three operations: read ranges of keys, tell its time, and commit a batch of writes. Each
+row has a *stamp*, a random number from the write that has put it, which `holon_actors.durable`
+calls its row version. A write is a compare-and-set on the stamp of one *guarded* row, together with
+any number of puts and deletes.
+
 Queues, timers and leases are rows, and all their logic is in `holon_actors.durable`.
 """
 
@@ -14,11 +17,13 @@ from typing import NamedTuple, Protocol
 from holon_actors.errors import HolonError
 from holon_actors.util.wire_names import wire_named
 
-FORMAT = 1  # of the tables, the keys and the rows of a store
+# The version of the layout of a store's tables, keys and rows.
+FORMAT = 1
 ABSENT = 0  # the stamp of a row that does not exist
 
-# The store whose connection the calling thread holds, as a signal handler may find. The list is
-# emptied afterwards, because the context may have been copied.
+# The store whose connection the calling thread holds. A signal handler that interrupts the thread
+# can see here that it must not wait for that connection. The list is emptied afterwards, because
+# the context may have been copied.
 locked_stores: ContextVar[Sequence[object]] = ContextVar("holon_locked_stores", default=())
 
 
@@ -63,14 +68,16 @@ class Write(NamedTuple):
 
     key: bytes
     expected: int  # `ABSENT` if the row must not exist
-    stamp: int  # of the guarded row and the puts afterwards: from 1 to 2**63 - 1
+    # The new stamp of the guarded row and of the puts, from 1 to 2**63 - 1.
+    stamp: int
     value: bytes | None  # None deletes the guarded row, which requires an `expected` stamp
     puts: Sequence[tuple[bytes, bytes]] = ()
     deletes: Sequence[bytes] = ()
     # Ranges to delete, as (start, end). A row that the same batch guards or puts is not deleted.
     clears: Sequence[tuple[bytes, bytes]] = ()
-    # Further rows that have to exist. It is also rejected, rather than waiting, while another
-    # transaction changes one. Writes of a batch that require the same rows see them at one moment.
+    # Further rows that have to exist. While another transaction changes one of them, the write is
+    # rejected instead of waiting. Writes of a batch that require the same rows see them at one
+    # moment.
     requires: tuple[bytes, ...] = ()
 
 
