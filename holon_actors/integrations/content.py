@@ -1,4 +1,8 @@
-"""The formats of inputs and results: JSON, msgpack and plain bytes."""
+"""Reads inputs and writes results in the formats that HTTP and the consumers share.
+
+A `Format` is JSON, msgpack or plain bytes. Content that cannot be read raises `ContentError`, whose
+message is fit for the sender.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +26,11 @@ __all__ = ["BYTES", "JSON", "MSGPACK", "UNTYPED", "ContentError", "Format", "pla
 
 @dataclass(frozen=True, slots=True)
 class Format:
-    """A format. `read` keeps all digits of numbers, and the marks of bytes, if `exact` is true."""
+    """How to read and write one content type.
+
+    `read(content, exact)` returns the value. If `exact` is true, numbers keep all their digits, and
+    strings that stand for bytes keep their marks.
+    """
 
     content_type: str
     read: Callable[[bytes, bool], Any]
@@ -33,12 +41,12 @@ def _read_json(body: bytes, exact: bool) -> Any:
     if not exact and not _may_overflow(body):
         try:
             return from_json(body, allow_inf_nan=False)
-        except ValueError:  # the slower reader takes more, and has the better messages
+        except ValueError:  # The slower reader below accepts more, and has better messages.
             pass
     try:
         text = _text_of(body)
         value = (_EXACT if exact else _PLAIN).decode(text)
-        if "\\u" in text:  # half a surrogate pair is no text, and nothing could store it
+        if "\\u" in text:
             json.dumps(value, ensure_ascii=False).encode()
             if exact and (marked := mark_bytes(text)) != text:
                 value = _EXACT.decode(marked)
@@ -63,8 +71,10 @@ def _text_of(body: bytes) -> str:
 
 
 def _may_overflow(text: bytes) -> bool:
-    """Return False if no number in JSON text is too large for a float: such a number has an
-    exponent of three digits, or hundreds of digits. This is several times as fast as a pattern.
+    """Return whether JSON text may have a number that is too large for a float.
+
+    Such a number has an exponent of three digits, or hundreds of digits. Turning all digits into
+    zeros and searching for those two shapes is several times as fast as a regular expression.
     """
     shape = text.translate(_SHAPES, b"+")
     return b"0e000" in shape or _MANY_DIGITS in shape
@@ -86,8 +96,9 @@ _EXACT = json.JSONDecoder(parse_constant=_reject, parse_float=read_float)
 def _read_msgpack(body: bytes, exact: bool) -> Any:
     try:
         return msgpack.unpackb(body, strict_map_key=False, timestamp=3, ext_hook=_extension)
-    except Exception as error:  # noqa: BLE001  # it raises errors of many kinds
-        reason = str(error) or type(error).__name__  # its repr has the content, secrets too
+    except Exception as error:  # noqa: BLE001  # msgpack raises errors of many kinds.
+        # The error's `repr` would show the content, which may have secrets.
+        reason = str(error) or type(error).__name__
         raise ContentError(f"the content is not msgpack: {reason}") from None
 
 
@@ -133,4 +144,5 @@ def plain_json(text: str) -> Any:
 JSON = Format("application/json", _read_json, _write_json)
 MSGPACK = Format("application/msgpack", _read_msgpack, _write_msgpack)
 BYTES = Format("application/octet-stream", lambda body, _: body, _write_bytes)
-UNTYPED = ResultEncoder(Any)  # also for a result that was encoded before it was stored
+# `UNTYPED` also writes results that were encoded before they were stored.
+UNTYPED = ResultEncoder(Any)

@@ -1,6 +1,7 @@
 """Marks the errors that a flow gets from an unavailable store, such as that of its rate limit.
 
-They keep their class. A consumer does not count them as attempts: its record is not the cause.
+A consumer does not count such an error as a failed attempt, because its message is not the cause.
+The mark is a note on the exception, so the error keeps its class.
 """
 
 from __future__ import annotations

@@ -1,7 +1,10 @@
-"""Runs quick flows on several messages in one execution.
+"""Runs a quick flow on several messages in one execution, which is called a *batch*.
 
-The engine's work for an execution takes longer than such a flow, and a batch shares it. Each input
-is still checked as if it had come alone, and an error belongs to its message.
+The engine's work for one execution takes longer than such a flow, so a batch shares that cost. The
+size of batches doubles while they finish within `QUICK_S`, and halves when one takes longer.
+
+Each input is still checked as if it had come alone, and an error belongs to its message. A batch
+ends at its first error, and its remaining messages start again.
 """
 
 from __future__ import annotations
@@ -19,16 +22,16 @@ from holon_actors.serving import Answer, Batch, Call, Code, FlowServer, Part
 from holon_actors.serving.call import answer_to_error
 from holon_actors.trace_context import TraceContext
 
-SIZE_MAX = 32  # as many as a slow one may hold up
-QUICK_S = 0.002  # for a whole batch: others wait meanwhile
-CHEAP_S = 0.0001  # for one message
+SIZE_MAX = 32  # One slow message holds up at most this many.
+QUICK_S = 0.002  # The time budget of a batch, whose later messages wait for the earlier ones.
+CHEAP_S = 0.0001  # A flow that takes less than this per message is cheaper than an execution.
 
 Answers = Sequence[tuple[Message, Answer]]
 Pairs = Sequence[tuple[Message, Any]]  # messages with their inputs
 
 
 class _Stopwatch:
-    """A clock that remembers when it was first and last read: a batch reads it as it runs."""
+    """A clock that remembers its first and last readings, which time a batch that reads it."""
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
@@ -43,8 +46,10 @@ class _Stopwatch:
 
 
 class Batches:
-    """Starts messages together. `on_results` is called with the results of those that have ended,
-    and `again` with those that have to restart.
+    """Starts batches, and adapts their size.
+
+    `on_results` is called with the answers for the messages that have ended. `again` is called with
+    the messages that a batch has not reached, which have to start again.
     """
 
     def __init__(
@@ -60,13 +65,13 @@ class Batches:
         self._clock = clock
         self._on_results = on_results
         self._again = again
-        # Async flows mostly wait, and do that side by side.
+        # An async flow mostly waits, and in a batch its messages could not wait concurrently.
         flow = settings.flow
         self._suits_flow = not (
             flow.is_async or flow.meta.at_most_once or is_durable(flow) or server.retries
         )
-        self.size = 1  # as many messages as the flow does quickly
-        self.is_cheap = False  # the flow has last taken less time than an execution does
+        self.size = 1  # the number of messages for the next batch
+        self.is_cheap = False  # True if the last batch took less than `CHEAP_S` per message.
 
     def takes(self, message: Message) -> bool:
         """Return whether a message may run together with others."""
@@ -74,7 +79,7 @@ class Batches:
         return self._suits_flow and is_new and CALL_HEADERS.isdisjoint(message.headers)
 
     def start(self, pairs: Pairs) -> asyncio.Future[Any] | None:
-        """Run the flow on messages, one after the other. Returns what can be cancelled."""
+        """Run the flow on the messages in turn. Return the execution, for cancelling it."""
         watch = _Stopwatch(self._clock)
         batch = Batch([value for _, value in pairs], watch)
         batch.origins = [message.call_origin() for message, _ in pairs]
@@ -90,9 +95,10 @@ class Batches:
     def _ended(
         self, pairs: Pairs, call: Call, watch: _Stopwatch, started: float, answer: Answer
     ) -> None:
+        """Report the answers of a batch that has ended, and restart the messages that are left."""
         part, batch = answer.value, call.input
         if not isinstance(part, Part):
-            batch.stopped = True  # a thread goes on to its next message otherwise
+            batch.stopped = True  # Otherwise a thread would go on to its next message.
             if batch.begun:
                 pairs[min(batch.begun, len(pairs)) - 1][0].note_failure(call)
             self._failed(pairs, batch, without_blame(call, answer))
@@ -101,7 +107,7 @@ class Batches:
         done = len(results) + (error is not None)
         # Another process has a clock of its own.
         took_s = self._clock() - started if watch.first is None else watch.last - watch.first
-        # A worker process that is killed would lose the results of messages that have finished.
+        # Worker processes get no batches: a kill would lose the results of finished messages.
         if watch.first is None or (error is None and done < len(pairs)):  # or the time was over
             self.size = 1
         elif took_s > QUICK_S:
@@ -109,7 +115,7 @@ class Batches:
         elif done == self.size:
             self.size = min(SIZE_MAX, 2 * self.size)
         self.is_cheap = self.size > 1 and took_s < CHEAP_S * done
-        # The metrics count each message, and the server has seen one call.
+        # The server has counted one call, but the metrics count each message.
         self._server.statistics[self._settings.name].count(Code.OK, took_s / done, done - 1)
         answers = [
             (message, Answer(Code.OK, result))
@@ -129,6 +135,7 @@ class Batches:
             return
         self.size, self.is_cheap = 1, False
         results = [] if batch.progress is None else batch.progress[1]
+        # The list is copied, because the batch's thread may still append to it.
         answers = [Answer(Code.OK, result) for result in results[:]]
         self._server.statistics[self._settings.name].count(Code.OK, 0.0, len(answers))
         if batch.begun > len(answers):
@@ -139,7 +146,7 @@ class Batches:
         self._start_soon(pairs[len(answers) :])
 
     def _start_soon(self, pairs: Pairs) -> None:
-        """Start messages, as many together as the flow does quickly."""
+        """Restart messages in the next turn of the event loop, in batches of the current size."""
         for first in range(0, len(pairs), self.size):
             together = pairs[first : first + self.size]
             asyncio.get_running_loop().call_soon(self._again, together)

@@ -1,4 +1,9 @@
-"""The life cycle of a consumer. An actor owns its session, and restarts it if it is stuck."""
+"""The life cycle of a consumer: its start, readiness, drain and stop.
+
+A `Session` is one connection to the broker, together with the messages in flight on it. A
+supervised `SessionActor` owns the session. If the session fails or gets stuck, the actor fails, and
+its supervisor restarts it with a new session after a backoff.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +37,9 @@ if TYPE_CHECKING:
 
 
 CLOSE_S = 30.0
-SILENT_S = 15.0  # without a response, after which a consumer is not ready; three idle requests
+# A consumer is not ready once its broker has been silent for this long, which is the time of three
+# requests of an idle consumer.
+SILENT_S = 15.0
 _RESTARTS = OneForOne(max_restarts=1_000, window=3600.0, backoff=Backoff(initial=1.0, max=30.0))
 
 
@@ -60,10 +67,11 @@ class Consumer(FlowServing):
         self._jobs = None if store is None else durable.ServedJobs(store)
         self._session: Session | None = None
         self._keeper: ActorRef[Any] | None = None
-        self._opened: asyncio.Future[None] | None = None  # what `start` waits for
+        self._opened: asyncio.Future[None] | None = None  # `start` waits for this.
         self._has_drained = False
-        self._failure: str | None = None  # of the last session
-        self._silent_since = 0.0  # the start, or the last response to an earlier session
+        self._failure: str | None = None  # why the last session failed
+        # The time of the start, or of the broker's last response to an earlier session.
+        self._silent_since = 0.0
         self.counts = {"done": 0, "failed": 0, "dead": 0}
 
     def _make_source(self) -> Source:
@@ -79,7 +87,7 @@ class Consumer(FlowServing):
         self._has_drained = False
         catalog = Catalog({self._settings.name: self._settings.flow})
         await self._start_engine(catalog)
-        if self._has_drained:  # it was stopped meanwhile
+        if self._has_drained:  # `stop` was called while the engine started.
             await self._end_engine()
             return
         loop = asyncio.get_running_loop()
@@ -118,7 +126,7 @@ class Consumer(FlowServing):
             self._settings,
             self.counts,
             clock=asyncio.get_running_loop().time,
-            rng=new_rng(),  # for pauses
+            rng=new_rng(),  # for the jitter of retries
         )
         self._session.lost = lost
         if self._failure is not None:
@@ -195,7 +203,7 @@ class Consumer(FlowServing):
 
 @dataclass(frozen=True, slots=True)
 class _Ended:
-    """A session has ended, or the wait for it to be stuck. No message for the wire."""
+    """Tells a `SessionActor` that its session's task or its watchdog has ended. Local only."""
 
     task: asyncio.Task[None]
 
@@ -221,7 +229,7 @@ class SessionActor(Actor):
 
     def _start_task(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         def tell_end(task: asyncio.Task[None]) -> None:
-            if task in (self._task, self._watching):  # else this actor has ended it
+            if task in (self._task, self._watching):  # Otherwise this actor has cancelled the task.
                 self.ref.tell(_Ended(task))
 
         task = self.system.loop.create_task(work)
@@ -239,7 +247,7 @@ class SessionActor(Actor):
                 await self._on_end(task)
             case _Ended(task) if task is self._watching:
                 await self._on_stuck(task)
-            case _Ended():  # the mailbox outlives a restart, and so an earlier session
+            case _Ended():  # The task is of an earlier session: the mailbox outlives a restart.
                 pass
             case _:
                 self.unhandled(message)
@@ -247,9 +255,9 @@ class SessionActor(Actor):
     async def _on_end(self, task: asyncio.Task[None]) -> None:
         error = None if task.cancelled() else task.exception()
         if error is None:
-            return  # it was drained
+            return  # The session was drained.
         if not self._opened.done():
-            self._opened.set_exception(error)  # for the caller of `start`
+            self._opened.set_exception(error)  # `Consumer.start` raises it.
             return
         await self._fail(error)
 
@@ -259,15 +267,19 @@ class SessionActor(Actor):
             await self._fail(task.exception() or ConsumerStuck(text))
 
     async def _fail(self, error: BaseException) -> None:
-        """End the session first. `stopped` comes only after the pause before the restart, and an
-        open session keeps its partitions and entries from other members. A drain may still use it.
+        """Close the session, and raise `error` so that the supervisor restarts this actor.
+
+        The supervisor calls `stopped` only after its backoff. Until then, an open session would
+        keep its partitions and entries from other members. During a drain the session stays open,
+        because the drain may still use it.
         """
         reason = self._consumer._failure = f"{type(error).__name__}: {error_text(error)}"
         self._session.note_problem("read", reason)
         try:
             if not self._consumer._is_leaving:
                 await self.stopped()
-        except Exception as closing:  # noqa: BLE001  # the first error is the reason
+        except Exception as closing:  # noqa: BLE001
+            # The first error remains the reason for the restart.
             add_note(error, f"The session could not be closed: {closing!r}")
         raise error
 
@@ -276,7 +288,9 @@ class SessionActor(Actor):
         task, watching, self._task, self._watching = self._task, self._watching, None, None
         if task is None or watching is None:
             return
-        watching.cancel()  # a probe takes as long to disconnect as the session
+        # Cancel the watchdog now, because its probe takes as long to disconnect as the session
+        # does.
+        watching.cancel()
         try:
             await end_tasks(task)
             await self._session.close()

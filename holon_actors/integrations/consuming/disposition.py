@@ -1,4 +1,8 @@
-"""Decides what becomes of a message that a flow has run on, whichever broker it came from."""
+"""Decides what becomes of a message after an attempt, whichever broker it came from.
+
+The message is *done*, runs *again* after a backoff, or is *dead*: it goes to the dead-letter queue.
+Failures that are not the message's fault, such as an overload, do not count as attempts.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +20,8 @@ from holon_actors.util.values.secret_errors import without_secrets
 Verdict = Literal["done", "again", "dead"]
 FIRST_PAUSE_S = 0.2
 PAUSE_MAX_S = 30.0
-STACK_MAX = 8_000  # characters: the last ones, which have the flow's own code
+# A dead letter keeps this many characters from the end of a traceback, where the flow's code is.
+STACK_MAX = 8_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,9 +30,9 @@ class Disposition:
 
     verdict: Verdict
     reason: str = ""
-    counts: bool = True  # as one of its attempts
-    stack: str = ""  # where the flow has failed
-    backoff: RetryWait | None = None  # that the flow has asked for
+    counts: bool = True  # whether the run counts towards `max_attempts`
+    stack: str = ""  # the traceback of the flow's error
+    backoff: RetryWait | None = None  # the wait that the flow's error has asked for
 
 
 _DONE = Disposition("done")
@@ -36,21 +41,22 @@ _DONE = Disposition("done")
 def disposition_of(
     answer: Answer, attempts: int, attempts_max: int, *, runs_once: bool = False
 ) -> Disposition:
-    """Return what becomes of a message after so many attempts, this one included."""
+    """Return what becomes of a message. `attempts` includes the one that gave `answer`."""
     match answer.code:
         case Code.OK:
             return _DONE
         case Code.CANCELLED if runs_once:
             return Disposition("dead", "the flow was cancelled while it ran")
         case Code.OVERLOADED | Code.DRAINING | Code.CANCELLED | Code.KEY_IN_USE:
-            return Disposition("again", counts=False)  # the flow has not run, or was interrupted
+            return Disposition("again", counts=False)  # The flow has not run, or was interrupted.
         case Code.INVALID_INPUT | Code.NOT_FOUND | Code.KEY_REUSED | Code.OUTCOME_UNKNOWN:
             return Disposition("dead", reason_of(answer))
         case Code.REJECTED:
             return Disposition("dead", reason_of(answer))
-    if not runs_once and is_store_outage(answer.error):  # no fault of the message
+    if not runs_once and is_store_outage(answer.error):  # An outage is no fault of the message.
         return Disposition("again", reason_of(answer), counts=False)
-    backoff = asked_backoff(answer.error)  # without a dead-letter queue, a dead one is retried too
+    # A dead message needs the backoff too, because it is retried if there is no dead-letter queue.
+    backoff = asked_backoff(answer.error)
     if attempts < attempts_max and not runs_once:
         return Disposition("again", reason_of(answer), backoff=backoff)
     stack = "" if answer.error is None else traceback_text(answer.error)
@@ -58,8 +64,10 @@ def disposition_of(
 
 
 def without_blame(call: Call, answer: Answer) -> Answer:
-    """Return an overload for a message that has timed out or was cancelled before its flow started.
-    A timeout that the message has asked for stays its own.
+    """Turn the answer into an overload if the call ended before its flow started.
+
+    So a timeout or a cancellation in the engine's queue does not count as an attempt. The exception
+    is a timeout that the message itself has asked for in a header.
     """
     is_late = answer.code is Code.TIMED_OUT and call.timeout is None
     is_spared = (is_late or answer.code is Code.CANCELLED) and call.was_withdrawn

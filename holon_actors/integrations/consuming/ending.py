@@ -1,4 +1,4 @@
-"""Ends tasks that use a client library."""
+"""Cancels tasks that use a client library, which may swallow a cancellation."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ AGAIN_S = 0.5
 
 
 async def end_tasks(*tasks: asyncio.Future[Any] | None) -> None:
-    """Cancel tasks, and wait for their end.
+    """Cancel tasks, and wait until they have ended.
 
-    A task may go on after a cancellation: `asyncio.wait_for` of Python 3.11, which clients use,
-    loses one that comes together with a result. So it is repeated.
+    The cancellation is repeated every `AGAIN_S`. Client libraries use `asyncio.wait_for`, which in
+    Python 3.11 loses a cancellation that arrives together with a result.
     """
     left = {task for task in tasks if task is not None}
     while left:

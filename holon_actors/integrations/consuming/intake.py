@@ -1,9 +1,13 @@
-"""Decides which message starts next. Pure: messages in, messages out.
+"""Decides which of the messages that were read starts next. It has no clock and does no I/O.
 
-- Messages with the same key run one after the other, also a replay and those of other sources.
-- A source whose flow is slow leaves a slot for those that have nothing in flight.
+A *source* here is one partition or stream. A message is *in flight* from its start until its end,
+and takes one of the consumer's *slots* meanwhile. The sources take turns, under these rules:
+
+- Messages with the same key run one after the other. That also holds between a *replay* (a dead
+  letter that was given back through a retry topic) and a message of the original topic.
+- A busy source leaves the last slot to the sources that have nothing in flight.
 - A message that may have crashed its process runs alone, so that another crash identifies it.
-- A batch runs one message at a time, so it may have extra messages, which take no slot.
+- A batch runs one message at a time, so it may have *extra* messages, which take no slot.
 """
 
 from __future__ import annotations
@@ -17,7 +21,7 @@ from holon_actors.integrations.consuming.source import Message
 
 
 class _Source:
-    """The messages of one partition or stream.
+    """The messages of one partition or stream that have not started.
 
     Invariant: `behind` has the keys of all messages that are in flight, `ready` or `apart`.
     """
@@ -26,11 +30,14 @@ class _Source:
 
     def __init__(self) -> None:
         self.waiting: deque[Message] = deque()
-        self.ready: deque[Message] = deque()  # whose key is free for them
+        self.ready: deque[Message] = deque()  # These hold their key, and start next.
+        # For each key that a message holds, the later messages that wait for it.
         self.behind: dict[bytes, deque[Message]] = {}
-        self.apart: dict[bytes, Message] = {}  # whose key is in flight from another source
-        self.count = 0  # of all that have not started
+        # Messages that wait because another source has a message with their key in flight.
+        self.apart: dict[bytes, Message] = {}
+        self.count = 0  # the number of messages in the four collections above
         self.in_flight = 0
+        # No message of this source starts until these have ended.
         self.halted_by: set[Message] = set()
 
     def take(self, *, by_key: bool) -> Message | None:
@@ -56,7 +63,7 @@ class _Source:
         self.count += 1
 
     def left(self) -> Iterator[Message]:
-        """Yield the messages that have not started."""
+        """Return all messages that have not started."""
         return chain(self.waiting, self.ready, self.apart.values(), *self.behind.values())
 
     def free_key(self, key: bytes) -> None:
@@ -69,29 +76,31 @@ class _Source:
 
 
 class Intake:
-    """The messages that have come, of which at most `slots` run at a time.
+    """The messages that were read, of which at most `slots` run at a time.
 
-    A message in backoff waits for its next attempt: it keeps its slot and its key, but it does not
-    count as one that runs. Otherwise a message that always fails would hold up one that has to run
-    alone, and the other way round.
+    A message *in backoff* waits for its next attempt. It keeps its slot and its key, but does not
+    count as running. Otherwise a message that always fails and a message that has to run alone
+    would hold each other up.
     """
 
     def __init__(self, slots: int, *, by_key: bool = True) -> None:
         self._by_key = by_key  # False: messages with the same key may run at the same time
         self._slots = slots
         self._sources: dict[Hashable, _Source] = {}
-        self._turns: deque[Hashable] = deque()  # whose turn it is
-        self._idle = 0  # sources that have nothing in flight
-        self._alone: Message | None = None  # it runs, and may crash the process
-        self._has_replays = False  # until one has come, nothing is kept apart
+        self._turns: deque[Hashable] = deque()  # names of sources; the first has the next turn
+        self._idle = 0  # the number of sources that have nothing in flight
+        self._alone: Message | None = None  # the running message that may crash the process
+        self._has_replays = False  # Before the first replay, no message is kept `apart`.
         self.in_flight = 0
         self.in_backoff: set[Message] = set()
         self.extras: set[Message] = set()  # in flight without a slot
-        self._keyed: tuple[set[Message], set[Message]] = set(), set()  # in flight: others, replays
-        self.held: dict[Message, _Source | None] = {}  # they have ended, and keep their keys
+        # The messages in flight that hold a key, indexed by `Message.is_replay`.
+        self._keyed: tuple[set[Message], set[Message]] = set(), set()
+        # Messages that have ended but still hold their keys, each with its source.
+        self.held: dict[Message, _Source | None] = {}
 
     def know(self, name: Hashable) -> _Source:
-        """Reserve a slot for a source from now on, though it has no messages yet."""
+        """Register a source, so that a slot is kept free for it even before it has messages."""
         source = self._sources.get(name)
         if source is None:
             source = self._sources[name] = _Source()
@@ -153,6 +162,7 @@ class Intake:
             self._idle += not source.in_flight
 
     def _leave_key(self, message: Message) -> None:
+        """Wake the messages that other sources have kept `apart` for this message's key."""
         self._keyed[message.is_replay].discard(message)
         if message.key is not None and self._has_replays:
             for source in self._sources.values():
@@ -169,8 +179,10 @@ class Intake:
         return self._slots - self.in_flight + len(self.extras)
 
     def next_extra(self, name: Hashable, suits: Callable[[Message], bool]) -> Message | None:
-        """Return one more message for a batch of a source. With a single slot there is none, as a
-        lost batch would repeat messages out of their order.
+        """Start and return an extra message for a batch of the source `name`, if one `suits`.
+
+        A consumer with a single slot gets no extras, because a lost batch would repeat messages out
+        of their order.
         """
         source = self._sources[name]
         if self._slots == 1 or source.halted_by:
@@ -186,9 +198,11 @@ class Intake:
         return message
 
     def give_slot(self, message: Message, *, has_run: bool) -> bool:
-        """Let a message in flight run apart from its batch. Returns False if it is an extra one
-        and no slot is free: it then waits again, ahead of the others with its key. One that
-        `has_run` may take the last slot, which its batch has just freed.
+        """Give a slot to a message that leaves its batch, and return whether it has one.
+
+        Only an extra message lacks a slot. If none is free, the message waits again, ahead of the
+        others with its key. A message that `has_run` may take the last slot, which its batch has
+        just freed.
         """
         if message not in self.extras:
             return True
@@ -215,7 +229,7 @@ class Intake:
             self.free_key(message)
 
     def free_key(self, message: Message) -> None:
-        """Let the next message with the key of one that has ended start."""
+        """Release the key of a message that has ended, so that the next message with it can start."""
         source = self.held.pop(message)
         self._leave_key(message)
         if source is not None and self._by_key and message.key is not None:
@@ -225,10 +239,10 @@ class Intake:
         """Record whether a message in flight waits for its next attempt."""
         (self.in_backoff.add if waits else self.in_backoff.discard)(message)
         if message is self._alone:
-            self._alone = None  # the process has survived it
+            self._alone = None  # The process has survived the attempt, so others may start.
 
     def halt(self, message: Message) -> None:
-        """Start no more messages of a source until this one of it has ended."""
+        """Start no more messages of this message's source until the message has ended."""
         if message.source in self._sources:
             self._sources[message.source].halted_by.add(message)
 
@@ -244,7 +258,8 @@ class Intake:
             self._turns.remove(source)
             self._idle -= not found.in_flight
             for message in found.left():
-                message.has_started = False  # though its attempt may have been counted ahead
+                # The source may have counted the attempt in advance, and now has to take that back.
+                message.has_started = False
 
     @property
     def sources(self) -> AbstractSet[Hashable]:

@@ -1,4 +1,9 @@
-"""Dead letters: messages that a group could not work on, kept for people to look at."""
+"""Dead letters: messages that a consumer group has given up on, kept for people to look at.
+
+`DeadLetters` is the interface through which `holon dlq` lists, replays and drops them. Kafka and
+Redis each implement it. A dead letter has the original content, and records where in it the secrets
+are, so that a listing can mask them.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +16,7 @@ from holon_actors.errors import HolonError
 from holon_actors.util.values.secret_types import MASK, masked_paths, with_masks
 from holon_actors.util.wire_names import wire_named
 
-ALL_SECRET = "[[]]"  # noqa: S105  # the path of the content itself
+ALL_SECRET = "[[]]"  # noqa: S105  # As a list of paths, this says that the whole content is secret.
 _SECRETS_MAX = 1_000  # characters
 
 
@@ -32,15 +37,15 @@ class DeadLetter:
     id: str
     time: float  # when it became a dead letter, in seconds since 1970
     source: str  # the topic or stream
-    place: str  # of the message there
+    place: str  # the message's position in `source`
     group: str
     error: str
     attempts: int
     content: bytes = field(repr=False)  # as it was sent, so that it can be replayed
     key: bytes | None = None
-    headers: Mapping[str, str] = field(default_factory=dict)  # or the other fields of an entry
-    replayed: bool = False  # it was given back to its group
-    stack: str = ""  # of the error, if the flow has raised one
+    headers: Mapping[str, str] = field(default_factory=dict)  # for Redis, the entry's other fields
+    replayed: bool = False  # whether it was given back to its group
+    stack: str = ""  # the traceback, if the flow has raised an error
     secrets: str = ""  # the paths in `content` that may hold secrets, as a JSON list
 
     @property
@@ -58,7 +63,10 @@ class DeadLetter:
 
 
 def secrets_header(masked: Any) -> str:
-    """Return `DeadLetter.secrets` for the masked value of a message. `holon dlq` has no types."""
+    """Return `DeadLetter.secrets`, given the value of a message with its secrets masked.
+
+    The paths have to be stored, because `holon dlq` does not know the flow's types.
+    """
     text = json.dumps(masked_paths(masked), separators=(",", ":"))
     return "" if text == "[]" else text if len(text) <= _SECRETS_MAX else ALL_SECRET
 

@@ -13,17 +13,22 @@ from collections.abc import Callable
 from holon_actors.integrations.consuming.session import Session
 from holon_actors.integrations.consuming.source import Source
 
-LOOK_S = 5.0  # between two checks of the progress
-PROBE_AFTER_S = 10.0  # without progress; shorter: more connections to a broker that is only slow
-PROBE_S = 10.0  # for the response to a probe
-STUCK_S = 60.0  # without progress, while the broker responds to probes
+LOOK_S = 5.0  # the interval between two checks of the progress
+# Probing starts after this long without progress. A shorter time would mean more connections to a
+# broker that is only slow.
+PROBE_AFTER_S = 10.0
+PROBE_S = 10.0  # the time limit of a probe
+# A session is stuck after this long without progress, if the broker responds to probes.
+STUCK_S = 60.0
 
 _logger = logging.getLogger("holon_actors")
 
 
 class Stall:
-    """Measures the time without progress: no poll has succeeded, or none has brought the messages
-    that wait.
+    """Measures how long a session has made no progress.
+
+    A session stalls if no poll succeeds, or if it is *starved*: it has nothing to do, and its polls
+    do not bring the messages that wait at the broker.
     """
 
     def __init__(self, now: float) -> None:
@@ -66,7 +71,8 @@ async def wait_until_stuck(session: Session, clock: Callable[[], float]) -> None
             continue
         if not await _responds(session.source):
             stall.note_unreachable(clock())
-        elif min(before_s, stalled_s()) >= STUCK_S:  # it may have gone on meanwhile
+        elif min(before_s, stalled_s()) >= STUCK_S:
+            # The session may have made progress during the probe.
             return
 
 
@@ -74,7 +80,7 @@ async def _responds(source: Source) -> bool:
     try:
         async with asyncio.timeout(PROBE_S):
             await source.probe()
-    except Exception as error:  # noqa: BLE001  # whatever it is, a new session would meet it too
+    except Exception as error:  # noqa: BLE001  # A new session would meet the same error.
         _logger.warning("%s: a new connection to the broker also failed: %r", source.name, error)
         return False
     return True

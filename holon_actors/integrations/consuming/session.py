@@ -1,10 +1,17 @@
-"""Runs a flow on the messages of a source, until it is stopped or fails.
+"""Runs a flow on the messages of a source, until the session is stopped or fails.
 
-Flows finish in any order, and `Intake` decides which message starts next. Those that are done go to
-the source in the order in which they ended, many at once if it is slow.
+A message takes this path:
+
+1. The reader task gets it from the `Source`, and adds it to the `Intake`.
+2. When the intake lets it start, the flow runs on it, alone or in a batch (see `batches`).
+3. Its `Disposition` says whether it is retried, done or a dead letter.
+4. A finished message waits in the `Outbox` until the source has *settled* it: written its result or
+   dead letter, and then acknowledged it.
+
+A message that is *given up* is cancelled without being settled, so the broker redelivers it.
 
 The code that finishes one message starts the next. So the user's validators and serializers run in
-a copy of the context, and what they set does not reach other messages.
+a copy of the context, and the variables that they set do not reach other messages.
 """
 
 from __future__ import annotations
@@ -34,15 +41,16 @@ from holon_actors.serving import Answer, Call, FlowServer, OutcomeUnknown
 from holon_actors.util.loops.eager_tasks import steps_in
 from holon_actors.util.random_source import RandomSource, UniformSource
 
-RETRY_S = 1.0  # before a broker that is unreachable is asked again
-LINGER_S = 0.005  # the longest that results wait for others, to be written with them
+RETRY_S = 1.0  # the longest pause before a failed request to the broker is repeated
+LINGER_S = 0.005  # Results wait at most this long for others, to be written with them.
 
-# Attempts whose outcome is unknown, as after a crash. From the third attempt on, a message runs
-# alone. One crash proves little: quick restarts of a process interrupt good messages, too.
+# A message becomes a dead letter after this many attempts with an unknown outcome, as after a
+# crash, unless `max_attempts` is higher. One crash proves little: quick restarts of a process
+# interrupt good messages too. From the third attempt on, a message runs alone.
 LOST_MAX = 5
-REJECTED_S = 10.0  # after a rejection, in which a session does not count as stuck
-FLUSH_S = 5.0  # for the last acknowledgements
-UNSETTLED_MAX = 2_000  # messages that are done, and wait for the broker
+REJECTED_S = 10.0  # For this long after a rejection, a session does not count as stuck.
+FLUSH_S = 5.0  # the time limit of the last acknowledgements
+UNSETTLED_MAX = 2_000  # Reading pauses while this many finished messages wait to be settled.
 
 T = TypeVar("T")
 _DISPOSED = object()
@@ -60,7 +68,7 @@ def log_failure(source: Source, error: Exception) -> str:
         reason = str(error)
     elif isinstance(error, source.unreachable_errors):
         reason = f"the broker is unreachable: {str(error) or type(error).__name__}"
-    else:  # the `repr` of redis-py has no text
+    else:  # The `repr` of an error of redis-py lacks its text.
         reason = f"results were not written: {type(error).__name__}: {error}"
     _logger.warning("%s: %s", source.name, reason)
     return reason
@@ -72,10 +80,11 @@ def retry_delay_s(rng: UniformSource) -> float:
 
 
 class Outbox:
-    """Messages that are done, until the source has settled them: many at once if it is slow.
+    """Holds finished messages until the source has settled them.
 
-    `settled` is called whenever some have been, and when no more will be. Whatever the broker
-    responds, no message is dropped: its flow has finished.
+    Messages that finish during one write go together in the next. A failed write is repeated
+    without limit, because the flows have already run. The callback `settled` is called after each
+    write, and when the outbox ends.
     """
 
     def __init__(
@@ -95,7 +104,7 @@ class Outbox:
         self._may_write = asyncio.Event()
         self._may_write.set()
         self._linger: asyncio.TimerHandle | None = None
-        self.has_ended = False  # nothing is settled any more
+        self.has_ended = False  # True once `run` has ended
         self.problem: str | None = None  # why the last write has failed
 
     def put(self, settled: Settled) -> None:
@@ -149,7 +158,8 @@ class Outbox:
         while True:
             try:
                 await self._source.settle(done)
-            except Exception as error:  # noqa: BLE001  # it is no fault of the messages
+            except Exception as error:  # noqa: BLE001
+                # A failed write is no fault of the messages.
                 self.problem = log_failure(self._source, error)
             else:
                 self.problem = None
@@ -158,7 +168,7 @@ class Outbox:
 
 
 class Session:
-    """One connection, from `run` to `close`."""
+    """One connection to a broker and the messages in flight on it, from `run` to `close`."""
 
     def __init__(
         self,
@@ -173,11 +183,12 @@ class Session:
         self.source = source
         self.intake = Intake(settings.slots, by_key=not is_durable(settings.flow))
         self.last_turn = clock()  # when the last poll ended, even if it failed
-        self.last_read = clock()  # when one has last succeeded, with or without messages
+        self.last_read = clock()  # when a poll last succeeded, even without messages
         self.last_message = clock()
         self.lost = 0  # messages that the broker has deleted before the group had processed them
-        self.is_blocked = False  # the source keeps results that the broker has rejected
-        self.pauses_until = 0.0  # the source expects no progress until then, as in a rebalance
+        self.is_blocked = False  # True while the source holds results that were rejected
+        # The source expects no progress until this time, as in a rebalance.
+        self.pauses_until = 0.0
         self._problems: dict[Hashable, str] = {"read": "connecting to the broker"}
         self._server = server
         self._settings = settings
@@ -185,12 +196,14 @@ class Session:
         self._clock = clock
         self._rng = rng
         self._batches = Batches(server, settings, clock, self._on_results, self._restart)
-        self._running: dict[Message, Any] = {}  # with the task or execution, once started
+        # The messages in flight, each with its task or execution, or with None until it has one.
+        self._running: dict[Message, Any] = {}
         self._given_up: set[Message] = set()
-        self._calls: dict[Message, Call] = {}  # the last of each message, if it may run only once
+        # For a flow that may run only once, the latest call of each message.
+        self._calls: dict[Message, Call] = {}
         self._changed = asyncio.Event()  # set whenever something has ended
         self.outbox = Outbox(source, counts, rng, self._changed.set)
-        self._error: BaseException | None = None  # of a task that works on a message
+        self._error: BaseException | None = None  # the first error of a task in `_work`
         self._is_pumping = False
         self._is_draining = False
         self._is_closed = False
@@ -219,14 +232,12 @@ class Session:
                 raise self._error
         except Exception as error:
             self.note_problem("session", f"{type(error).__name__}: {error}")
-            if not self._is_draining:  # the flows in flight are not the cause
+            if not self._is_draining:  # The flows in flight are not the cause, so let them finish.
                 await self._finish(self._settings.grace_s)
             raise
 
     async def drain(self, timeout: float) -> int:
-        """Stop reading, and wait for what is in flight. Returns how many messages had to be given
-        up: they are redelivered.
-        """
+        """Stop reading, and wait for the messages in flight. Return how many were given up."""
         self._is_draining = True
         if self._reader is None or self._is_closed:
             return 0
@@ -235,7 +246,7 @@ class Session:
     async def _finish(self, timeout: float) -> int:
         await end_tasks(self._reader)
         left = await self.release(None, timeout)
-        if not self._is_closed:  # else the source would connect again
+        if not self._is_closed:  # A flush of a closed source would connect again.
             await self._within(FLUSH_S, self.source.flush())
         return left
 
@@ -243,7 +254,8 @@ class Session:
         """Give up what is left, and disconnect."""
         self._is_closed = True
         await end_tasks(self._reader, self._writer)
-        for name in tuple(self.intake.sources):  # else the freed slots would start more messages
+        # Remove the sources first, or the slots that are freed below would start more messages.
+        for name in tuple(self.intake.sources):
             self.intake.remove(name)
         for message in tuple(self._running):
             self._give_up(message)
@@ -300,14 +312,18 @@ class Session:
         subject: Hashable,
         failed: Callable[[], None] = lambda: None,
     ) -> T:
-        """Retry a request while the broker is unreachable or rejects it."""
+        """Retry a request while the broker is unreachable or rejects it.
+
+        Meanwhile the consumer is not ready, see `note_problem`. `failed` is called after each
+        failure.
+        """
         passing: tuple[type[Exception], ...] = (BrokerRefused, *self.source.unreachable_errors)
         while True:
             try:
                 found = await attempt()
             except passing as error:
                 self.note_problem(subject, log_failure(self.source, error))
-                if isinstance(error, BrokerRefused):  # a new session would be rejected, too
+                if isinstance(error, BrokerRefused):  # A new session would be rejected too.
                     self.pauses_until = max(self.pauses_until, self._clock() + REJECTED_S)
                 self.last_turn = self._clock()
                 failed()
@@ -348,7 +364,11 @@ class Session:
     # --- one message ---
 
     def _start_next(self) -> None:
-        """Start all messages that may run. A flow that finishes at once calls this again."""
+        """Start all messages that may run.
+
+        A flow that finishes at once calls this again. That inner call does nothing, and the loop
+        here starts the next message.
+        """
         if self._is_pumping:
             return
         self._is_pumping = True
@@ -376,7 +396,7 @@ class Session:
         self._start_next()
 
     def _gets_slot(self, message: Message, *, has_run: bool) -> bool:
-        """See `Intake.give_slot`."""
+        """Return whether a message that leaves its batch stays in flight, or has to wait again."""
         if message in self._given_up or self.intake.give_slot(message, has_run=has_run):
             return True
         self._running.pop(message, None)
@@ -398,15 +418,19 @@ class Session:
                 self._note(message, execution)
 
     def _note(self, message: Message, execution: Any) -> None:
-        """Remember what can be cancelled. The message may have ended already, or wait for its next
-        attempt.
+        """Remember the execution of a message, so that it can be cancelled.
+
+        By now the message may have ended, or be waiting for its next attempt. Then this does
+        nothing.
         """
         if self._running.get(message, self) is None:
             self._running[message] = execution
 
     def _take(self) -> dict[Hashable, list[tuple[Message, Any]]]:
-        """Return the next messages that run together, by their source: a slow one holds up no other
-        source. Starts those that run by themselves.
+        """Take up to one batch's worth of messages from the intake, and return them by source.
+
+        Each source gets its own batch, so that a slow one holds up no other. A message that cannot
+        be in a batch is started here.
         """
         taken: dict[Hashable, list[tuple[Message, Any]]] = {}
         left = self._batches.size
@@ -435,7 +459,8 @@ class Session:
             return _DISPOSED
         try:
             return copy_context().run(read, message)
-        except Exception as error:  # noqa: BLE001  # whatever is wrong with it, others go on
+        except Exception as error:  # noqa: BLE001
+            # An unreadable message must not stop the others.
             self._dispose(message, Disposition("dead", str(error) or repr(error)), None)
             return _DISPOSED
 
@@ -517,6 +542,7 @@ class Session:
             self.outbox.linger()
 
     def _refill(self) -> None:
+        """Fill the free slots, and delay the next write if more results will follow soon."""
         self._start_next()
         # A request to the broker takes more CPU time than a batch of quick flows.
         if self._batches.size > 1 and self.intake.in_flight > len(self.intake.in_backoff):
@@ -534,17 +560,18 @@ class Session:
         if disposition.verdict == "done":
             try:
                 result = copy_context().run(self._settings.result_of, message, answer.value)
-            except Exception as error:  # noqa: BLE001  # also of methods of the flow's own classes
+            except Exception as error:  # noqa: BLE001  # The user's serializers may raise anything.
                 disposition = Disposition("dead", f"the result cannot be written: {error}")
         self._dispose(message, disposition, result)
 
     def _dispose(self, message: Message, disposition: Disposition, result: bytes | None) -> None:
+        """Carry out a disposition: settle the message, drop it, or schedule its next attempt."""
         if disposition.verdict == "done":
             self._settle(Settled(message, result))
         elif disposition.verdict == "dead" and self._keeps_dead_letter(message):
             self._settle(Settled(message, reason=disposition.reason, stack=disposition.stack))
         elif message.source not in self.intake.sources:
-            self._forget(message)  # it is redelivered, here or at another member
+            self._forget(message)  # The broker redelivers it, here or to another member.
         elif not self._gets_slot(message, has_run=message in self._running):
             message.may_batch = False
         else:
@@ -594,7 +621,8 @@ class Session:
         self.intake.end(message, keeps_key=keeps_key)
         if keeps_key:
             self._hold_key(message)
-        if not self._batches.is_cheap:  # else the outbox does so, once for many batches
+        # For a cheap flow the outbox signals the change, once for many batches.
+        if not self._batches.is_cheap:
             self._changed.set()
         self._start_next()
 
@@ -657,7 +685,7 @@ class Session:
             if call.execution is not None:
                 call.execution.cancel()  # first, or a thread could start it after this look
             message.has_started &= call.execution is not None and call.execution.attempts > 0
-        if isinstance(work, asyncio.Task):  # an execution is a future, too
+        if isinstance(work, asyncio.Task):  # An execution is a future too, but no task.
             work.cancel()
             self._forget(message)
             return

@@ -1,4 +1,8 @@
-"""The settings that all consumers have."""
+"""The settings that all consumers have, and the conversions that depend on them.
+
+`ConsumerSettings` turns a message into the flow's input or call, and the flow's result into the
+bytes to write. It knows no broker.
+"""
 
 from __future__ import annotations
 
@@ -28,11 +32,11 @@ from holon_actors.typed_values.setting_checks import check_integer, check_second
 from holon_actors.typed_values.units import parse_duration, to_seconds
 from holon_actors.util.flow_warnings import warn_once
 
-WRITE_S = 5.0  # for the result of a flow that has used all of its time
+WRITE_S = 5.0  # the time to write the result of a flow that has used all of its time
 _UNREAD = "%s returns a generator that nothing reads, so its code does not run; return a list"
 GRACE_MAX_S = 86_400.0
-OVERHEAD = 100  # bytes of a message, and of each header, at most
-JOB_SLOTS = 200  # messages whose jobs are stored at once, so that they share commits
+OVERHEAD = 100  # an upper bound on the broker's own bytes for a message, and for each header
+JOB_SLOTS = 200  # This many messages store their jobs at once, so that they share commits.
 # A message with one of these needs a call of its own: see `call_of`.
 CALL_HEADERS = frozenset({"idempotency-key", "request-timeout", "traceparent", "baggage"})
 FormatName = Literal["json", "msgpack", "bytes"]
@@ -46,7 +50,7 @@ class ConsumerSettings:
     """What to do with each message."""
 
     flow: Flow[Any, Any]
-    name: str  # in the metrics
+    name: str  # the flow's name in calls and metrics
     types: InputTypes
     results: ResultEncoder
     format: Format
@@ -55,10 +59,11 @@ class ConsumerSettings:
     timeout: float
     priority: Any
     has_output: bool
-    keeps_dead_letters: bool  # else a message that always fails is retried without end
-    runs_once: bool  # the flow must not run again on a message, whatever became of it
-    halts: bool  # and then the messages behind it wait
-    message_max: int | None  # bytes that the broker takes
+    keeps_dead_letters: bool  # If False, a message that always fails is retried without end.
+    runs_once: bool  # The flow must not run twice on a message, whatever the outcome.
+    # Whether a dead message that has to be retried makes the later messages of its source wait.
+    halts: bool
+    message_max: int | None  # the size of the largest message that the broker takes
     group: str = ""
 
     @classmethod
@@ -93,8 +98,8 @@ class ConsumerSettings:
         is_job = is_durable(made)
         if is_job and output is not None:
             raise ConfigError(
-                f"{owner}(output={output!r}): flow {made.meta.name!r} is durable, so a record is"
-                " acknowledged before it has a result; write the result in a step"
+                f"{owner}(output={output!r}): flow {made.meta.name!r} is durable, so a"
+                " record is acknowledged before it has a result; write the result in a step"
             )
         return cls(
             flow=made,
@@ -108,7 +113,8 @@ class ConsumerSettings:
             priority=priority,
             has_output=output is not None,
             keeps_dead_letters=letters is not None,
-            runs_once=made.meta.at_most_once and not is_job,  # a job is stored only once
+            # A durable flow needs no such care, because its job is stored only once.
+            runs_once=made.meta.at_most_once and not is_job,
             halts=halts,
             message_max=message_max,
             group=group,
@@ -127,7 +133,8 @@ class ConsumerSettings:
     def input_of(self, message: Message) -> Any:
         """Return the input of the flow for a message. Raises whatever is wrong with that."""
         content = message.content
-        if content or (content is not None and self.format is BYTES):  # no bytes are bytes, too
+        # In the format "bytes", empty content is a value too.
+        if content or (content is not None and self.format is BYTES):
             return self.types.fit(self.format.read(content, self.types.exact)).value
         return message.empty_input
 
@@ -143,7 +150,8 @@ class ConsumerSettings:
                 call.earlier_key, call.idempotency_key = call.idempotency_key, message.exact_key
             if call.idempotency_key is not None:
                 call.convert, call.awaits_key = self._to_store, True
-                call.stores_failure = self.runs_once  # else no attempt or replay would run it
+                # A stored failure keeps every later attempt and replay from running the flow.
+                call.stores_failure = self.runs_once
             call.timeout = None if timeout is None else parse_duration(timeout, "request-timeout")
             call.trace = TraceContext.from_headers(headers)
             call.baggage = headers.get("baggage", "")
@@ -181,8 +189,9 @@ class ConsumerSettings:
                 warn_once(_UNREAD, self.name)
             return None
         if value is None and message.content is None and message.key is not None:
-            return None  # a tombstone of Kafka is passed on as one
-        is_stored = bool(message.headers.get("idempotency-key"))  # then `_to_store` has had it
+            return None  # A Kafka tombstone is passed on as a tombstone.
+        # With an idempotency key, `_to_store` has already converted the result.
+        is_stored = bool(message.headers.get("idempotency-key"))
         result = self.format.write(UNTYPED if is_stored else self.results, value)
         if self.message_max is not None:
             size = OVERHEAD + len(result) + len(message.key or b"")
@@ -195,7 +204,10 @@ class ConsumerSettings:
 
 
 def _has_generator(value: Any) -> bool:
-    """Return whether a result is a generator, or has one as a result of `map` or `parallel` may."""
+    """Return whether a result is a generator, or has one among its first ten items.
+
+    The result of `map` or `parallel` is a list or a dict, whose items may be generators.
+    """
     parts = value.values() if type(value) is dict else value if type(value) is list else [value]
     return any(isgenerator(each) or isasyncgen(each) for each in islice(parts, 10))
 

@@ -1,4 +1,9 @@
-"""What a broker has to offer to a `Session`, and what consumers know of its records."""
+"""The interface between a `Session` and a broker.
+
+A `Source` is one connection to a broker. It turns records of Kafka or entries of Redis into
+`Message`s. When a message is finished, the session hands it back as a `Settled`, with the result or
+the dead letter to write before the acknowledgement.
+"""
 
 from __future__ import annotations
 
@@ -20,34 +25,36 @@ if TYPE_CHECKING:
 _NOT_PASSED_ON = frozenset({"idempotency-key", "request-timeout", "holon-letter"})
 
 
-# What consumers know of a record of Kafka or an entry of Redis.
-
-
 @dataclass(slots=True, eq=False)
 class Message:
     """A message, and how often the flow has started on it."""
 
     source: Hashable  # a partition or a stream
-    place: str  # such as "offset 17": for logs and dead letters, and a part of the id of its job
+    # The position, such as "offset 17". It is in logs and dead letters, and in the id of a job.
+    place: str
     content: bytes | None
-    origin: Any  # as the client library has it
+    origin: Any  # the source's own object for this message
     key: bytes | None = None  # messages with the same key keep their order
     headers: Mapping[str, str] = field(default_factory=dict)  # names in lower case
-    attempts: int = 1  # this one included
-    outages: int = 0  # runs that have failed for a store: no attempts, but the backoff grows
-    has_started: bool = False  # this attempt
-    traceparent: bytes | None = None  # of the flow's run, if that is recorded
+    attempts: int = 1  # including the current attempt
+    # Runs that failed because a store was unavailable. They are no attempts, but lengthen the
+    # backoff.
+    outages: int = 0
+    has_started: bool = False  # whether the current attempt has started
+    traceparent: bytes | None = None  # of the span of the flow's run, if that is recorded
     timestamp_ms: int | None = None  # since 1970
     may_batch: bool = True  # False once it may have made a batch fail
     empty_input: Any = None  # what the flow gets if the content has no value
-    exact_key: str | None = None  # the idempotency key, if `headers` have lost bytes of it
-    is_replay: bool = False  # it has the key of a record from another source
+    # The idempotency key with all its bytes, if decoding it for `headers` has lost some.
+    exact_key: str | None = None
+    # A replayed dead letter shares its key with messages of the original source.
+    is_replay: bool = False
     is_counted: bool = True  # False: the source has to store this attempt before it starts
-    late_runs: int = 0  # attempts that have failed, and whose threads go on
-    on_last_run: Callable[[], object] | None = None  # called when they have all ended
+    late_runs: int = 0  # failed attempts whose threads are still running
+    on_last_run: Callable[[], object] | None = None  # called when `late_runs` falls to 0
 
     def note_failure(self, call: Call) -> None:
-        """Count a call that has failed among the `late_runs`, for as long as it is one."""
+        """Count a failed call among the `late_runs` until its thread has ended."""
 
         def end() -> None:
             self.late_runs -= 1
@@ -62,7 +69,7 @@ class Message:
         return Origin(self.headers, None, self.key, self.timestamp_ms, None, self.attempts - 1)
 
     def note_span(self, span: TraceContext) -> None:
-        """Let the result go on with the trace below this span."""
+        """Remember the span of the flow's run, so that the result continues its trace."""
         self.traceparent = span.traceparent.encode()
 
     def passes_on(self, header: str) -> bool:
@@ -72,7 +79,7 @@ class Message:
 
     @property
     def may_have_killed(self) -> bool:
-        """Whether several processes had the message, and the outcome is unknown."""
+        """Whether the message may have crashed a process, as two attempts have not finished it."""
         return self.attempts > 2
 
 
@@ -90,11 +97,13 @@ class Settled:
 
     message: Message
     result: bytes | None = None  # for the output
-    reason: str | None = None  # of a dead letter
-    written: bool = False  # a source may be interrupted between two steps
-    stack: str = ""  # of the error that `reason` names
-    secrets: str = ""  # where the content of a dead letter may have some, see `secrets_header`
-    is_deferred: bool = False  # `settle` has only kept it: the source counts it once it is written
+    reason: str | None = None  # why the message is a dead letter, if it is one
+    # True once the result or dead letter is written, so that a repeated `settle` skips that.
+    written: bool = False
+    stack: str = ""  # the traceback of the error that `reason` names
+    secrets: str = ""  # see `DeadLetter.secrets`
+    # True if `settle` has put off the write. The source then counts the message once it is written.
+    is_deferred: bool = False
 
 
 @wire_named("holon_actors.integrations.consuming.source.BrokerRefused")
@@ -114,7 +123,8 @@ class Source(Protocol):
     name: str  # of the topic or stream, for logs
     unreachable_errors: tuple[type[Exception], ...]
     lag: int | None  # messages that no member has processed yet, as far as is known
-    last_response: float | None  # of the broker, by the loop's clock; a poll may end without one
+    # When the broker last responded, by the loop's clock. A poll may end without a response.
+    last_response: float | None
 
     async def open(self, session: Session) -> None:
         """Connect. Raises `ConfigError` for what no retry can fix."""

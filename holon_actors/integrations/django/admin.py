@@ -1,4 +1,8 @@
-"""Jobs in Django's admin. The permission to change them equals the dashboard's control rights."""
+"""Shows jobs in Django's admin, where staff can also cancel and resume them.
+
+`Job` has no table, so `JobAdmin` replaces the list and the detail view with pages that `admin_jobs`
+reads from the store. The permission to change jobs equals the dashboard's control rights.
+"""
 
 from typing import Any
 
@@ -24,7 +28,7 @@ class JobAdmin(admin.ModelAdmin):
     has_delete_permission = has_add_permission
 
     def get_object(self, _request: Any, object_id: str, *_: Any) -> Job:
-        """The log of changes outlives the job."""
+        """Return a job without looking it up, because its history outlives it."""
         return Job(object_id)
 
     def changelist_view(self, request: Any, extra_context: Any = None) -> Any:

@@ -1,4 +1,8 @@
-"""What the admin reads and changes in the project's store."""
+"""Reads and changes jobs in the project's store for the pages of Django's admin.
+
+Views are synchronous, so each function runs its work on the event loop of the project's client, and
+returns plain values for the templates.
+"""
 
 import re
 from collections.abc import Awaitable, Callable, Mapping
@@ -25,7 +29,8 @@ from holon_actors.util.values.core_schemas import schemas_in
 
 # The `pk` of a job is its id, with percent escapes for what a URL, form or column would not keep.
 _ESCAPED = re.compile(r"^\.|[%\x00-\x1f\ud800-\udfff]")
-_TESTED_MAX = 400  # jobs of a key that one page tests for a tag
+# A page that filters by key and tag tests at most this many jobs of the key for the tag.
+_TESTED_MAX = 400
 _id_of = partial(unquote, errors="surrogatepass")
 
 
@@ -34,7 +39,8 @@ def read_page(pk: str | None, query: Mapping[str, str], *, with_values: bool) ->
     if pk is None:
         return _run(lambda store: _list(store, query))
     if with_values:
-        _plain_flows()  # imports the project, which may use the ORM, outside of the event loop
+        # This imports the project, which may use the ORM, and so must not run in the event loop.
+        _plain_flows()
     return _run(lambda store: _job(store, _id_of(pk), query, with_values))
 
 
@@ -67,15 +73,19 @@ def _run(work: Callable[[JobStore], Awaitable[Any]]) -> Any:
         return jobs._loop.run(limited())
     except HolonError:
         raise
-    except (ValueError, OverflowError) as error:  # an invalid page or escape
+    except (ValueError, OverflowError) as error:  # The URL has an invalid page or escape.
         raise BadRequest(str(error)) from error
 
 
 @cache
 def _plain_flows() -> set[str]:
-    """Allow the classes of the project's flows, and return those whose input has none."""
+    """Return the names of the project's flows whose input has no classes and no secrets.
+
+    This also allows the codec to decode the classes in the type hints of all flows.
+    """
     names, typed = set(), set()
-    with suppress(HolonError):  # workers report it, and the values stay hidden
+    # Workers report a project that cannot be loaded. Here its values just stay hidden.
+    with suppress(HolonError):
         project = load_project()
         for flow in (*project.flows, *project.imported):
             allow_hinted_classes(flow, owners=True)
@@ -111,7 +121,7 @@ def _shown(row: dict[str, Any]) -> dict[str, Any]:
     """Convert the times and the ids of a job or a step."""
     for name, value in row.items():
         if value and name.endswith("_at"):
-            with suppress(ValueError, OverflowError):  # after the year 9999
+            with suppress(ValueError, OverflowError):  # A time after the year 9999 stays a number.
                 row[name] = datetime.fromtimestamp(value, UTC if settings.USE_TZ else None)
         elif value and name in ("id", "parent", "child"):
             row[name] = _ESCAPED.sub(_escape, value)

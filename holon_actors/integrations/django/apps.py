@@ -1,4 +1,4 @@
-"""The app's system check, and its part in `migrate`."""
+"""Registers Holon's system checks with Django, and creates the store's tables in `migrate`."""
 
 from __future__ import annotations
 
@@ -62,4 +62,4 @@ def _create_store(using: str, **_: Any) -> None:
     store = project_store()
     if using == store.alias and router.allow_migrate(using, HolonConfig.label):
         with DurableEngine(with_options(store.address, create="all")) as client:
-            client.suspended()  # any first use creates the tables
+            client.suspended()  # Any first request creates the tables.

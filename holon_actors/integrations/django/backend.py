@@ -1,4 +1,8 @@
-"""The backend of Django's task framework."""
+"""The backend for Django's task framework.
+
+`enqueue` stores a call of a `@task` as a job, and `get_result` turns the job's state into a
+`TaskResult`. `task_flows` has the other side: the flows with which a worker runs those jobs.
+"""
 
 from __future__ import annotations
 
@@ -35,8 +39,9 @@ class Backend(BaseTaskBackend):
     def __init__(self, alias: str, params: dict[str, Any]) -> None:
         super().__init__(alias, params)
         self._package = task_flows.calling_package()
-        import_module(f"{self._package}.signals")  # which follows changes of the setting
-        if self.task_class is base.Task:  # and not that of a subclass
+        # Importing `signals` makes the package follow changes of the setting TASKS.
+        import_module(f"{self._package}.signals")
+        if self.task_class is base.Task:  # A subclass of this backend may have set its own class.
             self.task_class = import_module(f"{self._package}.base").Task
 
     def validate_task(self, task: Any) -> None:
@@ -46,11 +51,13 @@ class Backend(BaseTaskBackend):
 
     def enqueue(self, task: Any, args: Any, kwargs: Any) -> Any:
         """Submit a job as `jobs.submit` does, and return its `TaskResult`."""
-        task = task.using(backend=self.alias)  # which validates it
+        task = task.using(backend=self.alias)  # `using` also validates the task.
         call = task_flows.call_of(task, args, kwargs)
         queue = call["queue_name"]
         if not self.queues and open_driver() is not None and queue not in _all_queues():
-            queue = base.DEFAULT_TASK_QUEUE_NAME  # no test engine can have every possible queue
+            # A backend without a list of queues accepts any name, but a test engine has flows only
+            # for the known queues.
+            queue = base.DEFAULT_TASK_QUEUE_NAME
         delay: Any = task.run_after or 0
         if delay and delay.utcoffset() is None:
             delay = delay.astimezone(UTC)
@@ -85,7 +92,7 @@ class Backend(BaseTaskBackend):
         finished_at = task_flows.datetime_of(info.finished_at)
         if isinstance(outcome, Exception):
             traceback = details.traceback
-            if isinstance(outcome, FlowExited):  # stands for an error such as `SystemExit`
+            if isinstance(outcome, FlowExited):  # `FlowExited` wraps an error such as `SystemExit`.
                 outcome = outcome.__cause__ or SystemExit()
                 traceback = traceback.rsplit("\nThe above exception was", 1)[0]
             errors = [task_flows.error_of(task, outcome, traceback)]
@@ -100,14 +107,14 @@ class Backend(BaseTaskBackend):
 async def _read_job(job_id: str) -> tuple[DurableJobDetails, Any]:
     """Return a job with its result or error, if it has one. It never waits for the job."""
     client = jobs._engine
-    while True:  # again if the job is resumed between the two reads
+    while True:  # Read again if the job was resumed between the two reads.
         details = await client.describe(job_id)
         if details.info.status not in (*FINISHED, "paused"):
             return details, None
         if (state := await client._jobs.outcomes.read_final(job_id)) is not None:
             try:
                 return details, client.job(job_id)._result_in(state)
-            except Exception as error:  # noqa: BLE001  # the outcome of the job
+            except Exception as error:  # noqa: BLE001  # The error is the job's outcome.
                 return details, error
 
 
@@ -134,7 +141,7 @@ def check_options() -> None:
     """Raise `ConfigError` if `HOLON["TASKS"]` is invalid, or has a key that matches no task."""
     patterns = task_flows.options_by_pattern()
     if urls := getattr(settings, "ROOT_URLCONF", None):
-        import_module(urls)  # views may define tasks
+        import_module(urls)  # Views may define tasks.
     for pattern in patterns if _backends() else ():
         if not any(fnmatchcase(path, pattern) for path in task_flows.defined_tasks()):
             raise ConfigError(f'HOLON["TASKS"]["{pattern}"] matches no @task of the project')

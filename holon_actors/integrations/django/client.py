@@ -1,4 +1,9 @@
-"""The client of the project's store, whose calls follow Django's transactions."""
+"""The client of the project's store, whose calls follow Django's transactions.
+
+A job that is submitted in an `atomic()` block must exist only if the block commits. If the store is
+in that database, the submit joins the transaction. Otherwise it is put off until all open
+transactions have committed.
+"""
 
 from __future__ import annotations
 
@@ -41,7 +46,10 @@ def _or_current(connection: Any) -> Any:
 
 
 def _is_in_transaction(database: Any) -> bool:
-    """That of a `TestCase` does not count, as it never commits."""
+    """Return whether a database is in an `atomic()` block other than that of a `TestCase`.
+
+    The block of a `TestCase` never commits.
+    """
     return not all(getattr(each, "_from_testcase", False) for each in database.atomic_blocks)
 
 
@@ -63,7 +71,7 @@ def _client_of(address: str) -> durable.DurableEngine:
 
 
 class _ProjectRef(blocking.EntityRef):
-    """A reference whose sends follow the transaction, as do those of the ones in its replies."""
+    """An entity reference whose sends follow the transaction, as do references in its replies."""
 
     __wire_name__ = "holon.EntityRef"
 
@@ -87,7 +95,11 @@ class _ProjectRef(blocking.EntityRef):
 
 
 class _DirectClient(blocking.DurableEngine):
-    """Looks up the store at each call: it is imported before the test environment is set up."""
+    """A client that ignores transactions.
+
+    It looks up the store at each call, because it is imported before a test run has set up its
+    environment.
+    """
 
     def __init__(self) -> None:
         self._given_loop = self._own_loop = None

@@ -1,4 +1,8 @@
-"""Finds what the workers of a project run."""
+"""Finds the flows, tasks, schedules and entities that the workers of a Django project run.
+
+They are in the `tasks.py` of the installed apps. A worker serves some *queues*. A `@task` or a
+schedule may name its queue, and everything else belongs to the queue "default".
+"""
 
 from __future__ import annotations
 

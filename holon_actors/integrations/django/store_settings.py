@@ -1,4 +1,11 @@
-"""Finds the store of a project in its settings, and has `jobs`, its client."""
+"""Finds the store of a Django project in its settings.
+
+`HOLON["STORE"]` names a store. Without it, the store is in the project's PostgreSQL database, or in
+the file `holon.db` beside its SQLite file. Tests get a store in memory.
+
+`jobs` is the client of that store. It is loaded at its first use, so that this module stays quick
+to import.
+"""
 
 from __future__ import annotations
 
@@ -41,13 +48,13 @@ class InvalidSettings(ConfigError, ImproperlyConfigured):
 class ProjectStore:
     """A store, and the database whose transactions it follows."""
 
-    address: str = field(repr=False)  # it may have a password
+    address: str = field(repr=False)  # The address may have a password.
     alias: str = DEFAULT_DB_ALIAS
-    is_in_database: bool = False  # so it can join those transactions
+    is_in_database: bool = False  # whether the store is in that database, and can join them
 
 
 def project_store() -> ProjectStore:
-    """Return the store that counts now. Raises `ConfigError` and `MissingExtra`."""
+    """Return the project's store, or the tests' store. Raises `ConfigError` and `MissingExtra`."""
     # Django has no public sign of `setup_test_environment`: `mail.outbox` also exists without it.
     state = getattr(sys.modules.get("django.test.utils"), "_TestState", None)
     return _store(is_test=hasattr(state, "saved_data"))
@@ -116,7 +123,7 @@ def _checked(chosen: object) -> Mapping[str, Any]:
 
 
 def _store_at(address: str) -> ProjectStore:
-    """An address may name one of the project's databases."""
+    """Return the store at an address, which may be in one of the project's databases."""
     for database in connections.all():
         if database.vendor == "postgresql" and (place := _place_of(address)) is not None:
             own = database.settings_dict
@@ -126,7 +133,8 @@ def _store_at(address: str) -> ProjectStore:
 
 
 def _place_of(address: str) -> tuple[str, str, str] | None:
-    with suppress(ValueError):  # opening the store reports it
+    """Return the host, the port and the database in a URL, or None if it has no host."""
+    with suppress(ValueError):  # Opening the store reports an invalid URL.
         url = urlsplit(address)
         if url.hostname:
             return url.hostname, str(url.port or 5432), unquote(url.path[1:])
@@ -137,7 +145,8 @@ def _url_of(database: Mapping[str, Any]) -> str:
     options = _libpq_options(database["OPTIONS"])
     options |= {name: str(database[key]) for key, name in _LOGIN.items() if database[key]}
     place = f"{quote(options.pop('user'), safe='')}@" if "user" in options else ""
-    if re.fullmatch(r"[\w.-]+", options.get("host", "")):  # no socket, IPv6 address or list
+    # A socket, an IPv6 address or a list of hosts stays in the query.
+    if re.fullmatch(r"[\w.-]+", options.get("host", "")):
         place += options.pop("host") + (f":{options.pop('port')}" if "port" in options else "")
     name = quote(options.pop("dbname", ""), safe="")
     return f"postgresql://{place}/{name}?{urlencode(options, quote_via=quote)}".removesuffix("?")

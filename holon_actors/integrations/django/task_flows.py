@@ -1,8 +1,11 @@
-"""Runs a `@task` as a flow of one function.
+"""Runs a `@task` of Django as a flow of one function.
 
-Each queue has its own flow for a task, so a worker claims only the jobs of its queues. The input of
-a job is a `TaskCall`. A project may use both `django.tasks` and its backport `django_tasks`. The
-constants here are of one of them, for what is equal in both.
+A task has a flow for each queue, named `PATH` or `PATH@QUEUE`, so a worker claims only the jobs of
+its queues. The input of a job is a `TaskCall`. `HOLON["TASKS"]` gives the flows options such as
+retries, by patterns of paths.
+
+A project may use both `django.tasks` and its backport `django_tasks`. What is equal in both is
+imported here from one of them. For the rest, `module_of` picks the package of the task.
 """
 
 from __future__ import annotations
@@ -57,7 +60,7 @@ normalize_json = import_module(
 FORMAT = 1
 _LIMITS = ("max_concurrency", "global_concurrency", "global_rate")
 _OPTIONS = ("retries", "retry_on", "timeout", "isolation", "idempotent", "requires", *_LIMITS)
-_WORKER_ID = "holon"  # a store does not keep the engines of past attempts
+_WORKER_ID = "holon"  # A store does not record which worker ran an attempt.
 
 _tasks: dict[str, Any] = {}  # by `module_path`
 
@@ -71,7 +74,7 @@ class TaskCall(TypedDict):
     queue_name: str
     priority: int
     run_after: float | None
-    enqueued_at: float | None  # None from a schedule
+    enqueued_at: float | None  # None if a schedule has submitted the job
     task_format: int
 
 
@@ -81,7 +84,10 @@ def module_of(task: Any, name: str) -> Any:
 
 
 def calling_package() -> str:
-    """Return the package that is creating a backend. Both pass the same arguments."""
+    """Return which of the two packages is creating a backend.
+
+    Both pass the same arguments, so only the call stack shows it.
+    """
     callers = (frame.f_globals.get("__name__") for frame, _ in walk_stack(sys._getframe()))
     return next((str(name) for name in callers if name in TASK_PACKAGES), _PACKAGE)
 
@@ -106,7 +112,7 @@ def defined_tasks() -> dict[str, Any]:
 
 
 def find_task(path: str) -> Any:
-    """Return a task, or None. A path from a store causes no import of its own."""
+    """Return the task at a path, or None. The path comes from a store, so it is never imported."""
     return _tasks.get(path) or defined_tasks().get(path)
 
 
@@ -117,7 +123,7 @@ def options_by_pattern() -> dict[str, dict[str, Any]]:
 
 
 def options_of(path: str) -> dict[str, Any]:
-    """Return the options of a task. Its path overrides patterns, and longer ones shorter ones."""
+    """Return a task's options. Longer patterns override shorter ones, and its exact path all."""
     given, options = options_by_pattern(), dict[str, Any]()
     for pattern in sorted(given, key=lambda each: (each == path, len(each))):
         if fnmatchcase(path, pattern):
@@ -140,6 +146,7 @@ def _checked(where: str, given: object) -> dict[str, Any]:
             raise InvalidSettings(f'{where}["{name}"]: expected one of {", ".join(_OPTIONS)}')
         try:
             options[name] = _imported(value) if name == "retry_on" else value
+            # Building a flow with the option checks its value.
             flow(lambda: None, **{"retries": 0, name: options[name]})
         except (ConfigError, ImportError, TypeError, ValueError) as error:
             raise InvalidSettings(f'{where}["{name}"]: {error}') from None
@@ -147,7 +154,7 @@ def _checked(where: str, given: object) -> dict[str, Any]:
 
 
 def _imported(value: object) -> object:
-    """Settings cannot import most modules of a project, so they may have dotted paths."""
+    """Import the dotted paths in a value. Settings cannot import most modules themselves."""
     if isinstance(value, list | tuple):
         return tuple(map(_imported, value))
     return import_string(value) if isinstance(value, str) else value
@@ -160,7 +167,7 @@ def flow_name(task: Any, queue: str) -> str:
 
 
 def flow_of(task: Any, queue: str) -> Flow[Any, Any]:
-    """Return the flow that runs those jobs."""
+    """Return the flow that runs the jobs of a task in a queue."""
     options = options_of(task.module_path)
     made: Flow[Any, Any] = flow(function_of(task), name=flow_name(task, queue), **options)
     return made
@@ -201,7 +208,8 @@ def is_call(value: object) -> bool:
 
 
 def _as_json(value: Any) -> Any:
-    return json.loads(json.dumps(normalize_json(value)))  # which leaves subclasses, such as choices
+    # `normalize_json` alone would leave subclasses, such as Django's choices.
+    return json.loads(json.dumps(normalize_json(value)))
 
 
 def datetime_of(timestamp: float | None) -> datetime | None:
@@ -211,7 +219,7 @@ def datetime_of(timestamp: float | None) -> datetime | None:
         return None
     try:
         return datetime.fromtimestamp(timestamp, zone)
-    except (ValueError, OverflowError):  # as a float, `datetime.max` is in the year 10000
+    except (ValueError, OverflowError):  # As a float, `datetime.max` rounds up to the year 10000.
         return (datetime.max if timestamp > 0 else datetime.min).replace(tzinfo=zone)
 
 
@@ -247,7 +255,11 @@ def update(result: Any, status: str, **fields: Any) -> None:
 
 
 def error_of(task: Any, error: BaseException, traceback: str = "") -> Any:
-    """Return the `TaskError` of an exception. A stored traceback gets Python's last line."""
+    """Return the `TaskError` of an exception.
+
+    A stored traceback is changed to look like Python's: without the flow's path, and with the
+    module in the name of the class.
+    """
     kind = type(error)
     path = f"{kind.__module__}.{kind.__qualname__}"
     traceback = re.sub(r"(?m)^flow path: .*\n", "", traceback)
@@ -258,14 +270,14 @@ def error_of(task: Any, error: BaseException, traceback: str = "") -> Any:
 
 
 class _Attempt:
-    """One run of a task, with its signals. Only the last one sends `task_finished`."""
+    """One run of a task, with its signals. Only the last attempt sends `task_finished`."""
 
     def __init__(self, module: str, path: str, call: Any) -> None:
         if not is_call(call):
             raise ConfigError(
                 f"{path} is a @task, and this job is not from its enqueue(), or from a newer Holon"
             )
-        import_module(module)  # in a worker process
+        import_module(module)  # A worker process may not have imported the task yet.
         running = current_call()
         self._result = result_of(
             find_task(path), running.job_id or "", call, running.attempt, now().timestamp()
@@ -291,7 +303,7 @@ class _Attempt:
             self._finish("SUCCESSFUL", _return_value=value)
 
     def fail(self, error: BaseException) -> None:
-        """For an `except` block: Django logs the exception that is being handled."""
+        """Report a failure. Call this in an `except` block: Django logs the current exception."""
         if self._is_abandoned() or self._is_retried(error):
             return
         self._finish("FAILED", errors=[error_of(self._result.task, error)])
@@ -299,7 +311,7 @@ class _Attempt:
             mark_as_logged(error, self._result.id)
 
     def _is_abandoned(self) -> bool:
-        """A thread continues after a timeout or a cancellation."""
+        """Return whether this thread has outlived a timeout or a cancellation of its attempt."""
         execution = self._execution
         return execution is not None and (execution.withdrawn or execution.is_abandoned)
 

@@ -19,16 +19,16 @@ from holon_actors.integrations.django.project import load_project
 
 
 def holon_durable_file(packages: Sequence[str]) -> DurableFile:
-    """See `load_durable`."""
+    """Return what the worker runs. `load_durable` calls this function by its name."""
     if not apps.ready:
         django.setup()
-        with suppress(Exception):  # the system checks of the first process report it
-            import_module(settings.ROOT_URLCONF)  # as they do, since views may define tasks
+        with suppress(Exception):  # The system checks of the first process have reported any error.
+            import_module(settings.ROOT_URLCONF)  # Views may define tasks.
     project = load_project(json.loads(os.environ["HOLON_DJANGO_QUEUES"]), packages)
     if not (project.flows or project.imported or project.schedules or project.entities):
         raise ConfigError(
             "nothing to run: no installed app has a tasks.py with a flow, an entity, or a @task and"
             " Holon's backend in the setting TASKS"
         )
-    connections.close_all()  # of queries during an import
+    connections.close_all()  # An import may have run queries.
     return project

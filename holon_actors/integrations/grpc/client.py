@@ -1,4 +1,9 @@
-"""A client for flows that are served over gRPC. It learns their messages from the server."""
+"""A client for flows that are served over gRPC.
+
+It needs no generated code: it learns the messages from the server by reflection (see `reflection`).
+Each call sends a digest of what was learned. If the server's messages differ, it rejects the call
+before it starts, and the client learns them again.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +35,8 @@ if TYPE_CHECKING:
 
 
 TIMEOUT_S = 30.0
-_ATTEMPTS = 8  # to learn the messages: during a deployment, servers of two versions respond
+# How often a call learns the messages anew. During a deployment, servers of two versions respond.
+_ATTEMPTS = 8
 
 
 class GrpcClient(ClosedByBlock):
@@ -55,7 +61,8 @@ class GrpcClient(ClosedByBlock):
             from holon_actors.integrations.grpc.reflection import Service  # noqa: PLC0415  # an extra
         except ImportError as error:
             raise MissingExtra("grpc", "GrpcClient") from error
-        pairs = [(key.lower(), value) for key, value in (metadata or {}).items()]  # as gRPC demands
+        # gRPC requires the keys of metadata in lower case.
+        pairs = [(key.lower(), value) for key, value in (metadata or {}).items()]
         self._connect = partial(Service, address, service, credentials, pairs)
         self._services: LoopStates[Service] = LoopStates(lambda each: each.channel.close())
 
@@ -65,7 +72,8 @@ class GrpcClient(ClosedByBlock):
 
     async def _method(self, flow: str) -> Method:
         async with self._service.learning:
-            if flow not in self._service.methods:  # the first call, or a flow that is new there
+            # This is the first call, or the server may have a new flow.
+            if flow not in self._service.methods:
                 await self._service.learn()
         if flow not in self._service.methods:
             there = ", ".join(sorted(self._service.methods)) or "none"
@@ -128,7 +136,7 @@ class GrpcClient(ClosedByBlock):
                         async for item in call:
                             yield method.result_of(item)
                     finally:
-                        call.cancel()  # if the caller reads no more
+                        call.cancel()  # This stops the flow if the caller has stopped reading.
                     return
 
     async def _learned_in_time(self, flow: str, timeout: float, ends: float) -> Method:
@@ -142,7 +150,7 @@ class GrpcClient(ClosedByBlock):
     def _metadata(self, method: Method, key: str | None) -> list[tuple[str, str]]:
         metadata = [*self._service.metadata, method.schema]
         if key is not None:
-            if not (key.isascii() and key.isprintable()):  # metadata can hold nothing else
+            if not (key.isascii() and key.isprintable()):  # Metadata can hold nothing else.
                 text = f"an idempotency-key must be printable ASCII, got {key!r}"
                 raise GrpcCallError(text, Code.INVALID_INPUT)
             metadata.append(("idempotency-key", key))
@@ -157,10 +165,12 @@ class GrpcClient(ClosedByBlock):
 
 
 def _as_earlier(data: Any) -> Any:
-    """Return an input as a client of 0.3.0 sent it, whose key matches only that form: with its
-    unset fields, and with text for bytes. Returns None if it has neither.
+    """Return an input as a client of 0.3.0 sent it: with unset fields, and text for bytes.
+
+    An idempotency key that such a client has used matches only that form. Returns None if the form
+    is the same as today's.
     """
-    with suppress(ResultNotJson):  # there is no input
+    with suppress(ResultNotJson):  # `NO_INPUT` has no JSON form.
         sent = request_value(data, keep_nan=True)
         earlier = _with_text(with_unset_where(lambda *_: True, sent))
         if has_unset(sent) or earlier != sent:
@@ -173,6 +183,7 @@ def _with_text(sent: Any) -> Any:
         return {name: _with_text(each) for name, each in sent.items()}
     if isinstance(sent, list):
         return [*map(_with_text, sent)]
-    with suppress(UnicodeDecodeError):  # only a field of type bytes takes those
+    # Bytes that are not UTF-8 stay bytes, as only a field of that type takes them.
+    with suppress(UnicodeDecodeError):
         return sent.decode() if type(sent) is bytes else sent
     return sent

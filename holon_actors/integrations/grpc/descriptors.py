@@ -32,16 +32,18 @@ from holon_actors.serving import Catalog, ServedFlow
 from holon_actors.serving.parameters import parameters_as_list, parameters_from_list
 from holon_actors.serving.request_models import Models, models_in
 
-SCHEMA_KEY = "holon-schema"  # in the metadata: the `schema_digest` that a client has learned
+# the key of the metadata in which a client sends the `schema_digest` that it has learned
+SCHEMA_KEY = "holon-schema"
 
-# Options of methods, with JSON for `GrpcClient`. Another format would need another number.
+# The numbers of two custom options of methods, which hold JSON for `GrpcClient`. Another format
+# would need another number.
 _PARAMETERS = 18_999
 _MODELS = 18_998
 _NAME = re.compile(r"[A-Za-z][A-Za-z0-9_]*")
 
 
 def split_name(service: str) -> tuple[str, str]:
-    """Return package and name of a service. Raises `ConfigError` if it has none of each."""
+    """Return the package and the name of a service. Raises `ConfigError` unless it has both."""
     package, _, name = service.rpartition(".")
     if not all(_NAME.fullmatch(part) for part in (*package.split("."), name)):
         raise ConfigError(f"service {service!r}: use a package and a name, such as 'shop.Flows'")
@@ -73,7 +75,8 @@ class ServiceFile(NamedTuple):
 
     file: Any  # a `FileDescriptorProto`
     nullable: set[str]  # the full names of the fields of requests that are null if left out
-    optional: set[str]  # and of those that stay unset then, as they have a default
+    # the full names of the fields that have a default, and so stay unset if left out
+    optional: set[str]
     with_computed_fields: list[str]  # messages in which a new field would move another
 
 
@@ -130,6 +133,7 @@ def _describe_parameters(method: Any, parameters: Parameters | None) -> None:
 
 
 def _add_option(method: Any, number: int, value: Any) -> None:
+    """Add an option that no `.proto` file declares, by appending its encoded field."""
     text = json.dumps(value).encode()
     method.options.MergeFromString(varint(number << 3 | 2) + varint(len(text)) + text)
 
@@ -140,15 +144,18 @@ def _options(method: Any, number: int) -> list[Any]:
 
 
 def described_models(method: Any) -> Models:
-    """Return the models in the request of a `MethodDescriptor`. A server older than 0.4.0 names
-    none: it fills in the fields that are left out, and not with their defaults.
+    """Return the models in the request of a `MethodDescriptor`.
+
+    A server older than 0.4.0 names none. It fills in omitted fields itself, and not with their
+    defaults.
     """
     return next(iter(_options(method, _MODELS)), [])
 
 
 def described_parameters(method: Any) -> tuple[bool, Parameters | None]:
-    """Return whether a `MethodDescriptor` describes the parameters of its flow, and those. It does
-    not if its server is older than 0.4.0.
+    """Return whether a `MethodDescriptor` lists its flow's parameters, and the parameters.
+
+    A server older than 0.4.0 does not list them.
     """
     for described in _options(method, _PARAMETERS):
         return True, parameters_from_list(described)

@@ -1,4 +1,9 @@
-"""Gives the fields of a message their types, from JSON Schemas."""
+"""Chooses the protobuf type of each field of a request or reply, from its JSON Schema.
+
+A scalar gets its protobuf type, a model becomes a nested message, and a list or dict of those
+becomes a repeated field or a map. Anything else is a `google.protobuf.Value`, which holds any JSON.
+So is a field for which "left out" would be ambiguous, see `descriptors`.
+"""
 
 from __future__ import annotations
 
@@ -39,10 +44,11 @@ def names_fit(names: Collection[str]) -> bool:
 
 
 def _field_names(schemas: Mapping[str, Any]) -> list[str] | None:
-    """Return the names of the fields for properties, or None if no message can have them.
+    """Return the names of the fields for these properties, or None if no message can have them.
 
-    The names that are read decide that, as they did when clients were generated. A name that is
-    sent and cannot be that of a field becomes its `json_name`.
+    A property may be read under one name and sent under another, as with pydantic's aliases. The
+    names that are read decide whether there is a message, because existing clients were generated
+    that way. If a sent name cannot be a field's name, it becomes the field's `json_name`.
     """
     read_as = [schema.get(READ_AS, name) for name, schema in schemas.items()]
     if not names_fit(read_as):
@@ -55,8 +61,8 @@ def _field_names(schemas: Mapping[str, Any]) -> list[str] | None:
 @dataclass(frozen=True, slots=True)
 class _Type:
     number: int
-    name: str = ""  # of a message
-    many: str = ""  # "list" or "map"
+    name: str = ""  # the full name, if the type is a message
+    many: str = ""  # "list", "map", or "" for a single value
 
 
 _VALUE = _Type(Field.TYPE_MESSAGE, ".google.protobuf.Value")
@@ -73,10 +79,12 @@ class FieldTypes:
         self._is_reply = is_reply
         self.nullable: set[str] = set()  # full names of fields that are null if left out
         self.optional: set[str] = set()  # full names of fields that may be left out
-        self.with_computed_fields: list[str] = []  # messages; a new field would move those
-        self._definitions: Mapping[str, Any] = {}  # those seen last, by name
+        # Messages with computed fields, whose numbers a new field would change.
+        self.with_computed_fields: list[str] = []
+        self._definitions: Mapping[str, Any] = {}  # the latest definition of each name
         self._made: dict[str, str] = {}  # paths of messages, by the text of their schemas
-        self._names = {"google"}  # it would hide the package
+        # The names that are taken. A message named "google" would hide that package.
+        self._names = {"google"}
 
     def add(self, schemas: Mapping[str, Any], required: Collection[str]) -> None:
         """Add fields by name, numbered in their order."""
@@ -99,7 +107,8 @@ class FieldTypes:
                 continue
             found = self._type(schema, name, is_required=self._is_reply or name in required)
             if found.many == "map" and _entry_name(name) in schemas:
-                found = _VALUE  # the message of its entries would have the name of a field
+                # The message for the map's entries would collide with the name of a field.
+                found = _VALUE
             field = message.field.add(name=name, number=number, label=Field.LABEL_OPTIONAL)
             field.type = found.number
             if sent_as != name:
@@ -115,7 +124,7 @@ class FieldTypes:
             if found.many == "map":
                 _add_entry(message, path, field)
             elif not found.many and found.number != Field.TYPE_MESSAGE:
-                # Distinguishes a zero that was sent from a parameter that was left out.
+                # An optional field tells a zero that was sent from a parameter that was left out.
                 field.proto3_optional = True
                 field.oneof_index = len(message.oneof_decl)
                 message.oneof_decl.add(name=_unused(f"_{name}", oneofs, "X{}"))
@@ -128,7 +137,7 @@ class FieldTypes:
             return _VALUE
         default = _UNKNOWN if is_required else schema.get("default", _UNKNOWN)
         if found.many:
-            # Where the default is unknown, it is made by a function: most often `list`.
+            # An unknown default comes from a factory, which is most often `list`.
             is_clear = not is_nullable and (default is _UNKNOWN or _is_empty(default))
         else:
             is_clear = not is_nullable or default is _UNKNOWN or default is None
@@ -149,7 +158,7 @@ class FieldTypes:
         return _Type(Field.TYPE_MESSAGE, self._message(kind, name))
 
     def _many(self, kind: Mapping[str, Any], name: str) -> _Type | None:
-        """Return the type of a list or a dict. Their items cannot be null, nor lists."""
+        """Return the type of a list or a dict, or None if its items may be null or have no type."""
         many, items = {
             "array": ("list", kind.get("items")),
             "object": ("map", kind.get("additionalProperties")),
@@ -173,8 +182,10 @@ class FieldTypes:
         return self._made[text]
 
     def _reached(self, schema: Any, found: dict[str, Any]) -> dict[str, Any]:
-        """Add the definitions that a schema refers to, as their names may mean something else in
-        the next parameter.
+        """Add the definitions that a schema refers to, directly or not, to `reached`.
+
+        They are part of a type's identity, because a name may mean something else in the next
+        parameter.
         """
         if isinstance(schema, dict):
             name = str(schema.get("$ref", "")).rpartition("/")[2]

@@ -1,13 +1,16 @@
-"""Converts between Python values and the messages of requests and replies.
+"""Converts between Python values and the protobuf messages of requests and replies.
 
-Each type of message has a `Form`, which is made once and knows how to read and write its fields.
+Each type of message has a `Form`, which is built once and knows how to read and write its fields.
 
-Protocol buffers send None, an empty list and an empty dict as they send a field that was left out.
-So that a flow can tell them apart, `GrpcClient` repeats the field `_EMPTY_FIELDS` in a message of a
-request, with the number of each field that has such a value. No `.proto` file declares that field,
-and other programs ignore it. Another meaning would need another number. In the same way, the field
-`_IS_BYTES` marks the text of a `Value` that stands for bytes, and `_IS_FLOAT` a whole float, or a
-list of floats.
+Protobuf cannot express some differences that matter to a flow. So `GrpcClient` adds *marks* to a
+request: fields that no `.proto` file declares, and that other programs ignore.
+
+- `_EMPTY_FIELDS` is repeated with the number of each field that is None, an empty list or an empty
+  dict. Protobuf sends those like a field that was left out.
+- `_IS_BYTES` marks a `Value` whose text stands for bytes.
+- `_IS_FLOAT` marks a `Value` that is a whole float, or a list of floats.
+
+A mark with another meaning would need another number.
 """
 
 from __future__ import annotations
@@ -28,7 +31,7 @@ from holon_actors.typed_values.client_input import ObjectFields
 from holon_actors.typed_values.served_values import served_plain, with_bytes
 from holon_actors.typed_values.to_json import ResultNotJson, plain
 
-_EXACT = 2**53  # up to here a float can hold any integer
+_EXACT = 2**53  # A float holds every integer up to this one exactly.
 
 _INT64 = range(-(2**63), 2**63)
 _DURATION = SchemaValidator({"type": "timedelta"})
@@ -38,9 +41,9 @@ _VALUE = "google.protobuf.Value"
 _EMPTY_FIELDS, _IS_BYTES, _IS_FLOAT = 18_999, 18_998, 18_997
 
 
-# Any JSON value as a message, `google.protobuf.Value`, and back.
+# --- any JSON value as a `google.protobuf.Value` ---
 #
-# The message has no integers, only floats. An integer that a float would change is rejected.
+# A `Value` has no integers, only floats. An integer that a float would change is rejected.
 
 
 def read_value(message: Any) -> Any:
@@ -60,7 +63,7 @@ def read_value(message: Any) -> Any:
         case "list_value":
             return [read_value(item) for item in message.list_value.values]
         case "struct_value":
-            fields = message.struct_value.fields  # its order differs from one process to the next
+            fields = message.struct_value.fields
             return {key: read_value(fields[key]) for key in sorted(fields)}
     return None
 
@@ -113,7 +116,7 @@ def _text_of(data: bytes) -> str:
         raise Misfit("this field takes JSON values, in which bytes have to be UTF-8") from None
 
 
-# Converts Python values to what scalar fields of protocol buffers take.
+# --- conversions for scalar fields ---
 
 
 def _integer(value: Any) -> int:
@@ -130,14 +133,15 @@ def _integer(value: Any) -> int:
         raise _rejected("an integer", value)
     if value not in _INT64:
         raise Misfit(f"integers are limited to 64 bits, got {value.bit_length() + 1} bits")
-    return int(value)  # also of a bool
+    return int(value)  # This also turns a bool into an int.
 
 
 def _number(value: Any) -> float:
-    if not isinstance(value, float):  # also one that JSON does not have
+    if not isinstance(value, float):  # A float stays as it is, including NaN and infinity.
         value = plain(value)
     try:
-        if isinstance(value, str) and value.lstrip("-").startswith("P"):  # as models write it
+        # Pydantic writes a duration in ISO 8601, such as "PT5S".
+        if isinstance(value, str) and value.lstrip("-").startswith("P"):
             return _DURATION.validate_python(value).total_seconds()  # type: ignore[no-any-return]
         return float(value)
     except (TypeError, ValueError, OverflowError):
@@ -156,7 +160,7 @@ def _text(value: Any) -> str:
 
 
 def _text_of_input(value: Any) -> str:
-    """Take bytes as validation does, which makes the same bytes of the text again."""
+    """Convert a request's value to text. Bytes are decoded, as validation would do."""
     try:
         return _text(value.decode() if type(value) is bytes else value)
     except UnicodeDecodeError:
@@ -199,20 +203,22 @@ class _Field:
     name: str
     number: int
     many: str  # "list", "map" or ""
-    is_nullable: bool  # None if it is left out
-    read: Callable[[Any], Any] | None  # None: the value is the field's own
+    is_nullable: bool  # whether the value is None if the field is left out
+    read: Callable[[Any], Any] | None  # None for a scalar, which needs no conversion
     exact: type | None  # values of this type need no conversion
     convert: Callable[[Any], Any]  # for a scalar
     fill: Callable[[Any, Any], None] | None  # for a message
 
 
 class Form:
-    """The fields of one type of message.
+    """Reads and writes one type of message.
 
-    `nullable` has the full names of the fields that are None if they are left out. Without it that
-    is so of all, as in replies. Those in `optional` have no value then. If the form `is_strict`, as
-    for the requests of a client, it rejects keys that no field takes, and bytes that a server would
-    read as other bytes.
+    - `nullable` has the full names of the fields that read as None if they are left out. By default
+      all do, as in replies.
+    - `optional` has the full names of the fields that have no value at all if they are left out.
+    - `is_strict` is for the requests of a client. It rejects keys that no field takes, and bytes
+      that a server would read as other bytes.
+    - `forms` has the forms that were built so far, by the full names of their messages.
     """
 
     def __init__(
@@ -227,7 +233,8 @@ class Form:
         self.message: Any = message_factory.GetMessageClass(described)
         self._is_strict = is_strict
         known = {} if known is None else known
-        known[described.full_name] = self  # before the fields, as a type may refer to itself
+        # Register before building the fields, because a type may refer to itself.
+        known[described.full_name] = self
 
         def form_of(part: Descriptor) -> Form:
             form = known.get(part.full_name)
@@ -327,7 +334,7 @@ class Form:
                     setattr(message, name, value)
                     return
                 except ValueError:
-                    pass  # the conversion reports what is wrong
+                    pass  # The conversion below reports what is wrong.
             setattr(message, name, field.convert(value))
 
 
@@ -378,7 +385,8 @@ def _field(
         exact, convert = (REQUEST_SCALARS if is_strict else SCALARS)[inner.type]
         return _Field(name, field.number, many, is_nullable, None, exact, convert, None)
     if described.full_name == _VALUE:
-        is_nullable = nullable is None  # null is a value of its own
+        # A `Value` can hold null itself, so in a request a missing one does not mean None.
+        is_nullable = nullable is None
         fill_value = partial(_fill_value, is_strict)
         return _Field(name, field.number, many, is_nullable, read_value, None, plain, fill_value)
     form = form_of(described)
@@ -408,10 +416,10 @@ def _add_items(field: _Field, target: Any, value: Any) -> None:
             target.extend(items)
             return
         except (TypeError, ValueError):
-            del target[:]  # some need a conversion
+            del target[:]  # Some items need a conversion, so start again.
     at = 0
     try:
-        for at, item in enumerate(items):  # noqa: B007  # read by the handler
+        for at, item in enumerate(items):  # noqa: B007  # The `except` block reads the index.
             if field.fill is None:
                 target.append(field.convert(item))
             else:

@@ -1,4 +1,10 @@
-"""The handlers of a gRPC server: each translates the calls of one flow."""
+"""The handlers of a gRPC server, which turn its calls into calls of flows.
+
+`Methods` builds the `grpc.aio` server, with a handler for each flow, health checks and reflection.
+A `_Method` decodes a request, has the `FlowServer` run it, and encodes the reply or the status.
+
+This module imports grpcio, which is an extra, so `GrpcServer` imports it only when it is created.
+"""
 
 from __future__ import annotations
 
@@ -38,7 +44,7 @@ from holon_actors.typed_values.responses import Response
 from holon_actors.util.headers import joined
 from holon_actors.util.loops.asyncio_private import quiet_shield
 
-_OPEN = f"/{health.SERVICE_NAME}/"  # probes have no tokens
+_OPEN = f"/{health.SERVICE_NAME}/"  # Health checks need no token, because probes have none.
 _ALTERNATIVE_NAMES = {
     "peer_dns": "DNS",
     "peer_email": "email",
@@ -55,7 +61,7 @@ Context: TypeAlias = grpc.aio.ServicerContext
 _log = logging.getLogger("holon_actors")
 
 
-# What the context of a gRPC call reports about its caller, and the checks that admit one.
+# --- who the caller is, and whether it is admitted ---
 
 
 def origin_of(context: grpc.aio.ServicerContext) -> Origin:
@@ -104,7 +110,7 @@ class GuardedReflection(reflection.aio.ReflectionServicer):  # type: ignore[misc
 
 
 class TokenCheck(grpc.aio.ServerInterceptor):  # type: ignore[misc]  # grpc has no types
-    """Looks at the metadata of each call before its method is found."""
+    """Rejects calls without a valid bearer token, before their method is looked up."""
 
     def __init__(self, tokens: BearerTokens, on_rejection: Callable[[str], None]) -> None:
         self._tokens = tokens
@@ -174,7 +180,8 @@ class Methods:
                 " clients would misread both; keep the numbers with --proto-lock or lock=",
                 ", ".join(computed),
             )
-        self._pool = descriptor_pool.DescriptorPool()  # its own: two servers may have one name
+        # Each server has its own pool, because two servers may use the same service name.
+        self._pool = descriptor_pool.DescriptorPool()
         for module in _BUILT_IN:
             self._pool.AddSerializedFile(module.DESCRIPTOR.serialized_pb)
         self._pool.AddSerializedFile(file.SerializeToString())
@@ -251,13 +258,15 @@ class _Method:
         self._serving = serving
         self._flows = serving.flows
         self._request = Form(described.input_type, file.nullable, optional=file.optional)
-        # An idempotency key stands for this reading, in which every release fills the same fields.
+        # An idempotency key is matched against this reading of a request, because every release
+        # fills the same fields in it.
         self._filled_request = Form(described.input_type, file.nullable)
         self._reply = Form(described.output_type)
         self._schema = descriptors.schema_digest(described)
         self._fields = RequestFields.of(served)
         self._values = result_encoder(served.flow).values
-        self.server: Any = None  # it would end with the last reference to it
+        # This reference keeps the server alive: gRPC stops it when the last one is gone.
+        self.server: Any = None
 
     async def call(self, data: bytes, context: Context) -> bytes:
         """Serve a call that has one result."""
@@ -272,7 +281,7 @@ class _Method:
                 value = answer.value
                 encode = self._reply_with if call.idempotency_key is None else self._encoded
                 reply = await asyncio.to_thread(encode, value) if is_large(value) else encode(value)
-            except Exception as error:  # noqa: BLE001  # also of a serializer of the user's
+            except Exception as error:  # noqa: BLE001  # The user's serializers may raise anything.
                 self._flows.count_error(self._served.name, Code.FAILED)
                 failed = Answer(Code.FAILED, error=error)
                 await _abort(failed, call.flow, context, call.span or call.trace, logs=True)
@@ -283,7 +292,7 @@ class _Method:
         raise AssertionError  # `abort` has raised
 
     async def stream(self, data: bytes, context: Context) -> None:
-        """Serve a call of a generator. Its next item is asked for when this one was taken."""
+        """Serve a call of a generator, which gets to its next item once the last one is written."""
         is_first = True
 
         async def put(item: Any) -> None:
@@ -294,7 +303,9 @@ class _Method:
             reply = self._reply_with(item)
             try:
                 await context.write(reply)
-            except grpc.aio.BaseError:  # the reader has left, which is no failure of the flow
+            except grpc.aio.BaseError:
+                # The reader has left, which is no failure of the flow. So cancel the call, and wait
+                # for that to arrive here.
                 handler.cancel()
                 await asyncio.get_running_loop().create_future()
 
@@ -306,11 +317,11 @@ class _Method:
         context.set_trailing_metadata(_trace_metadata(call.span))
 
     async def _started(self, call: Call) -> Answer:
-        """Return what `FlowServer.answer` would, sooner."""
+        """Run a call that has no idempotency key. This is faster than `FlowServer.answer`."""
         answered: asyncio.Future[Answer] = asyncio.get_running_loop().create_future()
 
         def end(answer: Answer) -> None:
-            if not answered.done():  # the caller has left
+            if not answered.done():  # The future is cancelled if the caller has left.
                 answered.set_result(answer)
 
         execution = self._flows.begin(call, end)
@@ -345,7 +356,8 @@ class _Method:
             call.input = self._fields.input_of(values, is_kept=key is not None)
             if key is not None:
                 call.sent_input = self._fields.key_input_of(values)
-                if has_float_marks(data):  # 0.3.0 has stored the digest of integers
+                # Holon 0.3.0 ignored these marks, and has stored the digest of integers.
+                if has_float_marks(data):
                     message.DiscardUnknownFields()
                 call.key_input = self._fields.key_input_of(self._filled_request.read(message))
         except FlowInputError as error:
@@ -372,7 +384,7 @@ class _Method:
 
     def _encoded(self, result: Any) -> bytes:
         """Return the reply with a result. Raises `Misfit`."""
-        if type(result) is Response:  # of a call with an idempotency key
+        if type(result) is Response:  # Only a call with an idempotency key gets here with one.
             result = result.value
         message = self._reply.write_only("result", result)
         try:
@@ -388,6 +400,10 @@ def _trace_metadata(trace: TraceContext | None) -> tuple[tuple[str, str], ...]:
 async def _abort(
     answer: Answer, flow: str, context: Context, trace: TraceContext | None, *, logs: bool = False
 ) -> NoReturn:
+    """End a call with the status for `answer`.
+
+    `logs` is for a failure before or after the run of the flow, which `FlowServer` has not logged.
+    """
     metadata = _trace_metadata(trace)
     if logs:  # a failure before or after the part of `FlowServer`
         log_failure(flow, answer, metadata[0][1])

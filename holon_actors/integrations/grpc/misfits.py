@@ -16,7 +16,7 @@ class Misfit(HolonError, TypeError, ValueError):
         self.path = path
 
     def within(self, step: str | int) -> Misfit:
-        """Return the error as the value around sees it."""
+        """Return this error with `step` in front of its path, for the enclosing value."""
         return Misfit(self.reason, (step, *self.path))
 
     def __str__(self) -> str:

@@ -1,7 +1,12 @@
-"""Keeps the field numbers that clients were built with, in a file that users commit.
+"""Keeps the field numbers that clients were built with, in a *lock file* that users commit.
 
-The file has each message with the number and the type of every field that it ever had. A message is
-recognised by the fields that lead to it from a method, so its class may be renamed.
+Without it, fields are numbered in their order, so a new parameter could renumber the others. The
+file lists each message with the number and the type of every field that it ever had. A field keeps
+its number, and that of a removed field is reserved.
+
+A message is recognized by the fields that lead to it from a method, so its class may be renamed.
+Its *former* name is the one that it has in the file. If one class now stands where two different
+messages stood, they are *merged*, provided that their numbers agree.
 """
 
 from __future__ import annotations
@@ -18,7 +23,8 @@ from holon_actors.errors import ConfigError
 from holon_actors.integrations.grpc.proto_text import field_type
 
 FORMAT = "holon.proto-lock/1"
-_MESSAGE = "message"  # in a type, in place of the name
+# This stands for a message in the type of a field, so that renaming a class changes no type.
+_MESSAGE = "message"
 _OF_PROTOBUF = range(19_000, 20_000)  # numbers that no field may have
 _HINT = "restore it from version control"
 
@@ -65,8 +71,10 @@ class ProtoLock:
         self._path = Path(path)
         self._before = self._read()
         self._after = self._before.model_copy(deep=True)
-        self._former: dict[str, str | None] = {}  # the name in the file of each numbered message
-        self._merged: list[tuple[str, str]] = []  # a message, and another one that it replaces
+        # The former name of each message that was numbered, or None for a new one.
+        self._former: dict[str, str | None] = {}
+        # Pairs of a message and a second former message that it replaces.
+        self._merged: list[tuple[str, str]] = []
 
     def _error(self, reason: str) -> ConfigError:
         return ConfigError(f"proto lock {str(self._path)!r}: {reason}")
@@ -105,7 +113,7 @@ class ProtoLock:
             self._after.methods[method.name] = kind
             for name in (f"{method.name}Request", f"{method.name}Reply"):
                 self._number(name, None, messages, prefix)
-        for name, second in self._merged:  # it grows meanwhile
+        for name, second in self._merged:  # `_merge` may append to this list.
             self._merge(name, second)
         self._keep_displaced()
         for name in self._former:
@@ -136,12 +144,13 @@ class ProtoLock:
         for entry in known:
             entry.removed = entry.number not in current
         self._after.messages[name] = known
-        # Those that were there first: a new field may have the same class as an old one.
+        # Number the messages of old fields first, because a new field may have the same class as an
+        # old one.
         for each, was in sorted(inner, key=lambda pair: pair[1] is None):
             self._number(each, was, messages, prefix)
 
     def _entry_of(self, known: list[_Field], message: str, name: str, kind: str) -> _Field:
-        """Return the entry of a field, which is added to `known` if the field is new."""
+        """Return the entry of a field, which is added to `entries` if the field is new."""
         for entry in sorted(known, key=lambda each: each.removed):
             if entry.name == name and entry.type == kind:
                 return entry
@@ -160,8 +169,10 @@ class ProtoLock:
             self._merged.append((name, second))
 
     def _merge(self, name: str, second: str) -> None:
-        """Reject one class in place of two whose numbers differ, also in the messages within them.
-        It takes over the reserved numbers of both.
+        """Check that the message `name` can also replace the former message `second`.
+
+        Their numbers have to agree, also in the messages within them. `name` takes over the numbers
+        that `second` has reserved.
         """
         known = self._after.messages[name]
         by_number = {each.number: each for each in known}

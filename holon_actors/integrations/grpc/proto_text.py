@@ -38,7 +38,7 @@ def proto_text(file: Any) -> str:
 
 
 def _method(method: Any, package: str, methods: Container[str]) -> str:
-    """A message has its full name where a method has the same one."""
+    """Return the line of a method. A message needs its full name if a method has its name."""
     request, reply = (
         name if (short := name.removeprefix(f".{package}.")) in methods else short
         for name in (method.input_type, method.output_type)
@@ -65,8 +65,10 @@ def _message(message: Any, package: str, indent: str) -> Iterator[str]:
 
 
 def field_type(message: Any, field: Any, anonymous: str = "") -> tuple[str, str]:
-    """Return the type of a field as it is written, and the full name of a message of the service in
-    it, if there is one. `anonymous` is written in place of that message's name.
+    """Return a field's type as it is written, and the full name of the message in that type.
+
+    The name is "" for a scalar or a `Value`. If `anonymous` is given, it is written in place of the
+    message's name.
     """
     entries = {nested.name: nested for nested in message.nested_type if nested.options.map_entry}
     entry = entries.get(field.type_name.rpartition(".")[2])

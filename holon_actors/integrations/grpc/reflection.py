@@ -1,4 +1,8 @@
-"""What a client has learned of a service, by reflection."""
+"""What a `GrpcClient` has learned about a service by gRPC's reflection.
+
+A `Service` asks the server for its descriptors, and builds a `Method` for each flow. A `Method`
+encodes an input as that flow's request, and decodes its replies.
+"""
 
 from __future__ import annotations
 
@@ -35,7 +39,7 @@ from holon_actors.typed_values.client_input import request_value, with_unset_whe
 
 _REFLECTION = "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo"
 _OPTIONS = [
-    ("grpc.max_receive_message_length", -1),  # a result has the size that it has
+    ("grpc.max_receive_message_length", -1),  # Results have no size limit.
     # Without a retry policy from DNS, gRPC repeats only a call that no server has read.
     ("grpc.service_config_disable_resolution", 1),
 ]
@@ -58,7 +62,8 @@ class Method:
         self._with_null = {field.name for field in fields if takes_any_value(field)}
         self._request = Form(described.input_type, is_strict=True)
         self._reply = Form(described.output_type)
-        self.schema = SCHEMA_KEY, schema_digest(described)  # for the metadata
+        # the entry that each call sends in its metadata
+        self.schema = SCHEMA_KEY, schema_digest(described)
         request = descriptor_pb2.DescriptorProto()
         described.input_type.CopyToProto(request)
         self._unsettable = list(request.reserved_name)
@@ -81,7 +86,8 @@ class Method:
         for name in self._unsettable if isinstance(data, dict) else ():
             if name in data:
                 raise Misfit(UNSETTABLE, (name,))
-        # Text, a number or a list of them is never a dict: it has to be the parameter's name.
+        # If no field takes an object, a dict with exactly the names of the fields is no value of
+        # one.
         if not self._takes_objects and isinstance(data, dict) and names and tuple(data) == names:
             return self._all(data)
         named, _ = by_parameter(self._by_field, bind_input(self._flow, self._by_field, data))
@@ -134,7 +140,7 @@ class Service:
         metadata: list[tuple[str, str]],
     ) -> None:
         self.name = name
-        self.metadata = metadata  # of each call
+        self.metadata = metadata  # sent with each call
         self.channel = (
             grpc.aio.insecure_channel(address, _OPTIONS)
             if credentials is None
@@ -145,8 +151,9 @@ class Service:
 
     async def learn(self) -> None:
         """Ask the server for the description of the service."""
-        # The method takes a stream. If the server rejects the call before the request is written to
-        # one, grpc.aio reports an internal error in place of the server's status.
+        # Reflection takes a stream of requests, but is called with a single one. If the server
+        # rejected the call before the request was written to a stream, grpc.aio would report an
+        # internal error in place of the server's status.
         ask = self.channel.unary_stream(
             _REFLECTION,
             reflection_pb2.ServerReflectionRequest.SerializeToString,
@@ -169,13 +176,15 @@ class Service:
 
     @contextmanager
     def relearning(self, flow: str, method: Method, attempt: int, attempts: int) -> Iterator[None]:
-        """Forget a method, and suppress the error, if the server may have other messages by now.
-        The call has not started then.
+        """Suppress an error that may be due to outdated messages, and forget the method.
+
+        The call has not started then, so the caller's loop learns the messages again and retries.
         """
         try:
             yield
         except (FlowInputError, grpc.aio.AioRpcError) as error:
-            if isinstance(error, FlowInputError):  # it may name a field that is new
+            # The input may name a field that is new at the server.
+            if isinstance(error, FlowInputError):
                 if attempt > 1:
                     raise
             elif attempt == attempts or not is_schema_changed(error):

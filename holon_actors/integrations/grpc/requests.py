@@ -24,10 +24,11 @@ class RequestFields:
     takes its whole input.
     """
 
-    schemas: Mapping[str, Any]  # JSON Schemas by name. Parameters with a default have "default"
+    # JSON Schemas by name. That of a parameter with a default has the key "default".
+    schemas: Mapping[str, Any]
     required: frozenset[str]
     parameters: Parameters | None  # None if the flow starts with a combinator
-    is_named: bool  # the input is a dict of the fields, else the value of the only one
+    is_named: bool  # whether the input is a dict of the fields, or the value of the only one
 
     @classmethod
     def of(cls, served: ServedFlow) -> RequestFields:
@@ -55,14 +56,16 @@ class RequestFields:
         return sorted(name for name in settings if name.isascii())
 
     def input_of(self, values: dict[str, Any], *, is_kept: bool) -> Any:
-        """Return the input of the flow. Fields that were left out are not in `values`. An input
-        that `is_kept` with an idempotency key looks as it does over HTTP.
+        """Return the flow's input. Fields that were left out are not in `values`.
+
+        `is_kept` says that the call has an idempotency key. Its input then has the same form as
+        over HTTP.
         """
         if not self.is_named:
             return next(iter(values.values()), NO_INPUT)
         assert self.parameters is not None
         if values and not is_kept and tuple(values) == self.parameters.positional:
-            return list(values.values())  # is bound faster
+            return list(values.values())  # A list is bound faster than a dict.
         return values
 
     def key_input_of(self, values: dict[str, Any]) -> Any:

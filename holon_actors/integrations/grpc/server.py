@@ -1,4 +1,8 @@
-"""Serves flows over gRPC."""
+"""`GrpcServer`, which serves flows over gRPC, and its options.
+
+This module has the settings and the life cycle, and can be imported without grpcio. The handlers
+are in `methods`.
+"""
 
 from __future__ import annotations
 
@@ -33,9 +37,9 @@ if TYPE_CHECKING:
     from holon_actors.serving.jobs import StoreSetting
 
 
-STOP_S = 1.0  # for responses in flight, and for those who watch the health
+STOP_S = 1.0  # the time at a stop for responses in flight, and for clients that watch the health
 _READY_POLL_S = 0.1
-_INT_MAX = 2**31 - 1  # of an option
+_INT_MAX = 2**31 - 1  # the largest value of a gRPC option
 
 
 @wire_named("holon.KeepAlive")
@@ -109,7 +113,7 @@ class GrpcServer(lifecycle.FlowServing):
     a damaged lock file, and for a change that the lock does not allow.
     """
 
-    _shares_port = False  # with the other processes of `holon serve --processes`
+    _shares_port = False  # True in the processes of `holon serve --processes`
 
     def __init__(
         self,
@@ -141,7 +145,8 @@ class GrpcServer(lifecycle.FlowServing):
         self._catalog = Catalog(flows)
         self._options = [
             ("grpc.max_receive_message_length", min(parse_size(max_body, "max_body"), _INT_MAX)),
-            ("grpc.so_reuseport", int(self._shares_port)),  # else two servers could have one port
+            # By default gRPC would let two servers bind the same port.
+            ("grpc.so_reuseport", int(self._shares_port)),
             *(keepalive or KeepAlive())._options(),
         ]
         self._timeout_s = None if timeout is None else parse_duration(timeout, "timeout")
@@ -155,7 +160,8 @@ class GrpcServer(lifecycle.FlowServing):
         drain_delay = to_seconds("drain_delay", drain_delay)
         check_seconds("drain_delay", drain_delay)
         self._drain_delay_s = drain_delay
-        self._methods = Methods(service, self._catalog, lock)  # last, as it may write the lock
+        # This comes after all checks, because it may write the lock file.
+        self._methods = Methods(service, self._catalog, lock)
         self._engine = engine or lifecycle.default_engine()
         self._listener: grpc.aio.Server | None = None
         self._reporting: asyncio.Task[None] | None = None

@@ -17,9 +17,10 @@ import psutil
 from holon_actors.integrations.grpc.server import GrpcServer, KeepAlive
 from holon_actors.typed_values.units import parse_duration
 
-CONNECTION_AGE_S = 10.0  # the default; it also spreads clients over new processes
+# The default age limit of connections, which also spreads clients over new processes.
+CONNECTION_AGE_S = 10.0
 _JITTER = 1.1  # gRPC adds up to a tenth to the age
-_RECONNECT_S = 2.0  # for a client to learn of the end of its connection
+_RECONNECT_S = 2.0  # the time for a client to learn that its connection has ended
 _CHECK_S = 0.2
 
 
@@ -47,6 +48,7 @@ class SharedPortGrpcServer(GrpcServer):
             await asyncio.sleep(_CHECK_S)
 
     def _sockets(self, status: str) -> list[int]:
+        """Return the descriptors of this process's sockets on the server's port in a TCP state."""
         process: Any = psutil.Process()
         found = (getattr(process, "net_connections", None) or process.connections)("tcp")
         return [each.fd for each in found if each.status == status and each.laddr.port == self.port]

@@ -1,4 +1,8 @@
-"""The outcome of calls as gRPC has it: a status, and details that clients can read."""
+"""Converts between the outcome of a call and a gRPC status.
+
+Several of Holon's codes share one gRPC status, and gRPC and proxies return some statuses too. So
+the server adds an `ErrorInfo` detail with Holon's own code, by which the client tells them apart.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +31,9 @@ from holon_actors.serving import Answer, AuthenticationFailed, Code
 from holon_actors.serving.entity_failures import entity_failure
 
 _DOMAIN = "holon"
-_TEXT_MAX = 1000  # bytes; the headers of a response can hold 8 kB, and some are sent thrice
+# The limit of a text in bytes. The headers of a response hold 8 kB, and some texts are sent three
+# times.
+_TEXT_MAX = 1000
 _CODES = {
     Code.NOT_FOUND: code_pb2.UNIMPLEMENTED,
     Code.INVALID_INPUT: code_pb2.INVALID_ARGUMENT,
@@ -54,7 +60,7 @@ _OF_ENTITIES = {
 }
 _SCHEMA_CHANGED = "schema-changed"
 _VIOLATIONS_MAX = 8
-# What gRPC itself and proxies return. With these it is unknown whether the flow has run.
+# The codes for statuses that gRPC itself or a proxy has returned, without Holon's detail.
 _FOREIGN = {
     code_pb2.UNIMPLEMENTED: Code.NOT_FOUND,
     code_pb2.INVALID_ARGUMENT: Code.INVALID_INPUT,
@@ -67,9 +73,7 @@ _FOREIGN = {
 
 
 def status_of(answer: Answer, flow: str) -> Any:
-    """Return the status of a call that has no result. The text of a flow's own error stays
-    inside.
-    """
+    """Return the status of a failed call. The text of a flow's own error is not revealed."""
     error = answer.error
     if isinstance(error, Misfit):
         text = f"flow {flow!r} returned a value that is invalid for its response type: {error}"
@@ -109,7 +113,7 @@ def schema_changed(flow: str) -> Any:
 
 
 def is_schema_changed(error: Any) -> bool:
-    """Return whether the error of a channel has that status."""
+    """Return whether the error of a channel has the status of `schema_changed`."""
     status, info = rpc_status.from_call(error), error_details_pb2.ErrorInfo()
     details = () if status is None else status.details
     return any(each.Unpack(info) and info.reason == _SCHEMA_CHANGED for each in details)

@@ -1,4 +1,9 @@
-"""Carries requests of aiohttp to the application, and its responses back."""
+"""Connects aiohttp to Holon's HTTP application, which knows no particular server.
+
+A *shell* turns a server's request into a `messages.Request`, and sends the `messages.Response`
+back. This one serves either a bare aiohttp server, or is *routed*: mounted in an aiohttp
+application, which then handles `Expect` and decompression itself.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +21,7 @@ from holon_actors.integrations.http.messages import Request, Response, Streamed,
 
 Answer = Callable[[Request], Awaitable[Response]]
 
-_PLAIN_MAX = 1 << 17  # bytes; a larger body is not worth copying
+_PLAIN_MAX = 1 << 17  # A larger body is not worth copying into one write with its headers.
 
 
 class Shell:
@@ -37,14 +42,14 @@ class Shell:
             path=url.path,
             raw_path=url.raw_path,
             query=url.raw_query_string,
-            headers=given.headers,  # which finds names in any case
+            headers=given.headers,  # aiohttp finds a header by its name in any case.
             read=body.read,
             feed=body.feed,
             certificate=body.certificate,
             abort=body.abort,
             peer=given.remote or "",
         )
-        if self._is_routed:  # below the path where it is mounted
+        if self._is_routed:  # The application may be mounted below a path.
             below = given.match_info.route.resource
             request.prefix = "" if below is None else below.canonical.removesuffix("/{path}")
             request.remove_prefix(request.prefix)
@@ -55,19 +60,22 @@ class Shell:
                 return await _stream(given, response, response.body)
         finally:
             self.in_flight -= 1
-            del body.request  # they refer to each other, and would wait for the garbage collector
+            # The body and the request refer to each other, and would wait for the garbage
+            # collector.
+            del body.request
         if not self._is_routed and (plain := _PlainResponse.of(given, response)) is not None:
             return plain
         headers = response.lines() if response.cookies else response.headers
         made = web.Response(status=response.status, headers=headers, body=response.body or None)
         if "Connection" in response.headers:
-            made.force_close()  # the header alone would leave the connection open on this side
+            made.force_close()  # The header alone would leave the connection open on this side.
         return made
 
 
 class _PlainResponse(web.StreamResponse):
-    """A small, successful response on a connection that stays open, in one write. It saves a tenth
-    of a call's CPU time, as nothing in it is left for aiohttp to decide.
+    """A small 200 response on a connection that stays open, sent in one write.
+
+    It bypasses aiohttp's handling of headers, which saves a tenth of a call's CPU time.
     """
 
     keep_alive = True
@@ -83,7 +91,8 @@ class _PlainResponse(web.StreamResponse):
         is_plain = response.status == 200 and len(body) < _PLAIN_MAX and "Connection" not in headers
         if not (is_plain and request.keep_alive and request.version == HttpVersion11):
             return None
-        if response.cookies or response.exposed:  # the flow may have set `Date`, for example
+        # The flow may have set a header that is added here, such as `Date`.
+        if response.cookies or response.exposed:
             return None
         lines = [f"{name}: {value}" for name, value in headers.items()]
         if request.method == "HEAD" or not "".join(lines).isprintable():
@@ -110,9 +119,7 @@ def _date_line(seconds: int) -> str:
 
 
 class _Body:
-    """The body of a request. If it `is_routed`, the application around has handled `Expect`, and
-    decompresses it.
-    """
+    """Reads the body of one request, and gives access to its connection."""
 
     __slots__ = ("_given", "_is_routed", "_limits", "request")
 
@@ -126,7 +133,8 @@ class _Body:
         """Return the body, and read no more than the limit."""
         content = self._given.content
         is_plain = "content-encoding" not in self._given.headers
-        if content.is_eof() and is_plain and content.exception() is None:  # as usual
+        # Usually the whole body has arrived with the headers.
+        if content.is_eof() and is_plain and content.exception() is None:
             body = content.read_nowait()
             (self.request.limits or self._limits).check_size(len(body))
             return body
@@ -141,7 +149,8 @@ class _Body:
         expects = given.headers.get("expect", "").lower() == "100-continue"
         if not self._is_routed and expects and given.version == HttpVersion11:
             await given.writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")
-            given.writer.output_size = 0  # the response has not started
+            # aiohttp must not count this as the start of the response.
+            given.writer.output_size = 0
         encoding = "" if self._is_routed else given.headers.get("content-encoding", "")
         try:
             await pass_within(limits, given.content.iter_any(), take, encoding)

@@ -1,5 +1,14 @@
-"""Serves HTTP requests with flows. Knows no HTTP server: `aiohttp` and ASGI are shells around
-it.
+"""Serves HTTP requests with flows, independently of any HTTP server.
+
+`FlowApp.answer` takes a request through these steps:
+
+1. The `RouteTable` finds its *endpoint*: a flow at a method and a path.
+2. The headers choose the formats, and become the settings of a `Call`.
+3. The endpoint's `Binding` turns the path, the query and the body into the flow's input.
+4. The `FlowServer` runs the call. Its answer becomes a result, a stream, a job's 202, or a
+   *problem*, which is an error in the format of RFC 9457.
+
+`aiohttp_shell` and `asgi_shell` connect this to real servers.
 """
 
 from __future__ import annotations
@@ -60,13 +69,14 @@ from holon_actors.util.loops.asyncio_private import quiet_shield
 
 _KEY_MAX = 255
 _NOTHING: Mapping[str, Any] = {}
-_CLOSE = {"Connection": "close"}  # the rest of the body is not read
+# The rest of the body is not read, so the connection cannot be used again.
+_CLOSE = {"Connection": "close"}
 _CODES_OF_JOBS = {404: Code.NOT_FOUND, 500: Code.FAILED, 503: Code.OVERLOADED, 504: Code.TIMED_OUT}
 
 _log = logging.getLogger("holon_actors")
 
 
-# Reads the body of a request as what its content type and its flow declare.
+# --- reading the body ---
 
 
 @lru_cache(maxsize=64)
@@ -240,7 +250,11 @@ class FlowApp:
         writing: Format,
         files: ExitStack | None,
     ) -> Response:
-        """Run the call. What goes on after the response has started takes the files with it."""
+        """Run the call, and return its response.
+
+        A stream, or a call with an idempotency key, may outlive the request. It then takes over
+        `files`, and closes them when it ends.
+        """
         if files is not None:
             files.callback(call._when_input_is_unused, files.pop_all().close)
         if endpoint.served.streams:
@@ -268,8 +282,9 @@ class FlowApp:
     async def _stream_returned(
         self, endpoint: Endpoint, request: Request, call: Call, items: Any, files: ExitStack | None
     ) -> Response:
-        """Stream the generator that a plain function or a decorator has returned. That was not
-        known before the call, so a second execution reads it.
+        """Stream a generator that a plain function or a decorator has returned.
+
+        Nothing showed before the call that the flow streams, so a second execution reads the items.
         """
         reader, results = item_reader(endpoint.served.flow)
         served = replace(endpoint.served, flow=reader, streams=True)
@@ -296,12 +311,14 @@ class FlowApp:
             return await self._result(endpoint, request, writing, endpoint.results, value)
         if state.status == "cancelled":
             return jobs.job_problem(state)
-        call.idempotency_key = state.id  # so the problem has the same `instance` as the job's
+        # With the job's id as its key, the problem has the same `instance` as the job's.
+        call.idempotency_key = state.id
         return _problem(endpoint, request, call, state.answer)
 
     async def _result(
         self, endpoint: Endpoint, request: Request, writing: Format, results: Any, value: Any
     ) -> Response:
+        """Return the response with a flow's result. `results` is its `ResultEncoder`."""
         settings, status = None, endpoint.status
         if type(value) is FlowResponse:
             settings, status, value = value, value.status or status, value.value
@@ -315,7 +332,7 @@ class FlowApp:
                 body = await asyncio.to_thread(writing.write, results, value)
             else:
                 body = writing.write(results, value)
-        except Exception as error:  # noqa: BLE001  # also of methods of the flow's own classes
+        except Exception as error:  # noqa: BLE001  # The user's serializers may raise anything.
             self.server.count_error(endpoint.served.name, Code.FAILED)
             return _unsendable(endpoint, request, value, error)
         headers = {"Content-Type": writing.content_type}
@@ -325,7 +342,7 @@ class FlowApp:
             headers["Vary"] = vary
         response = Response(status=status, headers=headers, body=body)
         if settings is not None:
-            if request.method in READS:  # the flow's headers may let a cache keep it
+            if request.method in READS:  # The flow's headers may let a cache keep the response.
                 headers["Vary"] = vary
             return unmet_condition(request, with_settings_of(settings, response)) or response
         asked = request.headers
@@ -341,6 +358,7 @@ async def _input(
     reading: Format,
     files: ExitStack | None,
 ) -> Any:
+    """Read a request, and return the flow's input. `fields` are those in its path."""
     binding = endpoint.binding
     schemas = binding.schemas
     if binding.narrowed_schemas:
@@ -374,12 +392,14 @@ def _to_store(endpoint: Endpoint, value: Any) -> Any:
 
 
 def _problem(endpoint: Endpoint, request: Request, call: Call, answer: Answer) -> Response:
+    """Return the problem for a failed call, with pointers to the invalid parts of its input."""
     binding = endpoint.binding
     has_names = binding.is_named or isinstance(call.input, NamedInput)
     names = [*binding.hints] if has_names else None
     sent, whole = call.input, binding.whole if has_names else None
     if binding.is_declared and not has_names and (binding.in_path or request.method == "GET"):
-        names = [*binding.parameters.inputs]  # the only parameter is not in the body
+        # The only parameter is not in the body, so the pointer starts with its name.
+        names = [*binding.parameters.inputs]
         sent = dict.fromkeys(names, call.input)
     return problem_of(
         answer,

@@ -1,4 +1,9 @@
-"""Carries requests of ASGI servers to the application, and its responses back."""
+"""Connects ASGI servers, such as Uvicorn, to Holon's HTTP application.
+
+It turns an ASGI scope into a `messages.Request`, and sends the `messages.Response` back. ASGI
+reports a caller that has left only as a message, so a second task waits for that message and
+cancels the response.
+"""
 
 from __future__ import annotations
 
@@ -22,8 +27,10 @@ Stop = Callable[[], Awaitable[None]]
 def asgi_app(
     answer: Answer, limits: BodyLimits, stop: Stop, start: Stop | None = None
 ) -> Callable[..., Awaitable[None]]:
-    """Return an ASGI application. It needs no start-up event. `start` and `stop` are awaited at
-    the lifespan events, which only an application gets that is not mounted in another.
+    """Return an ASGI application.
+
+    `start` and `stop` are awaited at the lifespan events. An application that is mounted in another
+    gets no such events, and works without them.
     """
 
     async def app(scope: dict[str, Any], receive: Receive, send: Send) -> None:
@@ -39,6 +46,7 @@ def asgi_app(
 
 
 async def _live(receive: Receive, send: Send, stop: Stop, start: Stop | None) -> None:
+    """Handle the lifespan events, until the shutdown."""
     while True:
         event = (await receive())["type"]
         if event == "lifespan.shutdown":
@@ -46,7 +54,8 @@ async def _live(receive: Receive, send: Send, stop: Stop, start: Stop | None) ->
         elif start is not None:
             try:
                 await start()
-            except Exception as error:  # ASGI servers take one that is raised for "no lifespan"
+            except Exception as error:
+                # ASGI servers take an exception alone to mean that lifespan is not supported.
                 await send({"type": "lifespan.startup.failed", "message": str(error)})
                 raise
         await send({"type": f"{event}.complete"})
@@ -69,7 +78,8 @@ class _Exchange:
             (name.decode("latin-1"), value.decode("utf-8", "surrogateescape"))
             for name, value in scope["headers"]
         )
-        self._is_read = asyncio.Event()  # from then on there is no message but the caller's leaving
+        # Set once the body is read. The only message that can follow says that the caller has left.
+        self._is_read = asyncio.Event()
 
     async def run(self, answer: Answer) -> None:
         """Serve the request."""
@@ -150,7 +160,7 @@ class _Exchange:
             async for chunk in body:
                 await self._send({"type": "http.response.body", "body": chunk, "more_body": True})
             await self._send({"type": "http.response.body", "body": b""})
-        except ConnectionError:  # the reader has left, which is no fault of the server
+        except ConnectionError:  # The reader has left, which is no fault of the server.
             pass
         finally:
             await body.aclose()
@@ -160,7 +170,8 @@ class _Exchange:
         of a connection from within `send`, and that request would inherit them.
         """
 
-        async def send() -> None:  # the server may return any awaitable
+        # The server may return any awaitable, and `steps_in` needs a coroutine.
+        async def send() -> None:
             await self._server_send(message)
 
         await steps_in(self._server_context, send())

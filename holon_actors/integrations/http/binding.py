@@ -1,7 +1,13 @@
-"""How the path, the query and the body of a request become the input of a flow.
+"""Turns the path, the query and the body of a request into the input of a flow.
 
-A flow without a route of its own takes its body by the input rule, and ignores query fields that it
-does not know. One with a route also takes path fields and settings, and rejects unknown fields.
+A flow's *inputs* are its ordinary parameters, and its *settings* are keyword-only parameters with a
+default. There are two kinds of binding:
+
+- A flow that is served at its name gets its body as if that were passed to it in Python. Query
+  fields that it does not know are ignored.
+- A *declared* flow has a route of its own. It also takes path fields and settings, and rejects
+  unknown fields.
+
 Neither drops a value that was sent under a name that the flow has.
 """
 
@@ -31,7 +37,7 @@ from holon_actors.typed_values.result_encoder import core_schema_of
 
 NO_BODY: Any = object()
 _NONE = Parameters((), frozenset())
-# They hand keyword arguments to their first part, and to no other function.
+# These kinds of flow pass keyword arguments to their first part, and to no other function.
 _PASS_SETTINGS = frozenset(
     {"function", "pipe", "retry", "timeout", "on_error", "result", "maybe", "memoize"}
     | {"debounce", "throttle", "rate_limit", "child", "shield"}
@@ -49,8 +55,11 @@ class Binding:
         self.is_declared = route is not None
         self.in_path = () if route is None else route.fields
         body = _first_function(flow, in_branches=self.is_declared or _takes_upload(flow))
-        self.is_opaque = body is None  # such as a `map`: there is one input, and it has no name
+        # An opaque flow, such as a `map`, starts with no function. It has one input, without a
+        # name.
+        self.is_opaque = body is None
         self.parameters = parameters = _NONE if body is None else body.parameters
+        # The input of a flow with several parameters is a dict of their names.
         self.is_named = parameters.shape == "many"
         passes = all(each.body.kind in _PASS_SETTINGS for each in entry_chain(flow))
         is_settable = self.is_named or (self.is_declared and passes)
@@ -84,7 +93,8 @@ class Binding:
                 )
                 if route is not None:
                     raise ConfigError(text)
-                _log.warning("%s", text)  # a file may have such a flow only as a stage
+                # Only warn, because a served file may have such a flow just as a stage of another.
+                _log.warning("%s", text)
         for name in self.in_path:
             if name not in self.hints and not self._takes_any(name):
                 assert route is not None
@@ -143,6 +153,7 @@ class Binding:
         return self.defaults.get(next(iter(self.parameters.inputs), ""))
 
     def _known(self, fields: Mapping[str, Any]) -> dict[str, Any]:
+        """Return the fields that the flow has. Raises `ContentError` for an unsettable setting."""
         for name in fields:
             if name in self._unsettable:
                 raise ContentError(f"field {name!r}: {UNSETTABLE}")
@@ -157,8 +168,9 @@ class Binding:
         return next(iter(values), NO_INPUT)
 
     def _only_parameter(self, fields: Mapping[str, Any]) -> dict[str, Any]:
-        """An only parameter takes the field of its name, the fields of its model, or the only
-        field.
+        """Bind the fields of a query or a form to the flow's only parameter.
+
+        It takes the field of its own name, or else the fields of its model, or else the only field.
         """
         assert self.whole is not None
         if self.whole in fields and self.whole not in self._members:
@@ -178,7 +190,7 @@ class Binding:
             self._known(body)
             return body if self.whole is None else self._only_parameter(body)
         if self.whole is not None:
-            # Beside further parameters, an object with their names is unambiguous too.
+            # If the body is for several parameters, an object with their names is unambiguous too.
             has_names = (
                 type(body) is dict and self.whole in body and self.whole not in self._members
             )
@@ -206,7 +218,7 @@ class Binding:
             named[name] = value
 
     def _input(self, named: dict[str, Any]) -> Any:
-        """Return the input for values by parameter, as the input rule takes it."""
+        """Return the flow's input, given the values by the names of their parameters."""
         if self.is_named:
             return self._fitted(named if named or self.parameters.inputs else ())
         if not named.keys().isdisjoint(self.settings):
@@ -217,7 +229,8 @@ class Binding:
             if name in self.defaults:
                 return NO_INPUT
             if self.is_declared and not self._takes_none:
-                return NamedInput()  # the error names what is missing
+                # The call then fails with an error that names the missing parameter.
+                return NamedInput()
         return None
 
     def _fitted(self, value: Any) -> Any:

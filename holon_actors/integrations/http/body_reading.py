@@ -14,7 +14,8 @@ from holon_actors.integrations.content import ContentError
 from holon_actors.integrations.http.messages import BodyTooLarge, BodyTooSlow, Take
 
 _GZIP_OR_ZLIB = 32 + zlib.MAX_WBITS
-_MEMBERS_MAX = 1_000  # each one costs a copy of the rest of its piece
+# A gzip stream may have many members, and each costs a copy of the rest of its piece.
+_MEMBERS_MAX = 1_000
 _PIECE_BYTES = 1 << 18
 
 
@@ -23,7 +24,7 @@ class BodyLimits:
 
     def __init__(self, size_max: int, *, wait_s: float = 20.0, rate_min: int = 1_000) -> None:
         self.size_max = size_max
-        self.wait_s = wait_s  # before the rate counts
+        self.wait_s = wait_s  # the time that a body may take in addition to its size at `rate_min`
         self.rate_min = rate_min  # bytes per second
 
     def check_size(self, size: int) -> None:
@@ -32,20 +33,22 @@ class BodyLimits:
             raise BodyTooLarge(f"the body exceeds the limit of {self.size_max} bytes")
 
     def ends_at(self, started: float, size: int) -> float:
-        """Return when more has to be there than the `size` bytes so far."""
+        """Return the deadline for the next piece of a body, of which `size` bytes have arrived."""
         return started + self.wait_s + size / self.rate_min
 
 
 async def pass_within(
     limits: BodyLimits, chunks: AsyncIterator[bytes], take: Take, encoding: str = ""
 ) -> None:
-    """Pass each piece of a body to `take`, as it was before its `Content-Encoding`. Raises
-    `BodyTooLarge`, `BodyTooSlow` and `ContentError`.
+    """Pass each piece of a body to `take`, decompressed according to its `Content-Encoding`.
+
+    Raises `BodyTooLarge`, `BodyTooSlow` and `ContentError`.
     """
     encoding = encoding.strip().lower()
     if encoding in ("br", "zstd"):
         raise ContentError(f"the body may be compressed with gzip or deflate, not with {encoding}")
-    if encoding not in ("gzip", "x-gzip", "deflate"):  # clients name character sets there, too
+    # Other values are ignored, because some clients put a character set into this header.
+    if encoding not in ("gzip", "x-gzip", "deflate"):
         await _pass_within(limits, chunks, take)
         return
     decompressor = _Decompressor(limits, take, may_be_raw=encoding == "deflate")
@@ -77,11 +80,12 @@ class _Decompressor:
         self._may_be_raw = may_be_raw
         self._size = 0
         self._members = 0
-        self.member: zlib._Decompress | None = None  # that has started; gzip may have several
+        # The decompressor of the member that has started and not ended. gzip data may have several.
+        self.member: zlib._Decompress | None = None
 
     def take(self, data: bytes) -> None:
         """Take the next piece of the compressed data."""
-        has_more = False  # the member may hold output back
+        has_more = False  # whether the decompressor may hold more output
         while data or has_more:
             member = self.member = self.member or self._next_member(data[0])
             try:

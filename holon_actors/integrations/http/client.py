@@ -1,4 +1,12 @@
-"""A client for flows that are served over HTTP."""
+"""A client for flows that are served over HTTP.
+
+A call is a `_Request`, which is filled once and may be sent in several attempts until its deadline.
+An attempt is repeated only if that cannot run the flow twice. If a durable flow responds with 202,
+the client polls its job.
+
+Most inputs are simply sent as JSON. For some, such as `Args`, bytes or None, the right form depends
+on the flow's parameters. The client then reads the server's OpenAPI document, see `operations`.
+"""
 
 from __future__ import annotations
 
@@ -55,11 +63,14 @@ TIMEOUT_S = 30.0
 _EVENTS = "text/event-stream"
 _PATH_FIELD = re.compile(r"\{\w+(:path)?\}")
 _WITHOUT_BODY = ("GET", "DELETE")
-_PAUSE_S = 0.2  # where the server names none
+_PAUSE_S = 0.2  # the pause between attempts, unless the server sends `Retry-After`
 _POLL_MAX_S = 1.0
-_WAIT_MAX_S = 20  # for a job in one request: proxies end those that are silent for long
-_DOCUMENT_S = 10.0  # for how long the server's schema is kept: a deployment may change it
-_AGAIN = (Code.OVERLOADED, Code.DRAINING, Code.KEY_IN_USE)  # the call has not started, or goes on
+# The longest wait for a job within one request. Proxies end requests that stay silent for long.
+_WAIT_MAX_S = 20
+# The server's schema is cached only this long, because a deployment may change it.
+_DOCUMENT_S = 10.0
+# With these codes the call has not started, or is still running under its key, so a retry is safe.
+_AGAIN = (Code.OVERLOADED, Code.DRAINING, Code.KEY_IN_USE)
 
 
 class _Job(NamedTuple):
@@ -92,12 +103,13 @@ class _Request:
         self.ends_at = asyncio.get_running_loop().time() + timeout_s
         self.key = key
         self.again = again
-        self.is_repeatable = key is not None  # also if it may have been handled
-        self.redirect: aiohttp.ClientResponse | None = None  # the last one of this attempt
+        # Whether the request may be sent again even if the server may have handled it.
+        self.is_repeatable = key is not None
+        self.redirect: aiohttp.ClientResponse | None = None  # the latest redirect of this attempt
         self.accept = accept
 
     def take(self, sent: Any, operation: Operation | None = None) -> None:
-        """Put the JSON values of a plain input, or none, in the query or the body."""
+        """Put an input, given as JSON values, into the query or the body."""
         if sent is NO_INPUT:
             return
         self._sent = sent
@@ -120,8 +132,10 @@ class _Request:
                 self.content_type = JSON_STRING
 
     def take_as_earlier_release(self, data: Any) -> bool:
-        """Put an input in the body as a client of 0.3.0 did, whose key may match only that form.
-        Returns False if it is the same, or if it loses a value and so may match another input.
+        """Encode the input as a client of 0.3.0 did, and return whether that is worth sending.
+
+        An idempotency key that such a client has used may match only that form. Returns False if
+        the form is the same, or if it loses a value and so might match another input.
         """
         if self.body is None or type(data) is Args or may_be_used(data):
             return False
@@ -156,10 +170,13 @@ class _Request:
     async def send_once(
         self, sent: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType
     ) -> aiohttp.ClientResponse:
-        """A middleware of aiohttp, which by itself follows redirects, and repeats a GET, PUT or
-        DELETE whose connection broke.
+        """Send one request, as a middleware of aiohttp.
+
+        aiohttp follows redirects by itself, and repeats a GET, PUT or DELETE whose connection
+        broke. This rejects a redirect that would drop the input, and raises an error that aiohttp
+        does not retry.
         """
-        import aiohttp  # noqa: PLC0415  # an extra, which is there
+        import aiohttp  # noqa: PLC0415  # an extra
 
         if self.redirect is not None and self._loses_input(self.redirect, sent):
             status = self.redirect.status
@@ -185,13 +202,13 @@ class _Request:
 
 
 def _is_within(sent: Any, other: Any) -> bool:
-    """Return whether other JSON values have all that was sent, with any text for its bytes."""
+    """Return whether the JSON values `other` contain all of `sent`. Bytes match any value."""
     if isinstance(sent, dict) and isinstance(other, dict):
         return all(name in other and _is_within(each, other[name]) for name, each in sent.items())
     if isinstance(sent, list) and isinstance(other, list):
         return len(sent) == len(other) and all(map(_is_within, sent, other))
     if isinstance(sent, str) and sent.endswith("+00:00") and other == f"{sent[:-6]}Z":
-        return True  # as pydantic writes UTC
+        return True  # Pydantic writes UTC as "Z".
     return type(sent) is bytes or bool(sent == other)
 
 
@@ -253,7 +270,7 @@ class HttpClient(ClosedByBlock):
             import aiohttp  # noqa: PLC0415  # an extra
         except ImportError:
             raise MissingExtra("http", "HttpClient") from None
-        # Without a limit of connections, as each open stream has one.
+        # Connections are not limited, because each open stream holds one.
         connector = aiohttp.TCPConnector(ssl=self._tls or True, limit=0)
         limit = aiohttp.ClientTimeout(total=None)
         session = aiohttp.ClientSession(connector=connector, headers=self._headers, timeout=limit)
@@ -300,7 +317,7 @@ class HttpClient(ClosedByBlock):
         async def read(response: aiohttp.ClientResponse) -> Any:
             async with response:
                 content = await response.read()
-            if "Content-Disposition" in response.headers:  # a `FileResponse`
+            if "Content-Disposition" in response.headers:  # The flow has returned a `FileResponse`.
                 return content
             value = _value_of(request.path, response.status, response.content_type, content)
             is_job = response.status == 202 and "/jobs/" in response.headers.get("Location", "")
@@ -328,7 +345,11 @@ class HttpClient(ClosedByBlock):
             raise HttpCallError(str(error), 422, Code.INVALID_INPUT) from None
 
     async def _with_path_fields(self, request: _Request, data: Any) -> Any:
-        """Return the input for a path with braces, which may also be a part of a value."""
+        """Return a dict as `Args`, if it has to fill the fields of the path.
+
+        Braces in a path are not always a field: they may be part of a value that is already filled
+        in.
+        """
         if not (await self._operation(request)).lacks_path_fields:
             return data
         if not isinstance(data, Mapping):
@@ -349,13 +370,14 @@ class HttpClient(ClosedByBlock):
                 if error.code in (*_AGAIN, Code.TIMED_OUT) or _is_of_proxy(error):
                     raise
         if request.method in _WITHOUT_BODY and operation is not None and data:
-            for name, value in data.items():  # the query would leave out the None for a NaN
+            # JSON has None for a NaN, and the query would leave that out.
+            for name, value in data.items():
                 if isinstance(value, float) and sent.get(name, value) is None:
                     operation.check_nan(name)
         request.take(sent if operation is None else operation.with_needed_unset(sent), operation)
 
     async def _operation(self, request: _Request) -> Operation:
-        self._opened()  # it names the extra, which `operations` needs too
+        self._opened()  # This raises `MissingExtra` before the import below can fail.
         from holon_actors.integrations.http.operations import operation_at  # noqa: PLC0415
 
         operation = operation_at(await self._document_for(request), request.method, request.path)
@@ -383,7 +405,8 @@ class HttpClient(ClosedByBlock):
             await asyncio.sleep(min(pause_s, request.left_s))
             pause_s = min(2 * pause_s, _POLL_MAX_S)
             try:
-                with suppress(HttpServerUnreachable):  # the job outlives its server
+                # The job outlives its server, so keep polling.
+                with suppress(HttpServerUnreachable):
                     job = await self._get(path, request.left_s)
             except HttpCallTimeout:
                 request.ends_at = 0.0
@@ -406,7 +429,8 @@ class HttpClient(ClosedByBlock):
         async def started(response: aiohttp.ClientResponse) -> aiohttp.ClientResponse:
             return response
 
-        # Among lines of JSON, an error would look like an item, and a lost end like the end.
+        # Ask for server-sent events. Among lines of JSON, an error would look like an item, and a
+        # broken connection like the end.
         request = _Request(path, to_seconds("timeout", timeout), None, again, accept=_EVENTS)
         await self._fill(request, data)
         response = await self._response_of(request, started)
@@ -427,7 +451,7 @@ class HttpClient(ClosedByBlock):
                         raise _error_of(path, None, {}, content)
                     yield _value_of(path, response.status, _EVENTS, content)
         finally:
-            response.release()  # closes the connection if more would come
+            response.release()  # This closes the connection if the stream has not ended.
 
     async def _response_of(
         self, request: _Request, read: Callable[[aiohttp.ClientResponse], Awaitable[T]]
@@ -454,13 +478,13 @@ class HttpClient(ClosedByBlock):
         """Raise `HttpCallTimeout` once the time is over, and `HttpServerUnreachable` for errors of
         the connection.
         """
-        import aiohttp  # noqa: PLC0415  # an extra, which is there
+        import aiohttp  # noqa: PLC0415  # an extra
 
         try:
             async with asyncio.timeout_at(request.ends_at):
                 yield
         except HttpCallError:
-            raise  # the server's own, which may be a `TimeoutError` too
+            raise  # The server's own error may be a `TimeoutError` too.
         except aiohttp.ClientError as error:
             reason = str(error) or type(error).__name__
             raise HttpServerUnreachable(f"{self._url_of(request.path)}: {reason}") from error
@@ -469,7 +493,7 @@ class HttpClient(ClosedByBlock):
             raise HttpCallTimeout(text, 0, Code.TIMED_OUT) from None
 
     async def _attempt(self, request: _Request) -> aiohttp.ClientResponse:
-        """Return a response whose body is still to be read. Raises the problem that it has."""
+        """Send a request once, and return the unread response. Raises for an error status."""
         headers = {"Content-Type": request.content_type, "Request-Timeout": f"{request.left_s:.3f}"}
         headers["Prefer"] = f"wait={int(min(_WAIT_MAX_S, request.left_s / 2))}"
         if request.key is not None:
@@ -520,7 +544,7 @@ def _was_refused(error: HttpServerUnreachable) -> bool:
 
 
 def _value_of(path: str, status: int, kind: str, content: bytes) -> Any:
-    """Return the result in a body. Streams have none, and neither have the pages of proxies."""
+    """Return the JSON value in a body. Raises for a stream, and for a proxy's HTML page."""
     if kind == "application/x-ndjson":
         text = f"{path}: the response is not JSON, but {kind}: use stream instead of call"
         raise HttpCallError(text, status, Code.INVALID_INPUT)
@@ -532,7 +556,7 @@ def _value_of(path: str, status: int, kind: str, content: bytes) -> Any:
 
 
 def _error_of(path: str, status: int | None, headers: Any, content: bytes) -> HttpCallError:
-    """Return the error of a problem. One that ends a stream has its status only in itself."""
+    """Return the error for a problem. Without `status`, as in a stream, the problem's counts."""
     try:
         problem = json.loads(content)
         text = str(problem["detail"])
@@ -553,7 +577,7 @@ def _error_of(path: str, status: int | None, headers: Any, content: bytes) -> Ht
 
 
 class EventReader:
-    """Keeps what has come of an event until it is whole."""
+    """Parses server-sent events from chunks, which may end in the middle of an event."""
 
     def __init__(self) -> None:
         self._line: list[bytes] = []  # the parts of a line without its end

@@ -44,7 +44,7 @@ def unmet_condition(request: Request, response: Response) -> Response | None:
 
 
 def allows_range(request: Request, own: Mapping[str, str]) -> bool:
-    """Return whether `If-Range` is absent, or names the version that has the headers `own`."""
+    """Return whether `If-Range` is absent, or names the version in the response's headers."""
     known = request.headers.get("if-range")
     if known is None:
         return True
@@ -69,7 +69,7 @@ def _is_newer(own: Mapping[str, str], since: str) -> bool | None:
 
 
 def _date_of(text: str) -> datetime | None:
-    if text.count(",") > 1:  # a list of dates
+    if text.count(",") > 1:  # A list of dates is invalid.
         return None
     try:
         found = parsedate_to_datetime(text)

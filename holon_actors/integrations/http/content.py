@@ -1,4 +1,8 @@
-"""Which format a body has, and which one a caller wants."""
+"""Content negotiation: which format a body has, and which one a caller wants back.
+
+It also converts between values and the text of queries and forms, and defines the content types and
+the header with which `HttpClient` tells a server what such text cannot show.
+"""
 
 from __future__ import annotations
 
@@ -14,14 +18,17 @@ from holon_actors.util.flow_warnings import warn_once
 
 __all__ = ["JSON", "MSGPACK", "Format", "format_of", "text_value", "wanted_format"]
 
-# What a file is sent as. Its response is JSON.
+# The format of a body that is a file. The response to it is JSON.
 _FILE = Format(JSON.content_type, BYTES.read, JSON.write)
-# From `HttpClient`. For an upload, the string is the content, and its JSON is not.
+# `HttpClient` sends a string input with this type. For an upload, the file's content is then the
+# string itself, and not its JSON text.
 JSON_STRING = "application/json; value=string"
-WITH_BYTES = "application/msgpack; value=input"  # the same for an input that has bytes in it
+# `HttpClient` sends an input that contains bytes with this type.
+WITH_BYTES = "application/msgpack; value=input"
 # A header that lists the query fields which are not lists: `?x=a` is also how ["a"] is written.
 SINGLE_FIELDS = "holon-single-fields-1"
-NOT_TEXT = "=json"  # after a name in that header: `?x=1` is the number, and not "1"
+# A suffix for a name in that header, which says that `?x=1` is the number and not "1".
+NOT_TEXT = "=json"
 _AS_TEXT = "%s: the bytes in %r are sent as text, as the server has no schema for them"
 _FORMATS = {
     "": JSON,  # callers that declare no type send JSON
@@ -68,8 +75,10 @@ def _weight(parameters: list[str]) -> float:
 
 
 def text_value(text: str, schema: Mapping[str, Any]) -> Any:
-    """Return the value that a query or a form has as text: the text itself where the flow takes
-    text, else what it is as JSON.
+    """Return the value for the text of a query or form field.
+
+    That is the text itself if the schema takes text, or if the text is not JSON. Otherwise it is
+    parsed as JSON.
     """
     kinds = [schema, *schema.get("anyOf", ())]
     if any(kind.get("type") == "string" or text in kind.get("enum", ()) for kind in kinds):

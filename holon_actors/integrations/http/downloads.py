@@ -1,4 +1,8 @@
-"""Sends a `FileResponse`: in pieces, with its name, and by ranges."""
+"""Sends a `FileResponse`, with its name, in pieces, and by ranges.
+
+A file on disk is streamed, and supports `Range` and conditional requests. A call with an
+idempotency key stores the file's content instead, so that a repeated call gets the same bytes.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +24,8 @@ from holon_actors.typed_values.responses import with_value
 
 _CHUNK = 1 << 18
 _RANGE = re.compile(r"bytes=(\d{0,19})-(\d{0,19})", re.ASCII)
-_STORED = "holon.file/1"  # the only key of a file under an idempotency key
+# A file that is stored for an idempotency key is a dict with only this key.
+_STORED = "holon.file/1"
 
 
 def to_stored(file: FileResponse) -> dict[str, Any]:
@@ -82,7 +87,7 @@ def _fill(response: Response, request: Request, opened: IO[bytes], size: int) ->
 
 
 def _range_of(header: str, size: int) -> tuple[int, int] | None:
-    """Return the bounds of one range of bytes. Several ranges get the whole file."""
+    """Return the start and the stop in a `Range` header, or None unless it has one range."""
     found = _RANGE.fullmatch(header.strip())
     if found is None or not (found[1] or found[2]):
         return None
@@ -110,7 +115,8 @@ class _Pieces:
         while self._at < self._stop:
             size = min(self._stop - self._at, _CHUNK)
             piece = await asyncio.to_thread(os.pread, self._file.fileno(), size, self._at)
-            if not piece:  # the connection has to break, as the length has been promised
+            # The connection has to break, because the headers have promised the length.
+            if not piece:
                 raise OSError(f"{self._file.name} became shorter while it was sent")
             self._at += len(piece)
             yield piece

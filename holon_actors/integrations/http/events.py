@@ -1,9 +1,11 @@
-"""Streams of flows that are generators: server-sent events, or a line of JSON for each item.
+"""Streams the items of a generator flow, as server-sent events or as lines of JSON.
 
-The first item decides the status: an error before it is an ordinary problem. A later error is the
-last event, or the last line, and the stream ends. Server-sent events wait for their first item only
-as long as for any other, and then start without it. The first item may be a `Response`, whose
-settings count if the response has not started.
+The response waits for the first item, so an error before it is an ordinary problem with its own
+status. A later error is the last event or line of the stream. Server-sent events wait only
+`ALIVE_S` for their first item, and then start without it.
+
+The first item may be a `Response`. Its status, headers and cookies apply if the response has not
+started yet.
 """
 
 from __future__ import annotations
@@ -23,10 +25,13 @@ from holon_actors.typed_values.responses import Response as FlowResponse
 from holon_actors.typed_values.result_encoder import ResultEncoder
 
 Frame = Callable[[str, bytes], bytes]
-ALIVE_S = 15.0  # between two signs of life: proxies end connections that are silent for a minute
-COMMENT = b":\n\n"  # readers of events ignore it
+# An idle stream sends a comment this often, because proxies end connections that are silent for a
+# minute.
+ALIVE_S = 15.0
+COMMENT = b":\n\n"  # Readers of events ignore a comment.
 _UNBUFFERED = {"Cache-Control": "no-store", "X-Accel-Buffering": "no"}  # headers for proxies
-# They end a line for some readers, such as `str.splitlines`, and JSON allows them in a string.
+# JSON allows these characters in a string, but some readers, such as `str.splitlines`, end a line
+# at them.
 _BREAKS = {text.encode(): f"\\u{ord(text):04x}".encode() for text in "\x85\u2028\u2029"}
 
 
@@ -54,8 +59,11 @@ def event_response(body: bytes = b"") -> Response:
 
 
 def reconnection(answer: Answer, request: Request) -> Response | None:
-    """Return a stream that closes at once, if an `EventSource` has met a temporary error: it would
-    never reconnect after a 503. It cannot send `Request-Timeout`, which `HttpClient` always does.
+    """Return a stream that closes at once, if an `EventSource` has met a temporary error.
+
+    A browser's `EventSource` reconnects after a closed stream, but never after a 503. It is told
+    from `HttpClient` by the header `Request-Timeout`, which only the latter can send. Returns None
+    for all other callers and errors.
     """
     headers = request.headers
     wants_events = request.method in READS and "event-stream" in headers.get("accept", "")
@@ -116,29 +124,29 @@ class _Items:
         results: ResultEncoder,
         problem_of: Callable[[Answer], Response],
     ) -> None:
-        self.settings: FlowResponse[Any] | None = None  # the first item, if it is one
+        self.settings: FlowResponse[Any] | None = None  # the first item, if that is a `Response`
         self._flow = call.flow
         self._is_first = True
         self._frame = frame
         self._results = results
         self._problem_of = problem_of
         self._alive_s = ALIVE_S if frame is server_sent_event else None
-        self._item: bytes | None = None  # that the flow has made, and the client has not read
-        self._changed = asyncio.Event()  # there is an item, or no more will come
+        self._item: bytes | None = None  # the framed item that the client has not read yet
+        self._changed = asyncio.Event()  # set when there is an item, or the flow has ended
         self._taken = asyncio.Event()
         self._ended = False
         self.answering = asyncio.get_running_loop().create_task(server.answer(call, self._put))
         self.answering.add_done_callback(lambda _: self._changed.set())
 
     async def _put(self, item: Any) -> None:
-        """Take an item of the flow. One without a JSON form is an error of the flow."""
+        """Frame an item, and hand it to the reader. If it has no JSON form, the flow fails."""
         if type(item) is FlowResponse:
             if not self._is_first:
                 raise late_response(self._flow)
             self.settings = item
         self._is_first = False
         framed = self._frame("item", self._results.json(item))
-        while self._item is not None:  # a slow reader holds up the flow
+        while self._item is not None:  # A slow reader holds up the flow.
             self._taken.clear()
             await self._taken.wait()
         self._item = framed

@@ -1,4 +1,8 @@
-"""Puts the status, headers and cookies that a flow has chosen into a response."""
+"""Puts the status, headers and cookies that a flow has chosen into a response.
+
+A flow chooses them by returning a `Response`, which is called `FlowResponse` here, to tell it from
+the server's own `messages.Response`.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +13,7 @@ from holon_actors.integrations.http.messages import Response
 from holon_actors.typed_values.responses import Cookie
 from holon_actors.typed_values.responses import Response as FlowResponse
 
-# The server's code finds these by one spelling.
+# The server looks these headers up in a plain dict, so a flow's spelling of them is normalized.
 _SPELLINGS = {
     name.lower(): name
     for name in (

@@ -1,4 +1,9 @@
-"""Reads what browsers send: queries, forms, and forms with files (RFC 7578), as `curl -F` does."""
+"""Reads queries, forms, and forms with files (RFC 7578), as browsers and `curl -F` send them.
+
+All their fields are text, and a name may be repeated. The JSON Schema of the flow's parameter
+decides what a field means: `1` may be a number or a string, one value may be a list, and a blank
+field may be "", None or no value.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +24,8 @@ from holon_actors.typed_values.files import BINARY, UploadFile
 
 _FIELDS_MAX = 1_000
 _HEAD_MAX = 16_384  # bytes in the headers of one part
-_KEEP_BYTES = "surrogateescape"  # what is no UTF-8, until the type of its parameter is known
+# This error handler keeps bytes that are not UTF-8 until the type of their parameter is known.
+_KEEP_BYTES = "surrogateescape"
 _BOUNDARY = re.compile(r';\s*boundary=(?:"([^"]{1,70})"|([^\s;"]{1,70}))', re.IGNORECASE)
 _CHARSET = re.compile(r';\s*charset="?(iso-8859-15?|windows-125[0-8])\b', re.IGNORECASE)
 _PARAMETER = re.compile(
@@ -79,12 +85,13 @@ class MultipartForm:
         self._name = ""
         self._filename: str | None = None
         self._content: UploadFile | bytearray = bytearray()
-        self._encoding = ""  # of the part, if it has a Content-Transfer-Encoding
+        self._encoding = ""  # the current part's Content-Transfer-Encoding, if any
         self._encoded = b""  # the end of the last piece, which cannot be decoded yet
         self._charsets: dict[str, str] = {}
         self._is_complete = False
         boundary = (named[1] or named[2]).encode("latin-1", "replace")
-        self._start: bytes | None = b"--" + boundary  # until a preamble before it has passed
+        # The first boundary, or None once it was found. Any text before it is skipped.
+        self._start: bytes | None = b"--" + boundary
         self._preamble = b""
         callbacks: Any = {
             "on_header_field": self._on_head,
@@ -113,7 +120,7 @@ class MultipartForm:
         except ContentError:
             raise
         except ValueError as error:
-            if not self._is_complete:  # else it is in the text behind the form
+            if not self._is_complete:  # An error in the text after the form does not matter.
                 raise ContentError(f"the form is malformed: {error}") from None
 
     def fields(self, schemas: Schemas) -> FormFields:
@@ -214,8 +221,10 @@ def filename_in(disposition: str) -> str | None:
 def _by_name(
     found: Collection[tuple[str, Any]], schemas: Schemas, charsets: Mapping[str, str]
 ) -> FormFields:
-    """Return the values by name. A name that comes several times has a list, and so has one whose
-    parameter is a list. A blank field is left out, unless its parameter takes any string.
+    """Convert the fields of a query or a form, and return the values by name.
+
+    A name has a list if it is repeated, or if its parameter is a list. A blank field is left out,
+    unless its parameter takes any string or None.
     """
     lists: dict[str, list[Any]] = {}
     arrays: dict[str, Mapping[str, Any] | None] = {}
@@ -231,7 +240,8 @@ def _by_name(
             value = _value_of(sent, schema, charsets.get(name)) if isinstance(sent, str) else sent
             lists.setdefault(name, []).append(value)
         elif own is not None and counts[sent_name] > 1 and _is_nullable(schema):
-            lists.setdefault(name, []).append(None)  # so that later items keep their places
+            # A blank item becomes None, so that later items keep their places.
+            lists.setdefault(name, []).append(None)
         elif _is_nullable(whole):
             lists.setdefault(name, [])
     return FormFields((name, _one_or_all(values, arrays[name])) for name, values in lists.items())
@@ -249,6 +259,7 @@ def _is_nullable(schema: Mapping[str, Any]) -> bool:
 
 
 def _one_or_all(values: list[Any], array: Mapping[str, Any] | None) -> Any:
+    """Return the value of a parameter, given its fields. `array` is set if it takes a list."""
     if len(values) == 1 and (array is None or isinstance(values[0], list)):
         return values[0]
     return values or None
@@ -265,8 +276,11 @@ def _takes_blank(schema: Mapping[str, Any]) -> bool:
 
 
 def _value_of(sent: str, schema: Mapping[str, Any], charset: str | None) -> Any:
-    """Return the value of a field that is no file. Bytes that are no UTF-8 arrive as they are, and
-    such text is read in its `charset`. Clients also declare one for what they send as UTF-8.
+    """Return the value of a field that is no file.
+
+    If the field is not UTF-8, a parameter of type bytes gets it as it is, and any other gets it
+    decoded with `charset`. Valid UTF-8 wins over `charset`, because clients also declare one for
+    what they send as UTF-8.
     """
     if sent.isascii():
         return text_value(sent, schema)
@@ -289,8 +303,10 @@ def _schema_of_list(schema: Mapping[str, Any]) -> Mapping[str, Any] | None:
 
 
 def narrowed(schemas: Schemas) -> dict[str, dict[str, Any]]:
-    """Return the schemas that each entry of `SINGLE_FIELDS` narrows: a union without its lists, or
-    also without its strings.
+    """Return the narrower schemas that apply if a client lists a field in `SINGLE_FIELDS`.
+
+    The keys are the entries of that header. `NAME` takes the lists out of a union, and `NAME=json`
+    leaves only its numbers and booleans.
     """
     found = {}
     for name, schema in schemas.items():
@@ -305,7 +321,10 @@ def narrowed(schemas: Schemas) -> dict[str, dict[str, Any]]:
 
 
 def _schema_at(array: Mapping[str, Any] | None, index: int, sent: Any) -> Mapping[str, Any] | None:
-    """Return the schema of an item, or None if it has none. A field may be a whole tuple."""
+    """Return the schema of the item at `index` of a list or tuple, or None if it has none.
+
+    A first field that starts with "[" is a whole tuple in JSON, and not its first item.
+    """
     if array is None:
         return None
     is_whole = not index and isinstance(sent, str) and sent.lstrip().startswith("[")

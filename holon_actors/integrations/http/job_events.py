@@ -28,8 +28,10 @@ from holon_actors.serving.server import DRAIN_RETRY_S, OpenStreams
 T = TypeVar("T")
 
 _ID = re.compile(r"[0-9]{1,18}")
-_STALLED_S = 1.0  # for which a stream that is closed waits for a client that does not read
-_SIGNALLED_S = 5.0  # after a signal, until an ASGI server has surely stopped listening
+# An interrupted stream waits this long for a client that does not read, and then drops it.
+_STALLED_S = 1.0
+# After a signal, no stream opens for this long. By then an ASGI server has stopped listening.
+_SIGNALLED_S = 5.0
 _DRAINING = Answer(Code.DRAINING, error=ServerDraining(DRAIN_RETRY_S), retry_after=DRAIN_RETRY_S)
 
 

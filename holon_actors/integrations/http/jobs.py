@@ -1,4 +1,8 @@
-"""Jobs over HTTP: the 202 of a durable flow, and the paths below `/jobs`."""
+"""Jobs over HTTP: the 202 of a durable flow, and the paths below `/jobs`.
+
+A call of a durable flow responds as soon as its job is stored, with the job's path in `Location`.
+There, GET returns the job's status and later its result or error, and DELETE cancels it.
+"""
 
 from __future__ import annotations
 
@@ -36,8 +40,8 @@ def check_routes(routes: RouteTable) -> None:
     for each in routes:
         if f"{each.path}/".startswith(JOBS):
             raise ConfigError(
-                f"flow {each.served.name!r} is at {each.path}, but a server with a store reserves"
-                " /jobs: give the flow another route"
+                f"flow {each.served.name!r} is at {each.path}, but a server with a store"
+                " reserves /jobs: give the flow another route"
             )
 
 
@@ -77,10 +81,10 @@ async def respond_about_job(jobs: Jobs, streams: JobEvents, request: Request) ->
 
 
 def job_problem(state: JobState) -> Response:
-    """Return why a job has no result. The text of a flow's own exception stays inside."""
+    """Return why a job has no result. The text of a flow's own exception is not revealed."""
     assert state.answer is not None
     error, instance = state.answer.error, new_instance(state.id)
-    if state.status not in FINISHED:  # it is paused, or a descendant is
+    if state.status not in FINISHED:  # The job or one of its descendants is paused.
         reason = getattr(error, "reason", "")
         text = f"the job is paused ({reason}), and continues when it is resumed"
         return problem(409, text, kind="paused", instance=instance, reason=reason)
@@ -109,7 +113,7 @@ def _body(state: JobState, writing: Format, fields: dict[str, Any]) -> bytes:
         try:
             result = result_encoder(state.flow).values(state.answer.value)
             return writing.write(UNTYPED, fields | {"result": result})
-        except Exception as error:  # noqa: BLE001  # also of methods of the flow's own classes
+        except Exception as error:  # noqa: BLE001  # The user's serializers may raise anything.
             _log.error("job %r: %s", state.id, error)
             text = f"flow {state.name!r} returned a value that is not JSON serializable"
             failure = problem(500, text, instance=new_instance(state.id))

@@ -1,4 +1,8 @@
-"""Requests and responses, as every HTTP server has them."""
+"""The request and the response that Holon's HTTP application works with.
+
+They belong to no particular server. `aiohttp_shell` and `asgi_shell` convert them from and to those
+of a real one.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +36,7 @@ class CallerLeft(Exception):
 Take = Callable[[bytes], None]
 
 
-@dataclass(slots=True, kw_only=True)  # not frozen: that costs a microsecond for each field
+@dataclass(slots=True, kw_only=True)  # A frozen dataclass would cost a microsecond for each field.
 class Request:
     """A request. `read` returns its body, and `feed` passes the body to a function as it arrives.
     Both raise `BodyTooLarge`, `BodyTooSlow`, `CallerLeft` and `ContentError`.
@@ -45,12 +49,13 @@ class Request:
     headers: Mapping[str, str] = field(default_factory=dict)  # found by their names in lower case
     read: Callable[[], Awaitable[bytes]]
     feed: Callable[[Take], Awaitable[None]] | None = None
-    certificate: Callable[[], Mapping[str, Any] | None] | None = None  # of the client
+    # returns the client's certificate
+    certificate: Callable[[], Mapping[str, Any] | None] | None = None
     abort: Callable[[], None] | None = None  # closes the connection, and drops what is unsent
     peer: str = ""
     prefix: str = ""  # in front of `path`, where the server is mounted in an application
     # The application sets these.
-    limits: BodyLimits | None = None  # of the route, in place of the server's
+    limits: BodyLimits | None = None  # the route's limits, in place of the server's
     caller: str | None = None
     call: Call | None = None
     _trace_id: str = ""
@@ -91,7 +96,7 @@ class Streamed(Protocol):
     def __aiter__(self) -> AsyncIterator[bytes]: ...
 
     async def aclose(self) -> None:
-        """End what makes them."""
+        """Stop the flow or close the file that produces the parts."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -103,8 +108,8 @@ class Response:
     status: int
     headers: dict[str, str] = field(default_factory=dict)
     body: bytes | Streamed = b""
-    instance: str = ""  # of a problem, for the log
-    cookies: tuple[str, ...] = ()  # each is a line `Set-Cookie` of its own
+    instance: str = ""  # the id of a problem, for the log
+    cookies: tuple[str, ...] = ()  # Each becomes a `Set-Cookie` line.
     exposed: tuple[str, ...] = ()  # the names of the headers that the flow has set
 
     def lines(self) -> list[tuple[str, str]]:

@@ -1,4 +1,9 @@
-"""The OpenAPI 3.1 document of a server, made from the types of its flows."""
+"""Builds the OpenAPI 3.1 document of a server from the types of its flows.
+
+Each endpoint and method becomes an *operation*. Pydantic generates a schema for each parameter and
+result separately, with its classes under `$defs`. `_shared` then moves those definitions to the
+document's `components`, and renames any that collide.
+"""
 
 from __future__ import annotations
 
@@ -163,8 +168,10 @@ def openapi(
 
 
 def _make_ids_unique(operations: list[Schema]) -> None:
-    """Give a number to an id that another has, also in the spelling of a generated client. The name
-    of a flow comes before one that was made from a name.
+    """Add a number to each operation id that is already taken.
+
+    Generated clients ignore case and punctuation, so those do not make ids differ. An id that is a
+    flow's own name has precedence over a derived one. This removes the temporary key "is_derived".
     """
     taken: set[str] = set()
     for operation in sorted(operations, key=lambda each: each.pop("is_derived")):
@@ -366,8 +373,9 @@ def _generated(generator: GenerateJsonSchema, core_schema: Any, mode: Any) -> Sc
 
 
 def _named(schema: Schema) -> Schema:
-    """Return the schema of a class as a reference to its definition, so that it is described once.
-    It has no number that JSON lacks, such as a default of infinity.
+    """Return the schema of a class as a reference to its definition, so that it is listed once.
+
+    Numbers that JSON lacks, such as a default of infinity, are removed from any schema.
     """
     schema = dict(_finite(schema))
     if "title" not in schema or not ("properties" in schema or "enum" in schema):
@@ -398,8 +406,11 @@ def _is_json(value: Any) -> bool:
 
 
 def _shared(schema: Any, schemas: dict[str, Any], of_results: frozenset[str] = frozenset()) -> Any:
-    """Return a schema whose definitions are in the components of the document. A definition is
-    renamed if another one has its name: two classes may, or one class as input and as output.
+    """Move the definitions in a schema to `schemas`, the document's components.
+
+    Returns the schema with its references updated. A definition is renamed if a different one has
+    its name, as with two classes of one name, or one class as input and as output. `of_results` has
+    the names that results have taken.
     """
     if isinstance(schema, list):
         return [_shared(each, schemas, of_results) for each in schema]
@@ -413,7 +424,7 @@ def _shared(schema: Any, schemas: dict[str, Any], of_results: frozenset[str] = f
     if not definitions:
         return own
     numbers = dict.fromkeys(definitions, 1)
-    while True:  # a new name changes the definitions that refer to it
+    while True:  # Repeat, because a new name changes the definitions that refer to it.
         names = {name: _renamed(name, n, name in of_results) for name, n in numbers.items()}
         places = {f"#/$defs/{old}": f"#/components/schemas/{new}" for old, new in names.items()}
         moved = {name: _moved(each, places) for name, each in definitions.items()}

@@ -1,7 +1,12 @@
-"""Puts `Args` into the path, the query and the body of a request: the inverse of `binding`.
+"""Puts the arguments of a client's call into the path, the query and the body of a request.
 
-It reads a server's OpenAPI document. An operation there names its flow's parameters under
-`PARAMETERS_KEY`. For a server without that, only arguments with one possible meaning are sent.
+This is the inverse of `binding`. It works from the server's OpenAPI document, in which an
+*operation* describes a flow at a method and a path, and lists the flow's parameters under
+`PARAMETERS_KEY`. To a server that lacks that key, only arguments with one possible meaning are
+sent.
+
+A path or a query holds only text. So each value is read back with the server's own code, and is
+rejected if it would arrive changed.
 """
 
 from __future__ import annotations
@@ -66,6 +71,7 @@ def operation_at(document: Mapping[str, Any], method: str, path: str) -> Operati
 
 
 def _pattern_of(template: str, last: str) -> str:
+    """Return a regular expression for a path template. `last` is that for its last field."""
     parts = _FIELD.split(template)  # text and names in turn
     return "".join(
         f"(?P<{part}>{last if at == len(parts) - 2 else '[^/]+'})" if at % 2 else re.escape(part)
@@ -97,7 +103,8 @@ class Operation:
         self._is_form = [*kinds] == ["multipart/form-data"]
         self._needs_body = described.get("requestBody", {}).get("required", False)
         self._own = described.get(PARAMETERS_KEY)
-        self.needs_json = self._is_form and self._own is None  # 0.3.0 takes msgpack for the file
+        # A server of 0.3.0 would take a msgpack body for the uploaded file.
+        self.needs_json = self._is_form and self._own is None
         self._whole: str | None = None  # the parameter that is the whole body
         if self._own is not None:
             self._whole = self._own["body"]
@@ -116,8 +123,10 @@ class Operation:
         return {first: None} if has_names and first is not None else None
 
     def file_in(self, sent: Any) -> bytes | None:
-        """Return the content of an upload, if the JSON values of a body stand for one. The server
-        would take their JSON text for the file. Raises `FlowInputError` if there are further ones.
+        """Return the content of an upload, if the JSON values of a body stand for one.
+
+        The server would otherwise take their JSON text for the file. Raises `FlowInputError` if the
+        file is empty, or comes with other fields.
         """
         members = self._body.get("properties", {})
         files = [name for name in members if self._is_form and is_file(members[name])]
@@ -138,7 +147,8 @@ class Operation:
         None, or if that is its default. Raises `FlowInputError`.
         """
         if isinstance(value, str) and self._texts(name, value) is None:
-            return [(name, value)]  # the text of a value, as for `int | None`
+            # The string may be the text of another value, as for `int | None`.
+            return [(name, value)]
         if value is not None:
             return self._query(name, value)
         schema = (self._members() | self._schemas).get(name)
@@ -154,7 +164,10 @@ class Operation:
             raise FlowInputError(self._path, name, "NaN is sent as None, which is invalid")
 
     def without_bytes(self, name: str, value: Any) -> Any:
-        """Return `with_text`. Raises `FlowInputError` if the flow may get that text as it is."""
+        """Return a value with text in place of its bytes.
+
+        Raises `FlowInputError` if the flow might get that text, and not the bytes.
+        """
         schema = (self._members() | self._schemas).get(name)
         if schema is not None and self._loses_bytes(value, schema):
             reason = "a query or a path holds only text, so bytes need the type hint `bytes`"
@@ -162,6 +175,7 @@ class Operation:
         return with_text(self._path, name, value, has_schema=schema is not None)
 
     def _loses_bytes(self, value: Any, schema: Any) -> bool:
+        """Return whether bytes in a value, if sent as text, might reach the flow as a string."""
         if not has_bytes(value):
             return False
         if not isinstance(schema, dict) or ALSO_BYTES in schema:
@@ -211,14 +225,16 @@ class Operation:
             ):
                 raise FlowInputError(self._path, name, unlisted(parameters, name))
         if self._has_body and self._whole is None:
-            return Placed(target, [], named)  # which keeps their types, also those of settings
+            # A JSON body keeps the types of all values, so settings go there too.
+            return Placed(target, [], named)
         query = [each for name, value in named.items() for each in self._query(name, value)]
         return Placed(target, query, body)
 
     def _parameters(self, call: Args) -> Parameters | None:
         if self._own is not None:
             return parameters_from_list(self._own["parameters"])
-        if self._whole is not None and not self._body:  # an optional body may be ignored
+        # A body without a schema can be left out if it is optional.
+        if self._whole is not None and not self._body:
             others = frozenset(self._fields)
             return None if self._needs_body else Parameters((), frozenset(), keyword_only=others)
         if self._whole is not None and call.kwargs.keys() - self._fields.keys():
@@ -269,7 +285,10 @@ class Operation:
         return None
 
     def _is_read_as(self, read: Mapping[str, Any], name: str, value: Any) -> bool:
-        """A declared type makes of "5" what it makes of 5, unless it takes both."""
+        """Return whether the fields that the server has `read` give the parameter this value.
+
+        "5" and 5 count as the same if the parameter's type converts the one into the other.
+        """
         if name not in read:
             return False
         schema = self._schemas.get(name, {})

@@ -1,4 +1,9 @@
-"""The paths that every server has beside its flows: health checks, metrics and documentation."""
+"""The paths that every server has beside its flows: health checks, metrics and documentation.
+
+`/docs` is Swagger UI, from the package `swagger-ui-py`, and loads nothing from other hosts. That
+page and its files reveal nothing about the flows, so they need no token. If `/openapi.json` needs
+one, the page shows only the button that asks for it, and then loads the document.
+"""
 
 from __future__ import annotations
 
@@ -63,14 +68,9 @@ _POLICY = (
     " frame-ancestors 'self'"
 )
 
-OPEN_PAGES = frozenset({"/healthz", "/readyz", *DOCS_PATHS})  # probes and browsers have no tokens
+# These need no token, because probes and browsers have none.
+OPEN_PAGES = frozenset({"/healthz", "/readyz", *DOCS_PATHS})
 PAGES = OPEN_PAGES | {"/openapi.json", "/metrics"}
-
-
-# `/docs`: Swagger UI, from the package `swagger-ui-py`. It loads nothing from elsewhere.
-#
-# The page and its files reveal nothing about the flows, so they need no token. If `/openapi.json`
-# does, the page shows only the button that asks for one, and loads the document with it.
 
 
 def docs_response(path: str, title: str) -> Response:

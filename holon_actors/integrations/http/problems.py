@@ -1,7 +1,7 @@
-"""Errors as RFC 9457 wants them: `application/problem+json`.
+"""Turns errors into *problems*: responses of the type `application/problem+json` (RFC 9457).
 
-`instance` names one occurrence, in the problem and in the server's log. So a caller can report
-which error it has met, though it never sees the text of a flow's exception.
+A problem's `instance` is an id for one occurrence, which is also in the server's log. So a caller
+can report which error it has met, though it never sees the text of a flow's exception.
 """
 
 from __future__ import annotations
@@ -34,7 +34,9 @@ CODES = {
     Code.OVERLOADED: 503,
     Code.DRAINING: 503,
     Code.TIMED_OUT: 504,
-    Code.CANCELLED: 500,  # by the server as it ends: a caller that has left reads no status
+    # Only a cancellation by the server's shutdown is ever read: a caller that has left reads no
+    # status.
+    Code.CANCELLED: 500,
     Code.FAILED: 500,
     Code.OUTCOME_UNKNOWN: 500,
     Code.KEY_IN_USE: 409,
@@ -51,11 +53,12 @@ _REJECTIONS = {
 _OF_ENTITIES = {"timeout": 504, "unavailable": 503, "reused": 422}
 _TITLES = {status.value: status.phrase for status in HTTPStatus}
 _MISFITS_MAX = 20
-_KEPT = (Code.FAILED, Code.OUTCOME_UNKNOWN)  # what all calls with the same key get
+# These outcomes are stored, so all calls with the same idempotency key get them.
+_KEPT = (Code.FAILED, Code.OUTCOME_UNKNOWN)
 
 
 def new_instance(key: str | None = None) -> str:
-    """Return the name of an occurrence. Calls with the same idempotency key are one."""
+    """Return the id of an occurrence. Calls with the same idempotency key get the same id."""
     return (uuid.uuid4() if key is None else uuid.uuid5(uuid.NAMESPACE_URL, f"holon:{key}")).urn
 
 
@@ -68,7 +71,7 @@ def problem(
     instance: str = "",
     **more: Any,
 ) -> Response:
-    """Return an error. `kind` names it for programs, and `more` are members of its own."""
+    """Return a problem. `kind` names it for programs, and `more` has further JSON members."""
     instance = instance or new_instance()
     content = {
         "type": f"urn:holon:{kind}" if kind else "about:blank",
@@ -101,9 +104,11 @@ def problem_of(
     key: str | None = None,
     instance: str = "",
 ) -> Response:
-    """Return the error of a call. The text of a flow's own exception stays inside. `sent` is the
-    input, `names` are the parameters if it has several, `whole` is the one among them that was the
-    body, and `key` is the call's idempotency key.
+    """Return the problem for a failed call. The text of a flow's own exception is not revealed.
+
+    `key` is the call's idempotency key. Three arguments locate an invalid input in the request:
+    `sent` is the input, `names` are the parameters if the input is by name, and `body_parameter` is
+    the one among them that took the whole body.
     """
     code, error = answer.code, answer.error
     instance = instance or new_instance(key if code in _KEPT else None)
@@ -126,7 +131,7 @@ def problem_of(
         more["errors"] = [each for found in misfits for each in found][:_MISFITS_MAX]
     chosen, of_flow = errors.http_settings_of(error) if code is Code.REJECTED else (None, {})
     status = chosen or _status_of(answer)
-    if status == 503 and key is None:  # a call with the same key would get the same error
+    if status == 503 and key is None:  # With a key, a retry would only get the same stored error.
         headers.setdefault("Retry-After", str(_spread(1.0)))
     if status == 401:
         headers["WWW-Authenticate"] = "Bearer"
@@ -143,15 +148,15 @@ def _status_of(answer: Answer) -> int:
         return _OF_ENTITIES[failure.kind]
     if answer.code is Code.OUTCOME_UNKNOWN and isinstance(error, StoreUnavailable):
         return 503
-    # What holds the call up is not how busy the server is, but how often its flows may run.
+    # A call that a rate limit has rejected gets 429, because the server itself is not busy.
     by_rate = isinstance(error, EngineOverloaded) and error.by_rate
     return 429 if answer.code is Code.OVERLOADED and by_rate else CODES[answer.code]
 
 
 def _spread(seconds: float) -> int:
-    """Return whole seconds, and up to twice as many, so that callers do not return together."""
+    """Return a random wait of one to two times `seconds`, so that callers do not retry at once."""
     least = max(1, math.ceil(seconds))
-    return random.randint(least, 2 * least)  # noqa: S311  # no secret
+    return random.randint(least, 2 * least)  # noqa: S311  # Jitter need not be unpredictable.
 
 
 def code_of(status: int, kind: str) -> Code:
@@ -159,7 +164,8 @@ def code_of(status: int, kind: str) -> Code:
     known_names = {f"urn:holon:{code.value}": code for code in Code}
     if kind in known_names:
         return known_names[kind]
-    if status in (409, 503) and not kind.startswith("urn:holon:"):  # the flow may have started
+    # A proxy has sent this, so the flow may have started.
+    if status in (409, 503) and not kind.startswith("urn:holon:"):
         return Code.OUTCOME_UNKNOWN if status == 503 else Code.REJECTED
     return next((code for code, known in CODES.items() if known == status), Code.FAILED)
 
@@ -189,8 +195,10 @@ def _misfits(
 
 
 def _within(value: Any, steps: list[Any], kind: str) -> list[Any]:
-    """Return the steps that lead into a value, and to what is missing there. Among them pydantic
-    names the members of unions.
+    """Return the steps of pydantic's location of an error that lead into the sent value.
+
+    The location also names the members of unions, which are left out. The last step is kept if it
+    names something that is missing.
     """
     path = []
     for number, step in enumerate(steps, 1):

@@ -1,4 +1,9 @@
-"""The routes of a server: which flow serves a method and a path."""
+"""The routes of a server: which flow serves a method and a path.
+
+An `Endpoint` is one flow at one path. A flow is either at a *declared* route, such as `GET
+/documents/{id}`, or at a plain path, which by default is its name. A plain path is found by a dict.
+Paths with *fields* in braces are tried in turn, the most specific first.
+"""
 
 from __future__ import annotations
 
@@ -41,12 +46,12 @@ class Endpoint:
     sends_files: bool
     status: int
     responses: Mapping[int, str]  # descriptions of further statuses
-    limits: BodyLimits | None  # None: the server's
-    timeout_s: float | None  # the same
+    limits: BodyLimits | None  # None means the server's limits.
+    timeout_s: float | None  # None means the server's timeout.
 
     @classmethod
     def of(cls, served: ServedFlow, at: Route | str) -> Endpoint:
-        """Return the endpoint at a route, or at a plain path. There a pure flow also takes GET."""
+        """Return the endpoint at a route or at a plain path, where a pure flow also takes GET."""
         if isinstance(at, Route):
             path, segments, route = at.path, at.segments, at
             methods: tuple[str, ...] = ("GET", "HEAD") if at.method == "GET" else (at.method,)
@@ -151,6 +156,7 @@ class RouteTable:
         return list(dict.fromkeys(found))
 
     def _add(self, key: Route | str | None, made: Flow[Any, Any]) -> None:
+        """Add the endpoints of a flow. `key` is its key if the server was given a mapping."""
         own = made.meta.http
         if own is False:
             if is_durable(made):
@@ -170,7 +176,7 @@ class RouteTable:
             self._add_at_name(key, made)
 
     def _served_at(self, route: Route, made: Flow[Any, Any]) -> ServedFlow:
-        """Return a flow under its own name, or under that of its route if it has none to itself."""
+        """Add a flow to the catalog: under its name if that is free, else under its route."""
         name = made.meta.name
         namesakes = [each for each in self.catalog if each.name == name]
         for each in namesakes:
@@ -186,14 +192,15 @@ class RouteTable:
         return self.catalog.add(route.pattern, made)
 
     def _add_at_name(self, path: str | None, made: Flow[Any, Any]) -> None:
-        name = None if path is None else path.strip("/") or None  # at the root it keeps its own
+        # A flow at the root keeps its own name.
+        name = None if path is None else path.strip("/") or None
         served = self.catalog.add(name, made)
         at = f"/{served.name}" if path is None else "/" + path.lstrip("/")
         before = self._plain.get(at, _NO_ENDPOINTS).get("POST")
         if before is not None and not before.binding.is_declared:
             if path is not None or before.served.version is None or served.version is None:
                 raise ConfigError(f"two flows at {at}: give each a path, or a version")
-            self._all.remove(before)  # of several versions, the last one is the usual one
+            self._all.remove(before)  # Of several versions, the one added last gets the plain path.
             for method in before.methods:
                 del self._plain[at][method]
         self._insert(Endpoint.of(served, at))
@@ -238,6 +245,7 @@ def _parts_of(raw_path: str) -> list[str]:
 
 
 def _shape(endpoint: Endpoint) -> list[Segment]:
+    """Return the segments without the names of their fields. Routes of one shape collide."""
     return [each._replace(field=each.field and "*") for each in endpoint.segments]
 
 

@@ -1,4 +1,12 @@
-"""Serves flows over HTTP."""
+"""`HttpServer`, which serves flows over HTTP, and the middleware around its application.
+
+A request passes through these layers, each a function from a `Request` to a `Response`: reverse
+proxies, the access log, CORS, authentication, and then either the built-in `Pages` or the
+`FlowApp`.
+
+The server can listen by itself with aiohttp, or be mounted in an aiohttp or ASGI application. A
+mounted server may get no start-up event, so the first request starts its engine.
+"""
 
 from __future__ import annotations
 
@@ -62,20 +70,23 @@ RequestHandler = Callable[[Request], Awaitable[Response]]
 TRACE_ID = "X-Trace-Id"
 _EXPOSED = f"Content-Disposition, ETag, Location, Retry-After, {TRACE_ID}"
 
-_PREFIX = re.compile(r"(/[^/\\?#\s]+)*/?")  # a path on this host: "//other" would leave it
+# This allows only a path on this host: "//other" would lead to another.
+_PREFIX = re.compile(r"(/[^/\\?#\s]+)*/?")
 _FOR = re.compile(r'(?:^|;)\s*for\s*=\s*"?([^";]*)', re.IGNORECASE)
 _WITH_PORT = re.compile(r"\[(.*)\](?::\d+)?|([\d.]+):\d+")
 
-IDLE_S = 75.0  # of a connection between requests, or within the headers of one
-LINGER_S = 2.0  # for the rest of a request that was rejected, so that its sender reads why
-SEND_S = 3.0  # for responses that are still being read once all flows have ended
+# the time that a connection may be idle between requests, or within the headers of one
+IDLE_S = 75.0
+# The rest of a rejected request is read for this long, so that its sender gets to read why.
+LINGER_S = 2.0
+SEND_S = 3.0  # the time for responses that are still being sent once all flows have ended
 
 _log = logging.getLogger("holon_actors.access")
 
 
-# What may stand around the application: CORS, and a log of requests.
+# --- middleware: CORS and the access log ---
 #
-# Each function takes what serves requests, and returns the same with one thing more.
+# Each function takes a request handler, and returns one that wraps it.
 
 
 def with_cors(
@@ -93,7 +104,8 @@ def with_cors(
     async def shared(request: Request) -> Response:
         origin = request.headers.get("origin")
         if origin is None or known.isdisjoint((origin, "*")):
-            return _varied(await answer(request))  # a cache must not give it to a page
+            # `Vary` keeps a cache from giving this response to an allowed origin.
+            return _varied(await answer(request))
         is_preflight = (
             request.method == "OPTIONS" and "access-control-request-method" in request.headers
         )
@@ -152,7 +164,6 @@ def with_access_log(answer: RequestHandler, routes: RouteTable) -> RequestHandle
             status, instance = response.status, response.instance
         finally:
             took_ms = 1000 * (clock() - started)
-            # `!r` keeps control characters of a path out of the log.
             what = (
                 request.peer or "-",
                 request.method,
@@ -165,7 +176,7 @@ def with_access_log(answer: RequestHandler, routes: RouteTable) -> RequestHandle
     return logged
 
 
-# What a reverse proxy reports about a request: the client's address, and the path in front of ours.
+# --- middleware: the client's address and the path prefix that a reverse proxy reports ---
 
 
 class TrustedProxies:
@@ -232,6 +243,7 @@ def with_proxies(
 
 
 def _hops(headers: dict[str, str]) -> list[str]:
+    """Return the addresses through which a request was forwarded, the client's first."""
     if "x-forwarded-for" in headers:
         return [each.strip() for each in headers["x-forwarded-for"].split(",")]
     found = (_FOR.search(each) for each in headers.get("forwarded", "").split(","))
@@ -332,7 +344,8 @@ class HttpServer(FlowServing):
         self._tls = tls
         self._app: FlowApp | None = None
         self._job_events: JobEvents | None = None
-        self._context = copy_context()  # of the program, and not of a request
+        # the program's context variables, without those of any request
+        self._context = copy_context()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._starting = asyncio.Lock()  # held while the engine starts
         self._changing = asyncio.Lock()  # held by `start` and `stop`
@@ -353,7 +366,8 @@ class HttpServer(FlowServing):
         """Return the response to a request, whichever server has received it."""
         app = self._app
         if app is None or asyncio.get_running_loop() is not self._loop:
-            # Resources, jobs and entities would keep the variables of this request.
+            # Start in the program's context, or resources, jobs and entities would keep the context
+            # variables of this request.
             app = await steps_in(self._context.copy(), self._prepare())
         is_page = request.path in PAGES and not self._routes.has(request.method, request.path)
         response = None
@@ -363,7 +377,8 @@ class HttpServer(FlowServing):
             response = await (self._pages.answer(request) if is_page else app.answer(request))
         response.headers[TRACE_ID] = request.trace_id()
         if self._closes_connections or not self._is_serving:
-            response.headers["Connection"] = "close"  # the next request is for another server
+            # The client should send its next request to another server.
+            response.headers["Connection"] = "close"
         return response
 
     async def _rejection(self, request: Request, app: FlowApp) -> Response | None:
@@ -440,7 +455,10 @@ class HttpServer(FlowServing):
         return self._app
 
     def _follow_loop(self) -> None:
-        """Start or restart: test clients have an event loop for each request."""
+        """Bind to the running loop, and start afresh if the earlier one has closed.
+
+        Some test clients run each request in an event loop of its own.
+        """
         loop = asyncio.get_running_loop()
         if self._loop is not None and (self._loop is loop or not self._loop.is_closed()):
             return
@@ -490,19 +508,20 @@ class HttpServer(FlowServing):
         """
         async with self._changing:
             check_first_start("HttpServer", has_started=self._runner is not None)
-            if self._is_leaving:  # it was stopped before it had started
+            if self._is_leaving:  # The server was stopped before it had started.
                 self._loop = None
             await self._listen()
 
     async def _listen(self) -> None:
-        handler = self._handler(is_routed=False)  # an application would route each request twice
+        # An aiohttp application would route each request a second time.
+        handler = self._handler(is_routed=False)
         from aiohttp import web  # noqa: PLC0415  # an extra
 
         server = web.Server(
             handler,
             handler_cancellation=True,
             access_log=None,
-            auto_decompress=False,  # it would take truncated gzip data for complete
+            auto_decompress=False,  # aiohttp would take truncated gzip data for complete.
             keepalive_timeout=IDLE_S,
             lingering_time=LINGER_S,
             logger=_server_log(),
@@ -540,20 +559,21 @@ class HttpServer(FlowServing):
         """
         self._follow_loop()
         async with self._starting:
-            if self._app is None:  # else the first request would start an engine after the end
+            # Otherwise a first request could start an engine after the drain.
+            if self._app is None:
                 self._open()
                 self._is_leaving = True
         return await super().drain(timeout)
 
     async def _tell_end(self) -> None:
-        self._close_job_streams(0.0)  # during `drain_delay`, new ones are still accepted
+        self._close_job_streams(0.0)  # During `drain_delay`, new streams are still accepted.
 
     async def _drain_with_jobs(self, calls: Coroutine[Any, Any, int], timeout: float) -> int:
         self._close_job_streams()
         return await super()._drain_with_jobs(calls, timeout)
 
     def _close_job_streams(self, seconds: float = inf) -> None:
-        """They may stay open for days, and their clients can continue on any other server."""
+        """Close the streams of jobs, which could last for days. Clients resume on any server."""
         if self._job_events is not None:
             self._job_events.close(seconds)
 
@@ -597,8 +617,10 @@ def _loop_time() -> float:
 
 
 async def _ending_with_loop(end: Callable[[], Awaitable[None]]) -> AsyncGenerator[None, None]:
-    """End an engine before its event loop closes, which would leave its threads behind. Nothing
-    notifies a mounted server of that, but a loop closes the generators that have started in it.
+    """Call `end` before the event loop closes, which would leave the engine's threads behind.
+
+    Nothing notifies a mounted server of that, but a loop closes the async generators that have
+    started in it.
     """
     try:
         yield

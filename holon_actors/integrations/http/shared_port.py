@@ -1,4 +1,9 @@
-"""An HTTP server in one of several processes: it is given connections, and has no port itself."""
+"""The HTTP server in each process of `holon serve --processes`.
+
+Another process owns the port and accepts the connections, which this server then *adopts*. Before
+its process is replaced, the server *retires*: it moves its clients to the other processes without
+losing a request.
+"""
 
 from __future__ import annotations
 
@@ -13,14 +18,15 @@ if TYPE_CHECKING:
     from aiohttp import web
 
 
-# A client that uses its connection within this time is asked to reconnect in a response. If it sent
-# a request just as an idle connection is closed, that would be lost.
+# A retiring server waits this long before it closes idle connections, because a request that is
+# sent just then would be lost. A client that sends one meanwhile is told in the response to
+# reconnect.
 _IDLE_S = 2.0
 _CHECK_S = 0.02
 
 
 class SharedPortHttpServer(HttpServer):
-    """`metrics` returns those of all processes."""
+    """An `HttpServer` without a port. The function `metrics` returns those of all processes."""
 
     def __init__(self, *, metrics: Callable[[], Awaitable[str]], **options: Any) -> None:
         super().__init__(**options)
@@ -41,7 +47,7 @@ class SharedPortHttpServer(HttpServer):
             await asyncio.get_running_loop().connect_accepted_socket(
                 server, connection, ssl=self._tls
             )
-        except OSError:  # the client has left, or speaks no TLS
+        except OSError:  # The client has left, or does not speak TLS.
             connection.close()
 
     async def retire(self, timeout: float) -> None:

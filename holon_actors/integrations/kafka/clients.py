@@ -1,4 +1,15 @@
-"""The clients of aiokafka that a runner needs, and what their errors mean."""
+"""Creates, starts and stops the clients of aiokafka, and explains why one cannot connect.
+
+A runner has three clients, which `Clients` keeps together: a consumer, a producer and an admin
+client. The user gives one dict of settings, and each client takes those that it knows.
+
+This module also works around faults of aiokafka, and is the only one that uses its private names.
+`tests/private_names/test_aiokafka.py` checks those.
+
+`_belongs_to` looks at the frames of aiokafka's tasks, and is frozen: it gains no further rule. It
+exists because aiokafka keeps no list of a client's tasks. After a stop that has failed, they would
+reconnect for as long as the process lives.
+"""
 
 from __future__ import annotations
 
@@ -17,8 +28,8 @@ from holon_actors.util.private_names import missing_private_name
 
 INVALID_RECORD = 87  # Kafka's error code for a record that a topic does not accept
 
-CANCEL_S = 3.0  # a start goes on for so long after its cancellation
-STOP_S = 5.0  # a client whose broker is unreachable may not return
+CANCEL_S = 3.0  # A start that was cancelled gets this long to finish.
+STOP_S = 5.0  # The time limit of a stop, which may hang if the broker is unreachable.
 
 REQUEST_MAX = 1_048_576  # bytes, the default of aiokafka
 _TLS = ("cafile", "certfile", "keyfile", "password")
@@ -28,23 +39,22 @@ OnPartitions = Callable[[set[Any]], Awaitable[None]]
 _logger = logging.getLogger("holon_actors")
 
 
-# Corrects two faults of aiokafka that would stop a partition for good. Neither has a setting, so
-# the corrections hold for all clients of the process.
-#
-# Only this module uses private names of aiokafka. `tests/private_names/test_aiokafka.py` checks
-# them.
+# --- corrections of aiokafka ---
 
 
 @cache
 def correct_aiokafka() -> None:
-    """Apply the corrections, once."""
+    """Correct two faults of aiokafka that would stop a partition for good.
+
+    Neither has a setting, so the corrections apply to all clients of the process.
+    """
     _name_invalid_record()
     _skip_empty_control_batches()
 
 
 def _name_invalid_record() -> None:
-    """aiokafka reports it as `UnknownError`, like the faults of a broker that pass."""
-    from aiokafka import errors  # noqa: PLC0415  # an extra, which is there
+    """Give INVALID_RECORD a class. Otherwise it is an `UnknownError`, like a temporary fault."""
+    from aiokafka import errors  # noqa: PLC0415  # an extra
 
     class InvalidRecordError(errors.UnknownError):  # type: ignore[misc]
         errno = INVALID_RECORD
@@ -54,11 +64,13 @@ def _name_invalid_record() -> None:
 
 
 def _skip_empty_control_batches() -> None:
-    """Compaction removes the marker of a transaction, and may leave its batch. Kafka's own client
-    skips that. aiokafka raises, and drops the records that the same poll has taken.
+    """Make aiokafka skip empty control batches, as Kafka's own client does.
+
+    Compaction removes the marker of a transaction, and may leave its batch. aiokafka then raises,
+    and drops the records that the same poll has taken.
     """
     from aiokafka.consumer.fetcher import PartitionRecords  # noqa: PLC0415  # an extra
-    from aiokafka.errors import KafkaError  # noqa: PLC0415  # as above
+    from aiokafka.errors import KafkaError  # noqa: PLC0415  # an extra
 
     original = getattr(PartitionRecords, "_contains_abort_marker", None)
     if original is None:
@@ -79,11 +91,11 @@ def _skip_empty_control_batches() -> None:
     PartitionRecords._contains_abort_marker = contains_abort_marker
 
 
-# Starts and stops clients of aiokafka so that they leave no task and no connection behind.
+# --- starting and stopping ---
 #
-# aiokafka forgets a connection if its start is cancelled. Its stop gives up halfway if the broker
-# is unreachable, or if one of its own tasks raises the cancellation. Such a client would connect
-# again and again for as long as the process lives.
+# aiokafka leaks a connection if a client's start is cancelled. Its stop gives up halfway if the
+# broker is unreachable, or if one of its own tasks raises the cancellation. These functions leave
+# no task and no connection behind.
 
 
 async def start_client(client: Any) -> None:
@@ -103,7 +115,7 @@ async def stop_client(client: Any) -> None:
 
 
 async def _stop(client: Any) -> None:
-    from aiokafka import AIOKafkaClient  # noqa: PLC0415  # an extra, which is there
+    from aiokafka import AIOKafkaClient  # noqa: PLC0415  # an extra
 
     end = client.close if hasattr(client, "close") else client.stop
     if await _end_within(asyncio.ensure_future(end()), STOP_S):
@@ -112,12 +124,12 @@ async def _stop(client: Any) -> None:
     while tasks := [task for task in asyncio.all_tasks() if _belongs_to(task, parts)]:
         await asyncio.gather(*(_end_within(task, 0.0) for task in tasks))
     for part in parts:
-        if isinstance(part, AIOKafkaClient):  # it has the connections
+        if isinstance(part, AIOKafkaClient):  # This part owns the connections.
             await _end_within(asyncio.ensure_future(part.close()), STOP_S)
 
 
 def _belongs_to(task: asyncio.Task[Any], parts: list[Any]) -> bool:
-    """Return whether a task runs a method of one of a client's parts. They keep no list of them."""
+    """Return whether a task runs a method of one of a client's parts. Frozen, see the top."""
     frame = getattr(task.get_coro(), "cr_frame", None)
     if frame is None or not frame.f_globals.get("__name__", "").startswith("aiokafka."):
         return False
@@ -147,7 +159,7 @@ async def _uninterrupted(task: asyncio.Future[Any]) -> None:
 
 def unreachable_errors() -> tuple[type[Exception], ...]:
     """Return the errors that mean that a broker is unreachable, and may come back."""
-    from aiokafka import errors  # noqa: PLC0415  # an extra, which is there
+    from aiokafka import errors  # noqa: PLC0415  # an extra
 
     return (
         errors.KafkaConnectionError,
@@ -182,7 +194,8 @@ def checked_settings(
         raise ConfigError(f"{first}: needs security_protocol SSL or SASL_SSL, and no ssl_context")
     has_login = settings.get("security_protocol") in ("SASL_PLAINTEXT", "SASL_SSL")
     if has_login and str(settings.get("sasl_mechanism")).startswith("SCRAM"):
-        for name in ("sasl_plain_username", "sasl_plain_password"):  # aiokafka checks for PLAIN
+        # aiokafka checks these two only for the mechanism PLAIN.
+        for name in ("sasl_plain_username", "sasl_plain_password"):
             if not isinstance(settings.get(name), str):
                 raise ConfigError(
                     f"client={{{name!r}: ...}}: SCRAM requires this setting, as a string"
@@ -197,7 +210,10 @@ def checked_settings(
 def _without_arguments(
     client: Mapping[str, Any], bootstrap: str, group: str | None
 ) -> dict[str, Any]:
-    """Return the settings without those that repeat what the arguments contain."""
+    """Return the user's settings without those that an argument of Holon's determines.
+
+    Raises `ConfigError` if such a setting has another value than the argument.
+    """
     settings = dict(client)
     own = {
         "bootstrap_servers": (bootstrap, "differs from bootstrap="),
@@ -213,7 +229,7 @@ def _without_arguments(
 
 
 def _check_addresses(bootstrap: str | list[str]) -> None:
-    from aiokafka.conn import collect_hosts  # noqa: PLC0415  # an extra, which is there
+    from aiokafka.conn import collect_hosts  # noqa: PLC0415  # an extra
 
     try:
         hosts = collect_hosts(bootstrap, randomize=False)
@@ -224,10 +240,11 @@ def _check_addresses(bootstrap: str | list[str]) -> None:
 
 
 def _tls_context(files: Mapping[str, Any]) -> Any:
-    from aiokafka.helpers import create_ssl_context  # noqa: PLC0415  # an extra, which is there
+    from aiokafka.helpers import create_ssl_context  # noqa: PLC0415  # an extra
 
     try:
-        return create_ssl_context(**{"password": "", **files})  # a server cannot ask for one
+        # The empty password keeps OpenSSL from prompting for one, which a server cannot answer.
+        return create_ssl_context(**{"password": "", **files})
     except (OSError, TypeError) as error:
         named = ", ".join(f"ssl_{name}={files[name]!r}" for name in files if name != "password")
         raise ConfigError(f"{named}: no certificates in PEM ({error})") from error
@@ -240,7 +257,7 @@ def record_max(settings: Mapping[str, Any]) -> int:
 
 def _kinds() -> tuple[type[Any], ...]:
     from aiokafka import AIOKafkaConsumer, AIOKafkaProducer  # noqa: PLC0415  # an extra
-    from aiokafka.admin import AIOKafkaAdminClient  # noqa: PLC0415  # as above
+    from aiokafka.admin import AIOKafkaAdminClient  # noqa: PLC0415  # an extra
 
     return AIOKafkaAdminClient, AIOKafkaConsumer, AIOKafkaProducer
 
@@ -250,7 +267,7 @@ def _names_of(kind: type[Any]) -> frozenset[str]:
 
 
 def made(kind: type[Any], settings: Mapping[str, Any], **more: Any) -> Any:
-    """Return a client with those of the settings that are for its kind. Raises `ConfigError`."""
+    """Create a client of class `kind`, with the settings that it knows. Raises `ConfigError`."""
     own = {name: value for name, value in settings.items() if name in _names_of(kind)}
     try:
         return kind(**(own | more))
@@ -259,7 +276,7 @@ def made(kind: type[Any], settings: Mapping[str, Any], **more: Any) -> Any:
 
 
 class Clients:
-    """A consumer in a group, a producer, and one for the administration."""
+    """The consumer, the producer and the admin client of one member. Each is None until started."""
 
     def __init__(self, group: str, settings: Mapping[str, Any]) -> None:
         self._group = group
@@ -269,10 +286,8 @@ class Clients:
         self.consumer: Any = None
 
     async def start(self) -> None:
-        """Connect the client for the administration. Raises `ConfigError` if the login or a
-        certificate is rejected.
-        """
-        from aiokafka.admin import AIOKafkaAdminClient  # noqa: PLC0415  # an extra, which is there
+        """Connect the admin client. Raises `ConfigError` for a rejected login or certificate."""
+        from aiokafka.admin import AIOKafkaAdminClient  # noqa: PLC0415  # an extra
 
         self.admin = made(AIOKafkaAdminClient, self._settings)
         try:
@@ -281,8 +296,8 @@ class Clients:
             raise await explained(error, self._settings) from error
 
     async def started_producer(self) -> Any:
-        """Return the producer. It starts when it is needed, as that takes the right to write."""
-        from aiokafka import AIOKafkaProducer  # noqa: PLC0415  # an extra, which is there
+        """Return the producer. It starts at first use, as its start needs permission to write."""
+        from aiokafka import AIOKafkaProducer  # noqa: PLC0415  # an extra
 
         if self.producer is None:
             is_idempotent = self._settings.get("acks", "all") in ("all", -1)
@@ -303,7 +318,7 @@ class Clients:
 
     async def join(self, topics: list[str], listener: Any, defaults: Mapping[str, Any]) -> None:
         """Join the group. `defaults` are for the settings that the user has not given."""
-        from aiokafka import AIOKafkaConsumer  # noqa: PLC0415  # an extra, which is there
+        from aiokafka import AIOKafkaConsumer  # noqa: PLC0415  # an extra
 
         given = {name: value for name, value in self._settings.items() if value is not None}
         self.consumer = made(
@@ -311,7 +326,8 @@ class Clients:
             {**defaults, **given},
             group_id=self._group,
             enable_auto_commit=False,
-            auto_offset_reset="none",  # the source applies the user's, and reports what is lost
+            # `KafkaSource` applies the user's policy itself, so that it can report what is lost.
+            auto_offset_reset="none",
         )
         self.consumer.subscribe(topics, listener=listener)
         await start_client(self.consumer)
@@ -322,7 +338,7 @@ class Clients:
         aiokafka returns no offsets, and no error, if the broker has not loaded them yet or has
         handed the group to another one. That must not look like a new group.
         """
-        from aiokafka import errors  # noqa: PLC0415  # an extra, which is there
+        from aiokafka import errors  # noqa: PLC0415  # an extra
 
         found: Mapping[Any, Any] = await self.admin.list_consumer_group_offsets(
             self._group, partitions=partitions
@@ -340,8 +356,8 @@ class Clients:
         """Ask with a new client. Raises unless the group has a coordinator, and each partition of
         the topic a leader.
         """
-        from aiokafka.admin import AIOKafkaAdminClient  # noqa: PLC0415  # an extra, which is there
-        from aiokafka.errors import LeaderNotAvailableError  # noqa: PLC0415  # as above
+        from aiokafka.admin import AIOKafkaAdminClient  # noqa: PLC0415  # an extra
+        from aiokafka.errors import LeaderNotAvailableError  # noqa: PLC0415  # an extra
 
         admin = made(AIOKafkaAdminClient, self._settings)
         try:
@@ -358,7 +374,8 @@ class Clients:
 
     async def stop(self) -> None:
         """Disconnect all, also if this is cancelled."""
-        async with AsyncExitStack() as steps:  # the consumer first: its listener uses the others
+        # The stack stops the consumer first, because its listener uses the other clients.
+        async with AsyncExitStack() as steps:
             for client in (self.admin, self.producer, self.consumer):
                 if client is not None:
                     steps.push_async_callback(stop_client, client)
@@ -366,8 +383,8 @@ class Clients:
 
 
 def listener_of(revoked: OnPartitions, assigned: OnPartitions) -> Any:
-    """Return what aiokafka reports about partitions that go and come."""
-    from aiokafka import ConsumerRebalanceListener  # noqa: PLC0415  # an extra, which is there
+    """Return a rebalance listener for aiokafka that calls these two functions."""
+    from aiokafka import ConsumerRebalanceListener  # noqa: PLC0415  # an extra
 
     class Listener(ConsumerRebalanceListener):  # type: ignore[misc]
         async def on_partitions_revoked(self, partitions: set[Any]) -> None:
@@ -380,11 +397,13 @@ def listener_of(revoked: OnPartitions, assigned: OnPartitions) -> Any:
 
 
 async def explained(error: Exception, settings: Mapping[str, Any]) -> Exception:
-    """Return `ConfigError` if a broker was not reached because of the login or a certificate. The
-    client reports only that it has reached none.
+    """Return a `ConfigError` if the login or a certificate has caused `error`, else `error`.
+
+    A client reports only that it has reached no broker. So this opens one connection by hand, whose
+    error shows the cause.
     """
-    from aiokafka import errors  # noqa: PLC0415  # an extra, which is there
-    from aiokafka.conn import create_conn  # noqa: PLC0415  # as above
+    from aiokafka import errors  # noqa: PLC0415  # an extra
+    from aiokafka.conn import create_conn  # noqa: PLC0415  # an extra
 
     servers = settings["bootstrap_servers"]
     first = servers.split(",")[0] if isinstance(servers, str) else servers[0]

@@ -1,4 +1,11 @@
-"""The dead letters of a group, in a topic of Kafka."""
+"""Lists, replays and drops the dead letters of a Kafka consumer group.
+
+Several groups may share one dead-letter topic. The id of a dead letter is `PARTITION:OFFSET`.
+
+A replay cannot go to the source topic, where every other group would process it again. It goes to
+the group's own *retry topic*, with a *mark*: a header that refers to the dead letter. The mark is
+also the only record that the dead letter was replayed.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +34,7 @@ from holon_actors.integrations.kafka.rejections import permissions_named
 from holon_actors.integrations.kafka.topics import Topics, no_topic
 
 POLL_MS = 200
-_MARK = "holon-letter"  # of a record that was given back: which dead letter it was
+_MARK = "holon-letter"  # the header of a replay that names its dead letter
 
 _logger = logging.getLogger("holon_actors")
 
@@ -86,17 +93,19 @@ class KafkaDeadLetters:
                     record, is_replayed=not replayed.isdisjoint(self._marks(record))
                 )
                 found.setdefault(record.partition, []).append(letter)
-        # A partition keeps its order, which `drop` needs, though its writers have several clocks.
+        # Merge and do not sort: `drop` needs the order of each partition, and the clocks of its
+        # writers may disagree.
         return list(heapq.merge(*found.values(), key=lambda letter: letter.time))[:limit]
 
     def _is_own(self, record: Any) -> bool:
+        """Return whether a record is a dead letter of this group and this topic."""
         headers = dict(record.headers)
         sources = (self._topic.encode(), self._retries.encode())
         is_group = headers.get("holon-group") == self._group.encode()
         return is_group and headers.get("holon-topic") in sources
 
     def _mark(self, record: Any) -> bytes:
-        """With the time, as the offsets of a recreated topic start at 0 again."""
+        """Return a dead letter's mark. It has the time, as a recreated topic repeats offsets."""
         return f"{self._letters}/{record.partition}:{record.offset}@{record.timestamp}".encode()
 
     def _marks(self, record: Any) -> tuple[bytes, bytes]:
@@ -132,7 +141,8 @@ class KafkaDeadLetters:
     async def replay(self, letters: Sequence[DeadLetter]) -> None:
         """Redeliver dead letters to the group that failed on them, and to no other group."""
         admin = self._clients.admin
-        if self._retries not in await admin.list_topics():  # a producer would wait for it
+        # A producer would wait for a missing topic.
+        if self._retries not in await admin.list_topics():
             topics = Topics(self._topic, self._group, None, None)
             await topics.prepare(admin, self._settings["bootstrap_servers"])
         wanted = {letter.id for letter in letters}
@@ -156,7 +166,7 @@ class KafkaDeadLetters:
         has processed those.
         """
         from aiokafka import TopicPartition  # noqa: PLC0415  # an extra
-        from aiokafka.admin import RecordsToDelete  # noqa: PLC0415  # as above
+        from aiokafka.admin import RecordsToDelete  # noqa: PLC0415  # an extra
 
         last: dict[int, int] = {}
         for letter in letters:
@@ -168,8 +178,8 @@ class KafkaDeadLetters:
             if record.offset < last.get(record.partition, -1) and each not in ids:
                 group = texts_of(record.headers).get("holon-group", "another group")
                 raise NotTheOldest(
-                    f"Kafka deletes the oldest records first, and dead letter {each} of {group}"
-                    " is older"
+                    f"Kafka deletes the oldest records first, and dead letter {each} of"
+                    f" {group} is older"
                 )
         cuts = {
             TopicPartition(self._letters, partition): RecordsToDelete(offset + 1)
@@ -180,7 +190,8 @@ class KafkaDeadLetters:
                 await self._clients.admin.delete_records(cuts)
         try:
             await self._drop_replays()
-        except Exception as error:  # noqa: BLE001  # the dead letters are gone
+        except Exception as error:  # noqa: BLE001
+            # The drop has succeeded, and this is only cleanup.
             _logger.warning("processed replays stay in the topic %s: %r", self._retries, error)
 
     async def _drop_replays(self) -> None:
@@ -188,7 +199,7 @@ class KafkaDeadLetters:
         run again if the group lost its offsets.
         """
         from aiokafka import TopicPartition  # noqa: PLC0415  # an extra
-        from aiokafka.admin import RecordsToDelete  # noqa: PLC0415  # as above
+        from aiokafka.admin import RecordsToDelete  # noqa: PLC0415  # an extra
 
         marks: dict[Any, dict[int, bytes | None]] = {}
         async for record in self._records(self._retries):

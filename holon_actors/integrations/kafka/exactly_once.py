@@ -1,8 +1,12 @@
-"""Commits the results of a partition with its offset, and keeps them until that has succeeded.
+"""Writes the results of a partition in the same transaction as its offset.
 
-After a failure it is unknown whether the transaction was committed. A new producer ends it, and the
-committed offset then shows the outcome: the transaction has succeeded, or is repeated with the same
-results, or another member has had the partition meanwhile.
+A result stays in memory until that transaction has succeeded. After a failure the commit is *in
+doubt*: it may have happened. Starting a new producer ends the transaction, and the offset at the
+broker then shows one of three outcomes:
+
+- It is the new offset, so the transaction has succeeded.
+- It is the old offset, so the transaction is repeated with the same results.
+- It is neither, so another member has had the partition meanwhile.
 """
 
 from __future__ import annotations
@@ -33,7 +37,7 @@ class ExactWriter:
     _explain: Callable[[Exception], Awaitable[str]]
 
     async def write(self, done: Sequence[Settled]) -> None:
-        """Keep what messages have left for the next commit."""
+        """Keep the results and dead letters of finished messages for the next commit."""
         for settled in done:
             state, record = settled.message.origin
             settled.is_deferred = True
@@ -68,6 +72,7 @@ class ExactWriter:
         return True
 
     def _committed(self, state: Partition, change: tuple[int, str]) -> None:
+        """Count the messages that a successful commit covers as written."""
         assert state.transactions is not None
         for offset in state.transactions.forget(*change, among=state.uncommitted):
             settled = state.uncommitted.pop(offset)
@@ -80,7 +85,8 @@ class ExactWriter:
         assert state.transactions is not None
         assert state.in_doubt is not None
         ours = state.saved, state.in_doubt
-        if await self._saved(state) not in ours:  # a new producer would fence that member
+        # Check before the restart, because a new producer would fence that other member.
+        if await self._saved(state) not in ours:
             return False
         await state.transactions.restart()
         await self._sort_out(state)
@@ -91,11 +97,16 @@ class ExactWriter:
         return saved in ours
 
     async def _saved(self, state: Partition) -> tuple[int, str]:
+        """Return the offset and the metadata that the broker has for the partition."""
         found = (await self._clients.committed([state.name]))[state.name]
         return found.offset, found.metadata or ""
 
     async def _sort_out(self, state: Partition) -> None:
-        """Find the records for which a batch was rejected, in a transaction that is aborted."""
+        """Find the records that have made the broker reject a batch.
+
+        Each suspect is sent alone, in a transaction that is then aborted. A record that is rejected
+        again gets a fallback, or is held.
+        """
         transactions = state.transactions
         assert transactions is not None
         suspects, transactions.suspects = transactions.suspects, []

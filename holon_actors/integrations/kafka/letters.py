@@ -1,4 +1,9 @@
-"""Headers of records, and what dead letters record in theirs."""
+"""Builds and reads the headers of dead letters.
+
+A dead letter is a copy of the original record, with further headers that say where and why it
+failed. The copy has to fit the producer's size limit, so the reason and the traceback are cut as
+needed.
+"""
 
 from __future__ import annotations
 
@@ -9,9 +14,10 @@ from holon_actors.integrations.consuming.letters import ALL_SECRET
 from holon_actors.integrations.consuming.source import Settled
 from holon_actors.util.headers import joined
 
-KEYLESS = "holon-keyless"  # the record had no key, and its dead letter needed one
+# This header marks a key that Holon has made up, because the topic requires one.
+KEYLESS = "holon-keyless"
 SECRETS = "holon-secrets"  # see `DeadLetter.secrets`
-# What dead letters have in addition to the headers of their record.
+# The headers that Holon adds to a dead letter or to its replay.
 LETTER_HEADERS = frozenset(
     f"holon-{name}"
     for name in ("error", "stack", "attempts", "topic", "partition", "offset", "group", "letter")
@@ -25,7 +31,7 @@ _HEADER_OVERHEAD = 8
 
 
 def retry_topic(topic: str, group: str) -> str:
-    """Return the topic with dead letters that are given back to a group, and to no other."""
+    """Return the name of the topic through which dead letters are replayed to one group."""
     return f"{topic}.{group}.retry"
 
 
@@ -46,7 +52,7 @@ def letter_headers(record: Any, group: str, settled: Settled, size_max: int) -> 
     """
     attempts = settled.message.attempts
     space = max(0, size_max - least_dead_letter_size(record, group, attempts))
-    # The overheads leave space for the shortest form of this header.
+    # The overheads are generous enough that `ALL_SECRET` always fits.
     secrets = settled.secrets if len(settled.secrets) <= space else ALL_SECRET
     space = max(0, space - len(secrets))
     reason = (settled.reason or "").encode("utf-8", "replace")[: min(space, _REASON_MAX)]
@@ -66,7 +72,8 @@ def least_dead_letter_size(record: Any, group: str, attempts: int) -> int:
 
 def _headers(record: Any, group: str, attempts: int, reason: bytes, stack: bytes) -> Headers:
     own = {
-        "holon-error": reason.decode("utf-8", "ignore").encode(),  # no character is cut in two
+        # Decoding drops a character that was cut in two.
+        "holon-error": reason.decode("utf-8", "ignore").encode(),
         "holon-stack": stack.decode("utf-8", "ignore").encode(),
         "holon-attempts": str(attempts).encode(),
         "holon-topic": record.topic.encode(),
@@ -78,8 +85,10 @@ def _headers(record: Any, group: str, attempts: int, reason: bytes, stack: bytes
 
 
 def texts_of(headers: Headers) -> dict[str, str]:
-    """Return headers as text, with their names in lower case. Of several with one name the last
-    counts, except that the lists of a trace are joined.
+    """Return headers as text, with their names in lower case.
+
+    If a name is repeated, its last value counts. `tracestate` and `baggage` are lists, so their
+    values are joined.
     """
     pairs = [(name.lower(), (value or b"").decode("utf-8", "replace")) for name, value in headers]
     return dict(pairs) | joined(pair for pair in pairs if pair[0] in ("tracestate", "baggage"))

@@ -1,4 +1,9 @@
-"""A partition that a member has: its records on their way from the topic to the flow."""
+"""The state of one partition that is assigned to this member.
+
+Fetched records wait in a buffer until they become messages for the session. A partition starts
+*carefully* (see `progress`): its first messages wait in `due` until their attempts are committed.
+If they then crash the process, the next owner knows that.
+"""
 
 from __future__ import annotations
 
@@ -14,51 +19,49 @@ from holon_actors.integrations.kafka.transactions import PartitionTransactions
 
 @dataclass(slots=True, eq=False)
 class Partition:
-    """A partition, from its assignment until it goes to another member.
+    """A partition, from its assignment until it goes to another member."""
 
-    The first records wait in `due` until their attempts are committed: if they end the process, the
-    next owner has to know.
-    """
-
-    name: Any  # as aiokafka has it
+    name: Any  # a `TopicPartition` of aiokafka
     progress: PartitionProgress
     transactions: PartitionTransactions | None
-    buffer: deque[Any] = field(default_factory=deque)  # records that no member has read
+    buffer: deque[Any] = field(default_factory=deque)  # fetched records that are not yet messages
     due: list[Message] = field(default_factory=list)
-    is_retry: bool = False  # of the retry topic
+    is_retry: bool = False  # whether the partition belongs to the retry topic
     is_leaving: bool = False
     saved: tuple[int, str] = (-1, "")  # the offset and metadata that the broker has
-    gap_ends_at: int | None = None  # the records between the buffer and this offset are deleted
-    # By offset: what a topic has rejected and waits for a retry, and all that is not written yet.
+    # Kafka has deleted the records between the end of the buffer and this offset.
+    gap_ends_at: int | None = None
+    # By offset, the outcomes that a topic has rejected, and that wait for another write.
     held: dict[int, Settled] = field(default_factory=dict)
+    # By offset, the messages that were held and are not written yet. They halt the partition.
     halted_by: dict[int, Message] = field(default_factory=dict)
     # Only with transactions:
     uncommitted: dict[int, Settled] = field(default_factory=dict)
     in_doubt: tuple[int, str] | None = None  # a commit whose outcome is unknown
     retry_at: float = 0.0
-    is_taken: bool = False  # another member has committed
+    is_taken: bool = False  # True once another member turns out to have committed
 
     def add(self, records: list[Any]) -> None:
-        """Take in records that were read."""
+        """Buffer fetched records, except for those that an earlier owner has finished."""
         if finished := self.progress.finished:
             records = [each for each in records if each.offset not in finished]
         if not self.is_leaving:
             self.buffer.extend(records)
 
     def to_commit(self, *, attempts: bool) -> tuple[int, str] | None:
-        """See `PartitionProgress`."""
+        """Return the offset and the metadata to commit, or None if the broker has them."""
         if self.gap_ends_at is not None and not self.buffer and not self.is_leaving:
             self.progress.skip_to(self.gap_ends_at)
             self.gap_ends_at = None
         return self.progress.to_commit(attempts=attempts, is_last=self.is_leaving)
 
     def committed(self, offset: int, metadata: str) -> None:
-        """Take in what was committed."""
+        """Record a successful commit."""
         self.saved, self.in_doubt = (offset, metadata), None
         self.progress.committed(offset, metadata)
 
     def reopen(self, offset: int) -> None:
-        """Take in that a record is not done after all, as its result was rejected."""
+        """Mark a record as unfinished again, because its result was rejected."""
         self.progress.reopen(offset, {at: each.message for at, each in self.uncommitted.items()})
 
     def waits_for_key(self, record: Any) -> bool:
@@ -73,19 +76,21 @@ class Partition:
 
     @property
     def is_waiting(self) -> bool:
-        """Whether this starts carefully, and can go on after a commit."""
+        """Whether the partition is starting carefully, and has records that wait for a commit."""
         return self.progress.is_careful and bool(self.buffer or self.due)
 
     def has_suspect(self, slots: int) -> bool:
-        """Return whether the next record may have ended several processes, and could start now."""
+        """Return whether the next record may have crashed several processes, and could start now."""
         if not self.buffer:
             return False
         offset = self.buffer[0].offset
         return self.progress.is_suspect(offset) and self.progress.may_start(offset, slots)
 
     def start_carefully(self, slots: int) -> None:
-        """Count an attempt for each record that may start. If the flow may run only once, that is
-        left until the record has its key and a slot.
+        """Move the records that may start to `due`, and count an attempt for each.
+
+        If the flow may run only once, the attempt is counted later, when the record has its key and
+        a slot.
         """
         while self.buffer and self.progress.may_start(self.buffer[0].offset, slots):
             message = self._message()
@@ -109,6 +114,7 @@ class Partition:
             message.has_started = False
 
     def _message(self) -> Message:
+        """Remove the first record from the buffer, and return it as a message."""
         record = self.buffer.popleft()
         texts = texts_of(record.headers) if record.headers else {}
         message = Message(

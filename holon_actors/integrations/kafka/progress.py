@@ -1,12 +1,17 @@
-"""Which records of a partition are done. Pure: messages in, the offset to commit out.
+"""Tracks which records of a partition are done, and so which offset may be committed. No I/O.
 
-Records end in any order. Only what all before it are done with may be committed: a crash then
-repeats records, and loses none. Offsets have gaps, as a topic also has marks of transactions.
+Records finish in any order, and the committed offset is that of the first unfinished one. So a
+crash repeats records, and loses none. Offsets have gaps, because a topic also holds transaction
+markers.
 
-A committed offset comes with the attempts of the records behind it, as a process that a record has
-crashed cannot report that. The next owner of the partition starts carefully: it commits the
-attempts of the first records before they run. An owner that leaves in order also commits which
-records behind the offset are done, and so does every owner whose flow may run only once.
+Kafka stores a string of *metadata* with each committed offset. Holon tells the next owner two
+things in it:
+
+- The attempts of the records after the offset, as `OFFSET:ATTEMPTS,`. A process that a record has
+  crashed cannot report that. So a new owner starts *carefully*: it commits the attempts of its
+  first records before they run.
+- Which records after the offset are already done, see `Finished`. An owner commits that when it
+  hands the partition over, and with every commit if its flow may run only once.
 """
 
 from __future__ import annotations
@@ -21,27 +26,28 @@ from itertools import accumulate, pairwise
 from holon_actors.integrations.consuming.source import Message
 
 _PREFIX = "done1:"
-_TEXT_MAX = 2_000  # characters; the attempts take the other half of what a broker accepts
+# A broker rejects metadata of more than 4,096 bytes. The finished ranges get this many characters
+# of it, and the attempts get `_METADATA_MAX`.
+_TEXT_MAX = 2_000
 
-_REPORTED_MAX = 100  # attempts that fit into that
-_METADATA_MAX = 2_000  # characters; a broker rejects more than 4,096 bytes
-
-
-# Records that are done behind the committed offset, as an entry of that offset's metadata.
-#
-# When a partition changes its owner, records may be done behind one that has not started, which
-# waited for its key. The next owner skips them. Versions without this entry ignore it, and run them
-# again.
-#
-# Format 1 is `done1:` and then, compressed and in base64, the distances between the bounds of the
-# ranges. The first distance is from zero, and dots separate them.
+_REPORTED_MAX = 100  # The attempts of this many records fit into `_METADATA_MAX`.
+_METADATA_MAX = 2_000
 
 
 class Finished:
-    """Ranges of offsets, each from its first one to the one behind its last."""
+    """The records after the committed offset that are done, as half-open ranges of offsets.
+
+    When a partition changes its owner, records may be done after one that has waited for its key
+    and not started. The next owner skips them. Versions of Holon without this entry of the metadata
+    ignore it, and run them again.
+
+    Format 1 of the entry is `done1:` and then, compressed and in base64, the distances between the
+    bounds of the ranges. The first distance is from zero, and dots separate them.
+    """
 
     def __init__(self, ranges: Iterable[tuple[int, int]] = ()) -> None:
-        self._bounds: list[int] = []  # Invariant: strictly rising
+        # The start and the end of each range in turn, strictly rising.
+        self._bounds: list[int] = []
         for first, end in sorted(ranges):
             if self._bounds and first <= self._bounds[-1]:
                 self._bounds[-1] = max(end, self._bounds[-1])
@@ -70,7 +76,7 @@ class Finished:
         return self._bounds[place] if place % 2 else offset
 
     def behind(self, offset: int) -> list[tuple[int, int]]:
-        """Return the ranges that end behind an offset."""
+        """Return the ranges that end after `offset`."""
         ranges = zip(self._bounds[::2], self._bounds[1::2], strict=True)
         return [each for each in ranges if each[1] > offset]
 
@@ -82,14 +88,16 @@ class Finished:
             packed = base64.b64encode(zlib.compress(distances.encode(), 9)).decode()
             if len(packed) <= _TEXT_MAX:
                 return f"{_PREFIX}{packed},"
+            # Keep the first three quarters of the ranges, each with both of its bounds.
             bounds = bounds[: len(bounds) * 3 // 8 * 2]
         return ""
 
 
 class PartitionProgress:
-    """The records of one partition that have come.
+    """The progress of one partition since this member got it.
 
-    Invariant: `_open` starts with a record that is not done.
+    `_open` has the records from the first unfinished one on, and `_done` the offsets among them
+    that are finished. Invariant: the first record in `_open` is not done.
     """
 
     def __init__(
@@ -97,22 +105,25 @@ class PartitionProgress:
     ) -> None:
         self._committed = committed
         self._reported = metadata or ""
-        self._next = committed  # after the last record that came
+        self._next = committed  # the offset after the last record that was added
         self._open: OrderedDict[int, Message] = OrderedDict()
         self._done: set[int] = set()
-        # Attempts that an earlier owner had started, and whose outcome is unknown.
         self.finished = Finished.read(self._reported)  # by an earlier owner
+        # By offset, the attempts that earlier owners have started, and whose outcome is unknown.
         self._earlier = {each: n for each, n in _read(self._reported) if each not in self.finished}
-        self.is_careful = True  # until an offset was committed from here
+        # True until this member has moved the offset, and no earlier attempts are left.
+        self.is_careful = True
         self.stays_careful = stays_careful  # for flows that may run only once
 
     def is_suspect(self, offset: int) -> bool:
-        """Return whether a record has to run alone, as it may have ended several processes."""
+        """Return whether a record has to run alone, as it may have crashed several processes."""
         return self._earlier.get(offset, 0) >= 2
 
     def may_start(self, offset: int, slots: int) -> bool:
-        """Return whether a record may start beside those that are open, of a partition that starts
-        carefully. The more processes have ended with it, the fewer run together.
+        """Return whether a record may start while the partition starts carefully.
+
+        The more earlier attempts a record has, the fewer others run beside it. That narrows down
+        which record crashes the process.
         """
         earlier = self._earlier.get(offset, 0)
         if self.stays_careful:
@@ -121,7 +132,7 @@ class PartitionProgress:
         return len(self._open) < most
 
     def add(self, offset: int, message: Message) -> None:
-        """Take in that a record has come."""
+        """Register a fetched record, and set its message's `attempts`."""
         message.attempts = self._earlier.pop(offset, 0) + 1
         if self._earlier:  # those before it are not in the topic any more
             self._earlier = {each: n for each, n in self._earlier.items() if each > offset}
@@ -129,34 +140,36 @@ class PartitionProgress:
         self._next = offset + 1
 
     def finish(self, offset: int) -> None:
-        """Take in that a record is done."""
+        """Mark a record as done."""
         self._done.add(offset)
         while self._open and (first := next(iter(self._open))) in self._done:
             del self._open[first]
             self._done.discard(first)
 
     def reopen(self, offset: int, uncommitted: Mapping[int, Message]) -> None:
-        """Undo `finish`. `uncommitted` has the record, and all others that are done behind it."""
+        """Undo `finish`. `uncommitted` includes this record and all later ones that are done."""
         behind = {each: message for each, message in uncommitted.items() if each >= offset}
         self._done |= behind.keys() - self._open.keys()
         self._done.discard(offset)
         self._open = OrderedDict(sorted((behind | self._open).items()))
 
     def skip_to(self, offset: int) -> None:
-        """Take in that no more records come before an offset."""
+        """Note that no more records will come before `offset`."""
         self._next = max(offset, self._next or 0)
         self._earlier = {each: n for each, n in self._earlier.items() if each >= offset}
 
     def assume(self, offset: int, metadata: str) -> None:
-        """Take in that the broker has another offset than the one that this has started from."""
+        """Note what the broker has, which may differ from the offset at which reading starts."""
         self._committed, self._reported = offset, metadata
 
     def __len__(self) -> int:
         return len(self._open)
 
     def to_commit(self, *, attempts: bool = False, is_last: bool = False) -> tuple[int, str] | None:
-        """Return the offset to commit, with the attempts behind it, or None if it is known. With
-        `attempts`, also if only those are new. With `is_last`, the next owner learns what is done.
+        """Return the offset and the metadata to commit, or None if there is nothing new.
+
+        New metadata alone is a reason to commit only if `attempts` is true. With `is_last`, the
+        metadata also tells the next owner which later records are done.
         """
         reached = next(iter(self._open), self._next)
         if reached is None:
@@ -178,10 +191,12 @@ class PartitionProgress:
             first = offset + 1
 
     def _metadata(self) -> str:
+        """Return the attempts that have started, as `OFFSET:ATTEMPTS,` for each record."""
         begun = {
             offset: message.attempts - (not message.has_started)
             for offset, message in self._open.items()
-            if self.stays_careful or offset not in self._done  # those that are done come again
+            # A done record runs again after a crash, and was not its cause.
+            if self.stays_careful or offset not in self._done
         }
         text = ""
         for offset, attempts in (begun | self._earlier).items():
@@ -192,13 +207,14 @@ class PartitionProgress:
         return text
 
     def committed(self, offset: int, metadata: str) -> None:
-        """Take in what was committed."""
+        """Record a successful commit."""
         if offset != self._committed and not self._earlier:
             self.is_careful = self.stays_careful
         self._committed, self._reported = offset, metadata
 
 
 def _read(metadata: str) -> Iterable[tuple[int, int]]:
+    """Yield the offsets and the attempts in the metadata of a commit."""
     for each in metadata.split(","):
         offset, _, attempts = each.partition(":")
         if offset.isdigit() and attempts.isdigit():

@@ -1,4 +1,8 @@
-"""What it means if a broker rejects a request: a fault of one record, or a missing permission."""
+"""Explains why a broker has rejected a request: a fault of one record, or a missing permission.
+
+Errors are recognized by Kafka's error codes, which aiokafka has in `errno`. An `OSError` has an
+`errno` too, with another meaning.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +14,7 @@ from holon_actors.integrations.kafka.clients import INVALID_RECORD
 _TOO_LARGE = "it exceeds max.message.bytes of the topic, or max_request_size of the client"
 _INVALID = "the record is invalid; a compacted topic requires a key"
 _RECORD_FAULTS = {  # by Kafka's error codes
-    2: _INVALID,  # as older brokers report it
+    2: _INVALID,  # Older brokers report an invalid record with this code.
     10: _TOO_LARGE,
     18: "it exceeds segment.bytes of the topic",
     32: "its timestamp is outside the limits of the topic",
@@ -48,7 +52,7 @@ def missing_permission(error: BaseException | None, operation: str, *topics: str
 
 @contextmanager
 def permissions_named(operation: str, kind: type[Exception], *topics: str) -> Iterator[None]:
-    """Raise an error of this kind in place of one for a missing ACL."""
+    """Turn an error about a missing ACL into one of class `kind` that names the permission."""
     try:
         yield
     except Exception as error:

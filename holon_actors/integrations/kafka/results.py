@@ -20,15 +20,16 @@ from holon_actors.integrations.kafka.rejections import record_fault
 from holon_actors.integrations.kafka.topics import Topics
 from holon_actors.integrations.kafka.transactions import Sent, send
 
-SEND_S = 10.0  # without a response, until that is reported; the producer itself never gives up
-HOLD_S = 10.0  # between attempts to write what a topic has rejected
+# A send that has had no response for this long is reported. The producer itself never gives up.
+SEND_S = 10.0
+HOLD_S = 10.0  # the interval between attempts to write what a topic has rejected
 _SHORT_REASON = 200  # characters
 
 _logger = logging.getLogger("holon_actors")
 
 
 class Results:
-    """Turns messages that are done into records."""
+    """Turns finished messages into records to write, and tracks those that a topic has rejected."""
 
     def __init__(self, topics: Topics, size_max: int, session: Session) -> None:
         self._topics = topics
@@ -38,7 +39,7 @@ class Results:
         self._retry_at = 0.0
 
     def sent_for(self, settled: Settled) -> Sent | None:
-        """Return the record to write, if there is one."""
+        """Return the result or the dead letter to write for a message, or None if it has neither."""
         topics, message = self._topics, settled.message
         record = message.origin[1]
         if settled.reason is not None and topics.letters is not None:
@@ -56,7 +57,11 @@ class Results:
         return Sent(topics.output, settled.result, record.key, kept)
 
     def fall_back(self, settled: Settled, topic: str, fault: str) -> bool:
-        """Take in that a topic has rejected a record. Returns whether there is another to try."""
+        """Change a record that `topic` has rejected into a plainer one, if there is any.
+
+        A result becomes a dead letter. A dead letter gets a key if the topic requires one, or else
+        loses its traceback and most of its reason. Returns False if nothing is left to try.
+        """
         message = settled.message
         rejected = f"the topic {topic!r} rejected it: {fault}"
         if settled.reason is None and self._topics.letters is not None:
@@ -87,7 +92,7 @@ class Results:
             self._session.intake.halt(settled.message)
 
     def retry_held(self, states: Sequence[Partition], now: float) -> None:
-        """Have the held messages written again, if it is time."""
+        """Put the held messages back into the outbox, at most once in `HOLD_S`."""
         if now < self._retry_at:
             return
         self._retry_at = now + HOLD_S
@@ -96,7 +101,7 @@ class Results:
                 self._session.outbox.put(state.held.pop(offset))
 
     def note_written(self, settled: Settled) -> None:
-        """Take in that the broker has all that a message has left."""
+        """Note that a message's record is written, and resume a partition that it has halted."""
         state, record = settled.message.origin
         self._keyed.discard(settled)
         if state.halted_by.pop(record.offset, None) is not None:
@@ -109,11 +114,14 @@ class Writer:
     def __init__(self, clients: Clients, results: Results) -> None:
         self._clients = clients
         self._results = results
-        self._sending: dict[Settled, asyncio.Future[Any]] = {}  # these are not sent again
-        self._is_careful = False  # something of these messages was not accepted
+        # Sends that the producer has accepted. It retries them itself, so they are not sent again.
+        self._sending: dict[Settled, asyncio.Future[Any]] = {}
+        # True after a failed send. The rest of that `write` goes record by record, to find the
+        # cause.
+        self._is_careful = False
 
     async def write(self, done: Sequence[Settled]) -> None:
-        """Write or hold what each message has left."""
+        """Write the result or dead letter of each message, or hold it if the topic rejects it."""
         if not self._is_careful and not any(each.message.origin[0].halted_by for each in done):
             await self._write_together(done)
         for settled in done:
@@ -151,6 +159,7 @@ class Writer:
             await self._clients.drop_producer()
 
     async def _write_alone(self, settled: Settled) -> None:
+        """Send one record in a batch of its own, so that a rejection is known to be its fault."""
         state, record = settled.message.origin
         if state.waits_for_key(record):
             self._results.hold(settled)

@@ -1,4 +1,8 @@
-"""Runs a flow on the records of a Kafka topic."""
+"""`KafkaRunner`, the public class that runs a flow on the records of a Kafka topic.
+
+It only checks its arguments and creates a `KafkaSource` for each session. The package `consuming`
+does the rest.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,16 @@
-"""A Kafka topic as the source of a consumer: one member of a group."""
+"""A Kafka topic as the `Source` of a consumer: one member of a consumer group.
+
+The member reads the source topic and the group's retry topic, which has the replayed dead letters.
+Each call of `read` polls, commits if that is due, and returns the messages that may start. A
+partition that has enough to do is *full*, and is paused. Polling goes on even if all are full, or
+the group would drop the member.
+
+In a *rebalance* the group reassigns its partitions. aiokafka then calls `revoked`, which lets the
+running flows finish and commits, and afterwards `assigned`, which starts at the committed offsets.
+Both run concurrently with `read`, so a partition may be gone after any `await`.
+
+`Partition` has the state of one partition, and `progress` explains what a commit contains.
+"""
 
 from __future__ import annotations
 
@@ -30,27 +42,28 @@ from holon_actors.integrations.kafka.transactions import PartitionTransactions
 from holon_actors.util.loops.asyncio_private import quiet_shield
 
 POLL_MS = 200
-FULL_POLL_S = 0.5  # between polls while some partitions are full, which are paused then
+FULL_POLL_S = 0.5  # the interval between polls while all partitions are full
 COMMIT_S = 1.0
-LAST_COMMIT_S = 5.0  # for a commit that is in flight at the end
+LAST_COMMIT_S = 5.0  # the time limit of the last commit of a partition
 LAG_S = 5.0
-ASK_S = 10.0  # for the response to a question about topics or offsets
-REJECTION_S = 3.0  # a rejected fetch is repeated sooner, so after this time the rejection is over
+ASK_S = 10.0  # the time limit of a request for topics or offsets
+# A fetch that stays rejected fails again within this time, so afterwards the rejection is over.
+REJECTION_S = 3.0
 READ_MAX = 500
-AHEAD = 1_000  # records of a partition that wait to start
-OPEN_MAX = 10_000  # from the first that is not done
+AHEAD = 1_000  # A partition is full when this many of its records wait to start.
+OPEN_MAX = 10_000  # It is also full with this many records from its first unfinished one on.
 
 _logger = logging.getLogger("holon_actors")
 
 
-# Where a member starts to read a partition, and where it continues if that offset is gone.
+# --- where to start, and where to continue if an offset is gone ---
 #
 # aiokafka would reset such an offset without a warning, so `auto_offset_reset` is applied here.
 
 
 @dataclass(frozen=True, slots=True)
 class Reset:
-    """Where to continue, and what to report."""
+    """The offset at which to continue after the next one has vanished, and the loss to report."""
 
     offset: int
     lost: int  # offsets that were skipped, or 0 if it is unknown how many records are gone
@@ -58,8 +71,10 @@ class Reset:
 
 
 async def first_offset(consumer: Any, partition: Any, policy: str) -> int | None:
-    """Seek to where a group starts that has committed nothing. Returns the offset if it has to be
-    committed: the next owner would find another end, and skip the records in between.
+    """Seek to the start for a group that has committed nothing.
+
+    Returns the offset if it has to be committed. That is so for "latest": otherwise the next owner
+    would start at a later end, and skip the records in between.
     """
     if policy == "none":
         raise BrokerRefused(
@@ -93,7 +108,7 @@ def reset_of(partition: Any, offset: int, first: int, end: int, policy: str) -> 
 class KafkaSource:
     """Reads a topic, and the dead letters that were given back to the group."""
 
-    # From `open` on:
+    # `open` sets these.
     _session: Session
     _results: Results
     _writer: Writer | ExactWriter
@@ -111,7 +126,7 @@ class KafkaSource:
         self.name = f"topic {topics.source}"
         self.unreachable_errors = unreachable_errors()
         self.lag: int | None = None
-        self.last_response: float | None = None  # not set by polls, which read a buffer
+        self.last_response: float | None = None  # Polls do not set it: they read a buffer.
         self._topics = topics
         self._settings = settings
         self._is_exact = is_exact  # results and offsets are committed together
@@ -119,7 +134,7 @@ class KafkaSource:
         self._runs_once = runs_once
         self._clients = Clients(topics.group, settings)
         self._partitions: dict[Any, Partition] = {}
-        self._unopened: set[Any] = set()  # assigned partitions
+        self._unopened: set[Any] = set()  # assigned partitions that are not in `_partitions` yet
         # For partitions whose last commit has failed: what the broker had, and what it should have.
         self._unsaved: dict[Any, tuple[tuple[int, str], tuple[int, str]]] = {}
         self._opening = asyncio.Lock()
@@ -128,7 +143,8 @@ class KafkaSource:
         self._read_max = settings.get("max_poll_records") or READ_MAX
         self._rejected_until = 0.0
         self._committing = asyncio.Lock()
-        self._commits: set[asyncio.Future[set[Any]]] = set()  # kept, as nobody may wait for them
+        # Commits in flight. Their callers may be cancelled, so this set keeps the tasks alive.
+        self._commits: set[asyncio.Future[set[Any]]] = set()
         self._is_closed = True
         self._is_revoking = False  # from the start of a rebalance until its end
         self._commit_at = 0.0
@@ -142,7 +158,7 @@ class KafkaSource:
         would wait for it without end.
         """
         self._session = session
-        await self.close()  # what an attempt that has failed has left
+        await self.close()  # An earlier attempt that has failed may have left clients behind.
         clients, topics = self._clients, self._topics
         results = self._results = Results(topics, record_max(self._settings), session)
         self._writer = Writer(clients, results)
@@ -160,11 +176,11 @@ class KafkaSource:
         with permissions_named("Read", ConfigError):
             listener = listener_of(self.revoked, self.assigned)
             await clients.join([topics.source, topics.retry], listener, self._defaults)
-            with suppress(BrokerRefused, *self.unreachable_errors):  # the reader retries
+            with suppress(BrokerRefused, *self.unreachable_errors):  # `read` tries again.
                 await self._open_partitions()
 
     async def flush(self) -> None:
-        """Commit what is done, and which attempts were not let end."""
+        """Commit the finished records, and take back the attempts of those that were given up."""
         self._leave(self._partitions)
         await self._commit_last(set(self._partitions))
 
@@ -172,7 +188,8 @@ class KafkaSource:
         """Leave the group."""
         self._is_closed = True
         self._leave([*self._partitions, *self._unopened])
-        async with AsyncExitStack() as steps:  # the last one first, and all if this is cancelled
+        # The stack runs these steps in reverse order, and all of them even after a cancellation.
+        async with AsyncExitStack() as steps:
             steps.push_async_callback(self._clients.stop)
             steps.push_async_callback(self._drop, tuple(self._partitions))
             steps.push_async_callback(end_tasks, *self._commits)
@@ -183,7 +200,7 @@ class KafkaSource:
         """See `Source`."""
         try:
             await self._clients.probe(self._topics.source)
-        except ConfigError as error:  # the login was changed
+        except ConfigError as error:  # The login worked at the start, and has been changed since.
             self._session.note_problem("login", str(error))
             raise
 
@@ -194,7 +211,10 @@ class KafkaSource:
     # --- partitions ---
 
     def _expect_rebalance(self) -> None:
-        """No poll returns until all members have finished their flows. That is no stall."""
+        """Tell the session not to count the coming rebalance as a stall.
+
+        In a rebalance, no poll returns until all members have finished their flows.
+        """
         limit_s = self._defaults["rebalance_timeout_ms"] / 1000
         self._session.pauses_until = asyncio.get_running_loop().time() + limit_s + ASK_S
 
@@ -220,7 +240,7 @@ class KafkaSource:
             _logger.warning("%s: offsets were not committed: %r", self.name, error)
 
     def _leave(self, partitions: Iterable[Any]) -> None:
-        """Start no more records of partitions. The reader may be at work on them."""
+        """Start no more records of these partitions, which `read` may be working on right now."""
         for partition in partitions:
             self._unopened.discard(partition)
             if partition in self._partitions:
@@ -234,11 +254,13 @@ class KafkaSource:
         await asyncio.gather(*(each.stop() for each in owned if each is not None))
 
     async def assigned(self, partitions: set[Any]) -> None:
-        """Start with the offsets and the attempts that earlier owners have committed.
+        """Open new partitions at the offsets and attempts that earlier owners have committed.
 
-        aiokafka would log an error, and read on. So the reader retries, before it reads.
+        If this raised, aiokafka would only log the error and read on. So a partition that fails
+        stays in `_unopened`, and `read` tries again before it polls.
         """
-        if self._is_closed:  # its producers would fence the next owner
+        # A closed member must not start producers, which would fence the next owner.
+        if self._is_closed:
             return
         self._is_revoking = False
         self._note_response()
@@ -246,7 +268,7 @@ class KafkaSource:
         self._unopened |= partitions
         try:
             await self._open_partitions()
-        except Exception as error:  # noqa: BLE001  # the reader raises it if it stays
+        except Exception as error:  # noqa: BLE001  # `read` raises the error if it persists.
             _logger.warning("%s: partitions could not be opened: %r", self.name, error)
 
     async def _open_partitions(self) -> None:
@@ -288,8 +310,10 @@ class KafkaSource:
             self._session.intake.know(state.name)
 
     async def _start_at(self, partition: Any, saved: tuple[int, str]) -> PartitionProgress:
-        """Seek to the first record to run. If no other member has committed since this one failed
-        to, what it has done does not run again.
+        """Seek to the first record to run. `saved` is the offset and metadata at the broker.
+
+        This member may have had the partition before, and failed to commit. If no other member has
+        committed since, it continues where it was, so that finished records do not run again.
         """
         consumer = self._clients.consumer
         before, unsaved = self._unsaved.get(partition, (None, saved))
@@ -329,8 +353,10 @@ class KafkaSource:
         self._session.note_lost(reset.lost, reset.text)
 
     async def _rewind(self, state: Partition, offset: int) -> bool:
-        """Finish the records in flight, as their offsets will come again with other records.
-        Returns False if the partition has gone meanwhile.
+        """Restart a truncated partition at an earlier offset. Return False if it has gone.
+
+        The records in flight finish first, because their offsets will come again with other
+        records.
         """
         name = state.name
         state.leave()
@@ -358,7 +384,7 @@ class KafkaSource:
         session.is_blocked = any(each.is_blocked for each in self._partitions.values())
         self._results.retry_held(tuple(self._partitions.values()), clock())
         full = self._full(session)
-        if full:  # a poll would wait for the others
+        if full:  # Wait for capacity here, because a poll would only wait for the other partitions.
             await session.wait_for_change(POLL_MS / 1000)
             full = self._full(session)
         if len(full) < len(self._partitions) or not full or clock() >= self._poll_at:
@@ -392,7 +418,7 @@ class KafkaSource:
 
     async def _poll(self, wait_ms: int) -> Mapping[Any, list[Any]]:
         """Return new records. A partition that cannot be read holds up no other."""
-        from aiokafka import errors  # noqa: PLC0415  # an extra, which is there
+        from aiokafka import errors  # noqa: PLC0415  # an extra
 
         clock, consumer = asyncio.get_running_loop().time, self._clients.consumer
         if clock() >= self._rejected_until:
@@ -407,12 +433,12 @@ class KafkaSource:
                     for name, offset in error.args[0].items():
                         await self._reset(name, offset)
                 except errors.NoOffsetForPartitionError:
-                    pass  # the partition is not open yet
+                    pass  # The partition is not open yet.
                 else:
                     return found
         except BrokerRefused as rejected:
             if clock() >= self._rejected_until:
-                _logger.error("%s: %s", self.name, rejected)  # the text is enough
+                _logger.error("%s: %s", self.name, rejected)  # A traceback would add nothing.
             self._session.note_problem("fetch", str(rejected))
             self._rejected_until = clock() + REJECTION_S
             self._session.pauses_until = max(self._session.pauses_until, clock() + ASK_S)
@@ -440,7 +466,9 @@ class KafkaSource:
             consumer.resume(*(paused - full) & consumer.assignment())
 
     async def _next(self, session: Session) -> list[Message]:
-        """Return the messages that may start. Those that may have ended several processes come one
+        """Return the messages that may start.
+
+        A *suspect* is a record that may have crashed several processes. Suspects are returned one
         by one, when nothing else is in flight.
         """
         careful = [each for each in self._partitions.values() if each.is_waiting]
@@ -460,7 +488,7 @@ class KafkaSource:
         return messages
 
     async def _measure_lag(self, session: Session) -> None:
-        from aiokafka.errors import (  # noqa: PLC0415  # an extra, which is there
+        from aiokafka.errors import (  # noqa: PLC0415  # an extra
             IllegalStateError,
             UnknownTopicOrPartitionError,
         )
@@ -471,7 +499,7 @@ class KafkaSource:
             async with asyncio.timeout(ASK_S):
                 ends = await consumer.end_offsets(partitions) if partitions else {}
                 begun = {each: await consumer.position(each) for each in partitions}
-        except IllegalStateError:  # some have just gone to another member
+        except IllegalStateError:  # A partition has just gone to another member.
             return
         except (UnknownTopicOrPartitionError, *self.unreachable_errors):
             if await self._is_topic_missing():
@@ -553,8 +581,10 @@ class KafkaSource:
             await asyncio.sleep(POLL_MS / 1000)
 
     async def _commit(self, *, attempts: bool = False) -> set[Any]:
-        """Commit what all records before are done with. Returns the partitions for which that has
-        failed. A commit goes on if this is cancelled: the next one would write its results again.
+        """Commit the progress of all partitions. Return those for which that has failed.
+
+        The commit goes on if this call is cancelled. Otherwise the next one would write the same
+        results again.
         """
         task = asyncio.ensure_future(self._commit_all(attempts))
         self._commits.add(task)
@@ -562,7 +592,7 @@ class KafkaSource:
         return await quiet_shield(task)
 
     async def _commit_all(self, attempts: bool) -> set[Any]:
-        """Partitions are revoked at any time, so the reader may be committing, too."""
+        """Commit under a lock, because a rebalance may commit while `read` does."""
         async with self._committing:
             states = dict(self._partitions)
             if isinstance(self._writer, ExactWriter):
@@ -579,7 +609,7 @@ class KafkaSource:
             return set() if not changes or await self._commit_offsets(changes) else set(changes)
 
     async def _commit_offsets(self, changes: Mapping[Any, tuple[int, str]]) -> bool:
-        from aiokafka.errors import (  # noqa: PLC0415  # an extra, which is there
+        from aiokafka.errors import (  # noqa: PLC0415  # an extra
             CommitFailedError,
             IllegalStateError,
         )
@@ -587,7 +617,8 @@ class KafkaSource:
         states = {each: self._partitions[each] for each in changes}
         try:
             await self._clients.consumer.commit(changes)
-        except (CommitFailedError, IllegalStateError) as error:  # they are another member's by now
+        except (CommitFailedError, IllegalStateError) as error:
+            # The partitions are another member's by now.
             _logger.warning("%s: offsets were not committed: %r", self.name, error)
             return False
         self._note_response()
@@ -596,7 +627,10 @@ class KafkaSource:
         return True
 
     async def _commit_exactly(self, writer: ExactWriter, state: Partition, attempts: bool) -> bool:
-        """If another member has had the partition meanwhile, it restarts at what is committed."""
+        """Commit one partition with a transaction, and return whether that has succeeded.
+
+        If another member has had the partition meanwhile, restart it at the committed offset.
+        """
         was_taken = state.is_taken
         has_succeeded = await writer.commit(state, attempts=attempts)
         if state.is_taken and not was_taken:

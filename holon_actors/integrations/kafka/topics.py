@@ -1,4 +1,9 @@
-"""What a runner reads and writes, and the client settings for it as a member of its group."""
+"""The topics of a runner, and the client settings that it needs as a member of its group.
+
+In a rebalance, the group waits only `rebalance_timeout_ms` for each member. A member needs
+`grace_s` to let its running flows finish, so the defaults of the timeouts follow from that. A
+setting of the user's is used or rejected, never replaced.
+"""
 
 from __future__ import annotations
 
@@ -11,8 +16,9 @@ from typing import Any
 from holon_actors.errors import ConfigError
 from holon_actors.integrations.kafka.letters import retry_topic
 
-COMMIT_MS = 7_000  # of a rebalance, for the last commit and the request to rejoin
-JOIN_MAX_MS = 300_000  # of the default for a request; a longer wait to join is repeated
+COMMIT_MS = 7_000  # the part of a rebalance that is for the last commit and the request to rejoin
+# The default of `request_timeout_ms` is at most this. A longer wait to join repeats its request.
+JOIN_MAX_MS = 300_000
 _HEARTBEAT_MS, _REQUEST_MS, _POLL_INTERVAL_MS = 3_000, 40_000, 300_000  # defaults of aiokafka
 _CHOICES = {
     "auto_offset_reset": ("earliest", "latest", "none"),
@@ -20,14 +26,9 @@ _CHOICES = {
 }
 _COMMITS = "the runner commits an offset itself, once its record is processed"
 
-KNOWN_S = 10.0  # until the brokers list a new topic
+KNOWN_S = 10.0  # the longest wait until the brokers list a new topic
 
 _logger = logging.getLogger("holon_actors")
-
-
-# The client settings that decide how a runner behaves as a member of its group.
-#
-# A setting of the user's is used or rejected. Only what the user has not set gets a default here.
 
 
 def check_member_settings(settings: Mapping[str, Any], *, is_exact: bool, grace_s: float) -> None:
@@ -78,7 +79,7 @@ def revoke_s(settings: Mapping[str, Any], grace_s: float) -> float:
 
 
 def _heartbeat_ms(settings: Mapping[str, Any]) -> float:
-    """A member learns of a rebalance with its next heartbeat."""
+    """Return the interval of heartbeats, which is how late a member may learn of a rebalance."""
     return float(settings.get("heartbeat_interval_ms") or _HEARTBEAT_MS)
 
 
@@ -107,7 +108,7 @@ class Topics:
         return [name for name in (self.output, self.letters) if name is not None]
 
     def missing(self, there: Collection[str]) -> str | None:
-        """Return which topic of the user's is not among these, or None."""
+        """Describe the first topic of the user's that is not in `existing`, or return None."""
         names = self.source, *self.written
         return next((no_topic(name) for name in names if name not in there), None)
 
@@ -122,24 +123,27 @@ class Topics:
             await self._make_retry(admin, bootstrap)
             # A group that forms before the brokers know the topic would overlook it for minutes.
             async with asyncio.timeout(KNOWN_S):
-                while self.retry not in await admin.list_topics():  # noqa: ASYNC110  # no event
+                # There is no event to wait for.
+                while self.retry not in await admin.list_topics():  # noqa: ASYNC110
                     await asyncio.sleep(0.02)
 
     async def _make_retry(self, admin: Any, bootstrap: str) -> None:
-        from aiokafka import errors  # noqa: PLC0415  # an extra, which is there
-        from aiokafka.admin import NewTopic  # noqa: PLC0415  # as above
+        from aiokafka import errors  # noqa: PLC0415  # an extra
+        from aiokafka.admin import NewTopic  # noqa: PLC0415  # an extra
 
         (described,) = await admin.describe_topics([self.source])
         copies = len(described["partitions"][0]["replicas"])
-        # Its records show which dead letters were given back, as long as those are there.
+        # The topic's records show which dead letters were replayed, so they must not expire.
         kept = {"retention.ms": "-1"}
         answer = await admin.create_topics([NewTopic(self.retry, 1, copies, topic_configs=kept)])
         ((_, code, *why),) = answer.topic_errors
         kind = errors.for_code(code)
-        if kind in (errors.NoError, errors.TopicAlreadyExistsError):  # another member was quicker
+        # Another member may have created the topic meanwhile.
+        if kind in (errors.NoError, errors.TopicAlreadyExistsError):
             return
         text = f"Kafka at {bootstrap} did not create the topic {self.retry!r}: {kind(*why)}"
-        if kind.retriable or kind is errors.InvalidReplicationFactorError:  # brokers are down
+        # Some brokers are down, so the session tries again.
+        if kind.retriable or kind is errors.InvalidReplicationFactorError:
             raise ConnectionError(text)
         if kind in (errors.TopicAuthorizationFailedError, errors.ClusterAuthorizationFailedError):
             text += "; the user needs Create on it, or Read if it exists"

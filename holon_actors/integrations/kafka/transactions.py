@@ -1,8 +1,8 @@
-"""Results and offsets of one input partition, committed together.
+"""Commits the results and the offset of one input partition in one Kafka transaction.
 
-Each partition has a producer of its own, with a transactional id that belongs to the partition. Its
-start fences the last owner, who may not know that it has lost the partition. Only then the
-committed offset is read.
+Each partition has a producer of its own, with a transactional id that belongs to the partition.
+Starting that producer *fences* the last owner: the broker rejects its commits from then on, even if
+it does not know that it has lost the partition. The committed offset is read only after that.
 """
 
 from __future__ import annotations
@@ -16,10 +16,10 @@ from holon_actors.integrations.kafka.clients import made, start_client, stop_cli
 from holon_actors.integrations.kafka.progress import Finished
 from holon_actors.integrations.kafka.rejections import record_fault
 
-LIMIT_S = 30.0  # an idempotent producer never gives up by itself
+LIMIT_S = 30.0  # the time limit of a transaction; an idempotent producer has none
 
 
-@dataclass(slots=True)  # not frozen, as that takes longer to make
+@dataclass(slots=True)  # A frozen dataclass would take longer to create.
 class Sent:
     """A record to write."""
 
@@ -43,7 +43,7 @@ async def send(producer: Any, sent: Sent) -> asyncio.Future[Any]:
 
 
 class PartitionTransactions:
-    """Keeps what finished records have to write until their offset can be committed."""
+    """Buffers the records to write for a partition until their offsets can be committed."""
 
     def __init__(self, partition: Any, group: str, settings: Mapping[str, Any]) -> None:
         self._partition = partition
@@ -52,9 +52,9 @@ class PartitionTransactions:
         self._written: dict[int, Sent | None] = {}
         self._producer: Any = None
         self._is_in_doubt = False  # a commit has started, and its outcome is unknown
-        self._is_trying = False  # a transaction is open that will not be committed
+        self._is_trying = False  # `fault_of` has opened a transaction to be aborted
         self.suspects: list[int] = []  # offsets whose records were in a rejected batch
-        self.sends_alone = False  # each record is a batch of its own
+        self.sends_alone = False  # whether each record is sent in a batch of its own
 
     async def start(self) -> None:
         """Fence the last owner."""
@@ -66,13 +66,17 @@ class PartitionTransactions:
             await start_client(self._producer)
 
     async def restart(self) -> None:
-        """End the open transaction, if there is one. What was written is kept."""
+        """Abort or complete the open transaction with a new producer. The buffer is kept."""
         await self.stop()
         await self.start()
         self._is_in_doubt = self._is_trying = False
 
     async def fault_of(self, sent: Sent) -> str | None:
-        """Return why a topic rejects a record, or None. `restart` then takes the record back."""
+        """Send a record on trial, and return why its topic rejects it, or None.
+
+        The caller has to `restart` afterwards, which aborts the transaction and so takes the record
+        back.
+        """
         async with asyncio.timeout(LIMIT_S):
             if not self._is_trying:
                 self._is_trying = True
@@ -86,12 +90,13 @@ class PartitionTransactions:
         return fault
 
     def write(self, offset: int, sent: Sent | None) -> None:
-        """Keep what a finished record has to write."""
+        """Buffer the record to write for the input record at `offset`, or None if there is none."""
         self._written[offset] = sent
 
     async def commit(self, offset: int, metadata: str) -> None:
-        """Write an offset and what the records that it covers have left, or nothing at all. After
-        an error the outcome may be unknown: further commits are rejected until `restart`.
+        """Commit an offset together with the buffered records that it covers, or nothing at all.
+
+        After an error the outcome may be unknown, so further commits are rejected until `restart`.
         """
         from aiokafka.errors import IllegalStateError  # noqa: PLC0415  # an extra
         from aiokafka.structs import OffsetAndMetadata  # noqa: PLC0415  # an extra
@@ -101,7 +106,7 @@ class PartitionTransactions:
         self._is_in_doubt = True
         due = _covered(offset, metadata, self._written)
         async with asyncio.timeout(LIMIT_S) as limit, self._producer.transaction():
-            # The offsets first: aiokafka may mix up the two otherwise.
+            # Send the offset before the records, or aiokafka may mix up the two.
             known = {self._partition: OffsetAndMetadata(offset, metadata)}
             await self._producer.send_offsets_to_transaction(known, self._group)
             await self._send_all(due, limit)
@@ -110,7 +115,7 @@ class PartitionTransactions:
             del self._written[each]
 
     async def _send_all(self, due: list[int], limit: asyncio.Timeout) -> None:
-        """Raise if a record is rejected: aiokafka would commit without it."""
+        """Send the buffered records. Raise if one is rejected: aiokafka would commit without it."""
         sending: dict[int, asyncio.Future[Any]] = {}
         for each in due:
             if (sent := self._written[each]) is None:
@@ -130,7 +135,7 @@ class PartitionTransactions:
             raise next(iter(errors.values()))
 
     def forget(self, offset: int, metadata: str, *, among: Iterable[int]) -> list[int]:
-        """Take in that a commit has succeeded. Returns those of some offsets that it covers."""
+        """After a commit, return the offsets in `among` that it covers, and drop their records."""
         covered = _covered(offset, metadata, among)
         for each in covered:
             self._written.pop(each, None)
@@ -144,5 +149,6 @@ class PartitionTransactions:
 
 
 def _covered(offset: int, metadata: str, among: Iterable[int]) -> list[int]:
+    """Return the offsets in `among` that a commit of `offset` and `metadata` marks as done."""
     finished = Finished.read(metadata)
     return sorted(each for each in among if each < offset or each in finished)

@@ -1,4 +1,4 @@
-"""A cache of results that replicas share."""
+"""`RedisCache`, a shorthand for `memoize` with a `RedisStore`, so that replicas share results."""
 
 from __future__ import annotations
 

@@ -1,4 +1,15 @@
-"""The clients and connections of redis-py, extended to follow the primary and classify errors."""
+"""The clients and connections of redis-py, extended to follow the primary and classify errors.
+
+`make_client` returns one of three clients: for a single server, for a primary that Sentinel names,
+or for a cluster. Unlike those of redis-py, they
+
+- drop a connection whose server has become a replica, so that the retry finds the new primary,
+- raise an error response as the class that tells whether it is an outage (see `failures`),
+- name the command and the keys in an error about permissions, and
+- close their connections when the event loop ends.
+
+This module imports redis-py, which is an extra. The other modules reach it through `connection`.
+"""
 
 from __future__ import annotations
 
@@ -41,9 +52,11 @@ from holon_actors.util.private_names import missing_private_name
 
 RESPONSES_PER_TIMEOUT = 32
 
-RESPONSE_S = 10.0  # also of reads that wait for entries, which are asked to wait for less
+# The time limit of a response. Reads that wait for entries ask Redis to wait for less.
+RESPONSE_S = 10.0
 TRIES = 3
-CONNECTIONS_MAX = 2**31  # each call in flight has one, and a pool that is full rejects the next
+# Practically no limit: each call in flight needs a connection, and a full pool rejects the call.
+CONNECTIONS_MAX = 2**31
 ROLE_CHECK_S = 1.0
 # Options that a connection to one node does not take.
 _OF_CLUSTER = {
@@ -57,14 +70,14 @@ _OF_CLUSTER = {
 }
 
 
-# A pipeline for many XADD commands, which takes less CPU time than that of redis-py.
-#
-# redis-py starts a timer for each response, though nearly all have arrived with the first one, and
-# converts each argument twice. Its pipeline still gets the connection and retries.
-
-
 class AppendingPipeline(Pipeline):
-    """Returns responses as Redis sent them, and an error response as its exception."""
+    """A pipeline for many XADD commands, which takes less CPU time than that of redis-py.
+
+    redis-py starts a timer for each response, though nearly all have arrived with the first one,
+    and converts each argument twice. Its pipeline still gets the connection and retries.
+
+    `execute` returns responses as Redis sent them, and an error response as its exception.
+    """
 
     async def _execute_pipeline(
         self, connection: Any, commands: Any, raise_on_error: bool
@@ -76,7 +89,8 @@ class AppendingPipeline(Pipeline):
                 async with asyncio.timeout(connection.socket_timeout):
                     responses += await _read(connection, left, math.inf)
         except BaseException as error:
-            await connection.disconnect(nowait=True)  # or the next command gets these responses
+            # Otherwise the next command on this connection would get the remaining responses.
+            await connection.disconnect(nowait=True)
             if isinstance(error, TimeoutError):
                 raise exceptions.TimeoutError("Timeout reading the responses to XADD") from None
             raise
@@ -94,6 +108,7 @@ def _can_replace_execution() -> bool:
 
 
 def _packed(commands: Any, encode: Callable[[Any], bytes]) -> bytes:
+    """Return commands in the wire format of Redis."""
     parts = []
     for arguments, _ in commands:
         parts.append(b"*%d\r\n" % len(arguments))
@@ -135,12 +150,16 @@ class _ToPrimary(AbstractConnection):
         await super().send_command(*args, **kwargs)
 
     async def _leave_replica(self) -> None:
-        """A replica accepts PUBLISH, but the subscribers at the primary do not get the message."""
+        """Reconnect if the server is a replica.
+
+        A replica accepts PUBLISH without an error, but the subscribers at the primary do not get
+        the message.
+        """
         self._role_check_at = time.monotonic() + ROLE_CHECK_S
-        await self.send_command("HELLO")  # unlike ROLE, it needs no permission
+        await self.send_command("HELLO")  # Unlike ROLE, HELLO needs no permission.
         try:
             facts = await self.read_response()
-        except exceptions.ResponseError:  # a proxy, or a server before 6.2
+        except exceptions.ResponseError:  # A proxy, or a server before 6.2, does not know HELLO.
             return
         if not isinstance(facts, dict):
             facts = dict(zip(facts[::2], facts[1::2], strict=True))
@@ -200,7 +219,7 @@ class _BySentinel(_Tcp):
 
 def _check_private_names_for_sentinel() -> None:
     """Raise `ImportError` unless redis-py has the private names that `_BySentinel` uses."""
-    connection = Connection()  # it does not connect yet
+    connection = Connection()  # This does not connect yet.
     for name in ("_connect", "_writer"):
         if not hasattr(connection, name):
             raise missing_private_name("redis", f"Connection.{name}", "a URL with Sentinel")
@@ -247,7 +266,8 @@ class _ClosedWithLoop:
         self.connection_pool.reset()  # type: ignore[no-untyped-call]
 
 
-class _Client(_ClosedWithLoop, Redis):  # type: ignore[misc]  # redis-py's own bases
+# redis-py's own base classes conflict.
+class _Client(_ClosedWithLoop, Redis):  # type: ignore[misc]
     def appending_pipeline(self) -> Pipeline:
         if not _can_replace_execution():
             return self.pipeline(transaction=False)  # slower, with the same effect
@@ -296,8 +316,12 @@ class _SentinelClient(_Client):
             await super().aclose(close_connection_pool)
 
 
-class ClusterClient(_ClosedWithLoop, RedisCluster):  # type: ignore[misc]  # as above
-    """redis-py has one class for a cluster that is down, a wrong login and a misuse."""
+# redis-py's own base classes conflict.
+class ClusterClient(_ClosedWithLoop, RedisCluster):  # type: ignore[misc]
+    """A client for a cluster, which tells its errors apart.
+
+    redis-py raises the same class for a cluster that is down, a wrong login and a misuse.
+    """
 
     def __init__(self, url: RedisUrl, options: dict[str, Any]) -> None:
         self._addresses = url.addresses
@@ -344,8 +368,10 @@ class ClusterClient(_ClosedWithLoop, RedisCluster):  # type: ignore[misc]  # as 
 
     @asynccontextmanager
     async def subscription(self, channel: str, failures: int) -> AsyncIterator[PubSub]:
-        """Connect to one node. Each gets all messages, but PUBLISH counts only the subscribers at
-        the node that has the channel's slot.
+        """Yield a subscriber's connection to one node, and to another node after each failure.
+
+        Every node gets all messages. The node with the channel's slot comes first, because PUBLISH
+        counts only the subscribers there.
         """
         await self.initialize()
         known = [self.get_node_from_key(channel), *self.get_nodes()]
@@ -357,7 +383,11 @@ class ClusterClient(_ClosedWithLoop, RedisCluster):  # type: ignore[misc]  # as 
             yield found
 
     def _restore_addresses(self) -> None:
-        """redis-py replaces the addresses of the URL with those of the nodes, which can change."""
+        """Add the addresses of the URL to the startup nodes again.
+
+        redis-py replaces them with the addresses of the nodes that it has discovered, which can
+        change.
+        """
         for host, port in self._addresses:
             node = ClusterNode(host, port, **self.connection_kwargs)
             self.nodes_manager.startup_nodes.setdefault(node.name, node)
@@ -380,13 +410,14 @@ def _of_discovery(error: exceptions.RedisClusterException) -> Exception:
 
 def _pool(kind: type[AbstractConnection], options: dict[str, Any]) -> ConnectionPool:
     pool = ConnectionPool(**{**options, "connection_class": kind})
-    kind(**pool.connection_kwargs)  # rejects unknown options
+    # Creating a connection rejects unknown options now, and not at first use.
+    kind(**pool.connection_kwargs)
     return pool
 
 
 def make_client(url: RedisUrl) -> Redis:
     """Return a client. Raises `TypeError` or `ValueError` for an option that it cannot use."""
-    options = {  # the defaults of redis-py differ between its versions
+    options = {  # The defaults of redis-py differ between its versions, so all of these are set.
         "socket_timeout": RESPONSE_S,
         "socket_connect_timeout": RESPONSE_S,
         "max_connections": CONNECTIONS_MAX,
@@ -395,7 +426,8 @@ def make_client(url: RedisUrl) -> Redis:
     }
     if url.kind == "cluster":
         return ClusterClient(url, options)  # type: ignore[return-value]
-    options["retry_on_error"] = [exceptions.ConnectionError]  # or redis-py 5 retries no command
+    # Without this option, redis-py 5 retries no command.
+    options["retry_on_error"] = [exceptions.ConnectionError]
     if url.kind == "sentinel":
         return _SentinelClient(url, options)
     if not url.addresses:

@@ -67,8 +67,11 @@ def _without_password(url: str) -> str:
 
 
 def error_kinds() -> tuple[type[Exception], ...]:
-    """Return the errors of an outage: the server is unreachable, loading, full or a replica, or
-    rejects writes for another reason that passes. A rejected login is among them: see `rejection`.
+    """Return the classes of errors that may mean an outage.
+
+    In an outage the server is unreachable, loading, full or a replica, or rejects writes for
+    another temporary reason. redis-py reports a rejected login with one of these classes too: see
+    `rejection`.
     """
     from holon_actors.integrations.redis import failures  # noqa: PLC0415  # needs the extra
 

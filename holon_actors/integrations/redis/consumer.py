@@ -1,4 +1,8 @@
-"""Runs a flow on the entries of a Redis stream."""
+"""`RedisStreamConsumer`, the public class that runs a flow on the entries of a Redis stream.
+
+It only checks its arguments and creates a `RedisSource` for each session. The package `consuming`
+does the rest.
+"""
 
 from __future__ import annotations
 
@@ -104,10 +108,13 @@ class RedisStreamConsumer(Consumer):
             halts=False,
         )
         super().__init__(settings, engine, idempotency_store, store)
-        connect(url, "RedisStreamConsumer")  # a wrong address is rejected here; nothing is sent yet
+        # This call only rejects an invalid URL early. It sends nothing.
+        connect(url, "RedisStreamConsumer")
         self._url = url
         self._name = consumer
-        self._member: Membership | None = None  # from the start on: a fork may come before that
+        # Created at the start, because the default name has the process id, and a fork may come
+        # first.
+        self._member: Membership | None = None
         self._streams = StreamSettings(
             stream=stream,
             retries=retry_stream(stream, group, url),

@@ -1,4 +1,8 @@
-"""Warns if Redis may evict keys that are not a cache: idempotency keys, locks and rate limits."""
+"""Warns if Redis may evict keys that are not a cache: idempotency keys, locks and rate limits.
+
+A full Redis deletes keys silently unless its `maxmemory-policy` is `noeviction`. So their users
+read the policy and the count of evicted keys from `INFO` about once a minute.
+"""
 
 from __future__ import annotations
 
@@ -14,8 +18,9 @@ if TYPE_CHECKING:
     from redis.asyncio import Redis
 
 
-CHECK_S = 60.0  # the policy can change, and so can the server
+CHECK_S = 60.0  # The check is repeated, because the policy or the server can change.
 
+# What an eviction puts at risk, in the words of the warning.
 KEYS = "idempotency keys, so a repeated call may run again"
 LOCKS = "locks, so a lock may have two owners"
 LIMITS = "rate limits, so a limit may allow an extra burst"
@@ -30,7 +35,8 @@ class EvictionCheck:
         self._risk = risk
         self._due_at = 0.0
         self._policy = ""
-        self._evicted: dict[str, int] = {}  # by server
+        # the last count of evicted keys, by the server's `run_id`
+        self._evicted: dict[str, int] = {}
 
     @property
     def is_due(self) -> bool:
@@ -49,7 +55,7 @@ class EvictionCheck:
         self._note(dict(line.split(":", 1) for line in lines if ":" in line))
 
     def _note(self, info: dict[str, str]) -> None:
-        # Hosted servers may hide their memory limit.
+        # Only a reported 0 means no limit, because hosted servers may hide their limit.
         policy = "noeviction" if info.get("maxmemory") == "0" else info.get("maxmemory_policy", "?")
         is_new, self._policy = policy != self._policy, policy
         server, evicted = info.get("run_id", ""), int(info.get("evicted_keys", 0))

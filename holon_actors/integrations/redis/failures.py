@@ -1,4 +1,9 @@
-"""Classifies the errors of Redis: outages, which end by themselves, and denied access."""
+"""Classifies the errors of Redis: outages, which end by themselves, and denied access.
+
+redis-py raises a plain `ResponseError` for many responses that only mean "not now", and for all
+errors in scripts. `classified` gives them a class by the code at the start of their text. The other
+functions make errors about permissions say what was denied.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +13,8 @@ from typing import Any
 
 from redis import exceptions
 
-_RESPONSE = "_holon_response"  # in an error whose message names the command: the original message
+# The attribute in which `note_denied` keeps an error's original message.
+_RESPONSE = "_holon_response"
 
 
 class TemporaryError(exceptions.ResponseError):
@@ -59,6 +65,7 @@ def name_command(error: exceptions.NoPermissionError, command: Sequence[Any]) ->
     if name in ("EVAL", "EVALSHA"):
         keys = arguments[2 : 2 + int(arguments[1])]
     elif b"STREAMS" in arguments:
+        # After STREAMS come the keys, and then an id for each.
         rest = arguments[arguments.index(b"STREAMS") + 1 :]
         keys = rest[: len(rest) // 2]
     else:

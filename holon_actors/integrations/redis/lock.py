@@ -1,4 +1,9 @@
-"""A lock that programs on several hosts share."""
+"""A lock that programs on several hosts share through Redis.
+
+The lock is a key that names its owner and expires after `ttl`. A background task renews it three
+times per `ttl`. A local timer runs out slightly before the key can expire, and cancels the owner's
+block unless a renewal has succeeded by then. A second key counts the fencing tokens.
+"""
 
 from __future__ import annotations
 
@@ -62,27 +67,30 @@ class RedisLock:
         self._trusted_s = _TRUSTED * self._ttl_ms / 1000
         self._lost_at = 0.0
         self._id = secrets.token_hex(8)
-        self._cancelling = 0  # of the `_user`, when it entered the block
+        self._cancelling = 0  # the holder's count of cancellations when it entered the block
         self._loss = ""
         self._start()
 
     def _start(self) -> None:
-        """Make what belongs to one process. A forked one does not hold its parent's lock."""
+        """Create the state of one process. A forked process does not hold its parent's lock."""
         self._process = this_process()
         self._client = connect(self._url, "RedisLock")
         self._holding: asyncio.Task[None] | None = None
-        self._user: asyncio.Task[object] | None = None  # in the block, and not notified of a loss
-        self._turn = asyncio.Lock()  # of tasks that share this object, and so its connection
+        # The task that is in the block. None once it has been told that the lock is lost.
+        self._user: asyncio.Task[object] | None = None
+        # Tasks that share this object take turns, because they also share its connection.
+        self._turn = asyncio.Lock()
 
     @property
     def _owner(self) -> str:
-        return f"{this_process()}-{self._id}"  # a copy in another process is another owner
+        return f"{this_process()}-{self._id}"  # A copy in another process is another owner.
 
     async def __aenter__(self) -> int:
         """Wait for the lock. Raises `ConfigError` if this task has it already."""
         if self._process != this_process():
             self._start()
-        if self._user is asyncio.current_task():  # it would wait for itself, and renew for ever
+        # The task would wait for itself forever, because the lock keeps being renewed.
+        if self._user is asyncio.current_task():
             raise ConfigError(f"{self._keys[0]} is already held by this task, and is not reentrant")
         await self._turn.acquire()
         try:
@@ -100,7 +108,11 @@ class RedisLock:
         return token
 
     async def _take(self) -> tuple[int, float]:
-        """Return the token, and when it was asked for: the server counts from no earlier time."""
+        """Wait for the lock. Return the token, and the time of the successful request.
+
+        The server starts the `ttl` no earlier than that time, so the owner can safely count from
+        it.
+        """
         take = self._client.register_script(LOCK)
         clock = asyncio.get_running_loop().time
         if self._eviction.is_due:
@@ -109,7 +121,7 @@ class RedisLock:
             asked_at = clock()
             try:
                 token = await take(self._keys, (self._owner, self._ttl_ms))
-            except asyncio.CancelledError:  # the server may have given it
+            except asyncio.CancelledError:  # The server may have granted the lock already.
                 await free(self._client, self._keys[0], self._owner)
                 raise
             if token:
@@ -119,7 +131,7 @@ class RedisLock:
             await asyncio.sleep(LOOK_S)
 
     async def _hold(self, asked_at: float) -> None:
-        """Renew the lock. A timer signals its end, as the client may try for longer."""
+        """Keep renewing the lock. A timer signals its loss, because a renewal may hang."""
         renew = self._client.register_script(RENEW)
         loop, ttl_s = asyncio.get_running_loop(), self._ttl_ms / 1000
         end = loop.call_at(self._lost_at, self._lose)
@@ -129,7 +141,8 @@ class RedisLock:
                 asked_at = loop.time()
                 try:
                     is_held = await renew(self._keys[:1], [self._owner, self._ttl_ms])
-                except Exception as error:  # noqa: BLE001  # it may be back in time
+                except Exception as error:  # noqa: BLE001
+                    # Redis may be back before the lock expires.
                     _logger.warning("a lock could not be renewed: %s", error)
                     continue
                 end.cancel()
@@ -165,7 +178,7 @@ class RedisLock:
                 task = asyncio.current_task()
                 assert task is not None
                 if task.uncancel() > self._cancelling and isinstance(error, asyncio.CancelledError):
-                    return  # a cancellation from elsewhere passes, as with `asyncio.timeout`
+                    return  # As with `asyncio.timeout`, a cancellation from elsewhere is passed on.
             if is_lost or is_late:
                 lost = LockLost(f"{self._keys[0]} {self._loss if is_lost else _EXPIRED}")
                 mark_store_outage(lost)

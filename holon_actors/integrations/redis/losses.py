@@ -1,9 +1,13 @@
-"""Finds entries that were removed before a group had read them, and writes that a failover lost.
+"""Detects entries that were removed before a group read them, and writes that a failover lost.
 
-Redis skips removed entries without a sign. From version 7 on it counts the entries that were added
-to a stream and those that a group has read. The difference, less the unread entries that exist, is
-the loss. The next read resets that evidence, so the check comes before a read. The only member of a
-group can also tell afterwards: the counter has grown by more than it has read.
+Redis skips removed entries without a sign. From version 7 on, it counts the entries that were added
+to a stream and those that a group has read. The difference, less the unread entries that still
+exist, is the loss. The next read resets that evidence, so the check comes before a read.
+
+A group's only member can also tell afterwards: the group's counter has grown by more than the
+member has read. Redis 6.2 has no counters, so there only a gap in the ids proves a loss.
+
+A failover shows as a *rollback*: the group's position or the stream's last id goes back.
 """
 
 from __future__ import annotations
@@ -16,8 +20,10 @@ from holon_actors.integrations.consuming.source import BrokerRefused
 from holon_actors.integrations.redis.rejections import Naming, is_temporary
 from holon_actors.integrations.redis.scripts import SERVER_INFO
 
-CHECK_S = 0.1  # between two checks, unless trimming is near; shorter: fewer entries a second
-REJECTED_S = 60.0  # before a check that Redis has rejected is retried
+# The interval between checks, unless trimming is about to reach unread entries. A shorter one would
+# cost throughput.
+CHECK_S = 0.1
+REJECTED_S = 60.0  # the pause before a check that Redis has rejected is tried again
 
 # For the group ARGV[1]. ARGV[2] is the last deleted id that the caller knows of. A loss is added to
 # the group's read counter, so that one member reports it, once. Returns the fields of `_State`.
@@ -70,11 +76,11 @@ class _State(NamedTuple):
 
     lost: int  # unread entries that were removed since any member's last check
     added: int
-    read: int  # or lost
+    read: int  # includes the entries that were reported as lost
     length: int
     consumers: int
     last: bytes  # the last id that was delivered
-    first: bytes  # empty if the stream is
+    first: bytes  # the first id in the stream, or b"" if it is empty
     newest: bytes
     deleted: bytes  # the largest id that XDEL has removed
 
@@ -101,7 +107,7 @@ class LossCheck:
         self._report = report
         self._check_at = 0.0
         self._state: _State | None = None  # at the last check
-        self._read_count = 0  # since then, by this consumer
+        self._read_count = 0  # the entries that this consumer has read since the last check
         self._position = b"0-0"  # the last id that the group is known to have read
         self._was_rejected = False
 
@@ -111,7 +117,7 @@ class LossCheck:
         return max(0, ((self._state and self._state.unread) or 0) - self._read_count)
 
     def note_read(self, first: bytes, last: bytes, count: int) -> None:
-        """Take in the ids of new entries that this consumer has read."""
+        """Note that this consumer has read `count` new entries, with ids from `first` to `last`."""
         if _order(first) <= _order(self._position):
             self._report_rollback(f"the group's position went back from {self._position.decode()}")
         self._position = last
@@ -128,7 +134,7 @@ class LossCheck:
         try:
             with Naming("EVAL", self._stream):
                 found = await self._client.eval(_CHECK, 1, self._stream, self._group, deleted)
-        except BrokerRefused as rejected:  # the consumer works without this check
+        except BrokerRefused as rejected:  # The consumer also works without this check.
             if is_temporary(rejected):
                 return
             if not self._was_rejected:
@@ -140,10 +146,12 @@ class LossCheck:
             return
         state = _State(*found)
         self._take_in(state)
+        # The stream is being trimmed and half of it is unread, so check before every read.
         if state.removed > 0 and state.unread and 2 * state.unread >= state.length:
             self._check_at = now
 
     def _take_in(self, state: _State) -> None:
+        """Report the losses and rollbacks since the last check, and remember the new state."""
         before, lost = self._state, state.lost
         if state.added < 0:  # Redis 6.2
             lost = -1 if self._has_gap(state) else 0
@@ -161,8 +169,10 @@ class LossCheck:
         self._state, self._position, self._read_count = state, state.last, 0
 
     def _has_gap(self, state: _State) -> bool:
-        """Return whether ids alone prove a loss: an id that was once the newest is behind the last
-        delivered one, and before the first one that is left.
+        """Return whether the ids alone prove a loss.
+
+        They do if an id that was once the newest lies after the last delivered one, and before the
+        first one that is left.
         """
         last, known = _order(state.last), self._state and self._state.newest
         if not state.first:
@@ -199,7 +209,7 @@ async def warn_of_eviction(client: Any, stream: str) -> None:
 
 
 def _skipped(before: _State, after: _State, read_count: int) -> int:
-    """Return how many entries the reads between two checks have skipped, if one member made all."""
+    """Return how many entries were skipped between two checks. Only a sole member can tell."""
     if max(before.consumers, after.consumers) > 1 or min(before.read, after.read) < 0:
         return 0
     skipped = after.read - after.lost - before.read - read_count

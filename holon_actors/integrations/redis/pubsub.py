@@ -1,4 +1,8 @@
-"""Messages between actors and Redis channels."""
+"""Forwards the messages of Redis channels to actors, and publishes to channels.
+
+Each subscription is a task with a connection of its own. It reconnects after any failure, and ends
+when its actor stops.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +34,7 @@ if TYPE_CHECKING:
 
 
 RETRY_S = 0.5
-READ_S = 0.5  # QUIET_S is a multiple of it
+READ_S = 0.5  # the longest wait of one read; `QUIET_S` has to be a multiple of it
 QUIET_S = 2.0  # after this long without a message, the server has to prove that it responds
 
 _logger = logging.getLogger("holon_actors")
@@ -72,7 +76,8 @@ class RedisPubSub(ClosedByBlock):
             task = asyncio.create_task(self._listen(channel, actor, subscribed))
             task.add_done_callback(lambda _: self._listening.pop(name, None))
             self._listening[name] = task, subscribed
-        task, subscribed = self._listening[name]  # an earlier call may not have its response yet
+        # The subscription may be that of an earlier call, and not be confirmed yet.
+        task, subscribed = self._listening[name]
         await asyncio.wait([task, subscribed], return_when=asyncio.FIRST_COMPLETED)
         if task.done() and not task.cancelled():
             task.result()
@@ -111,8 +116,10 @@ class RedisPubSub(ClosedByBlock):
     async def _deliver(
         self, found: PubSub, channel: str, actor: ActorRef[Any], on_subscribed: Callable[[], None]
     ) -> None:
-        """Deliver messages. A server that hangs keeps its connections open, so after a silence the
-        subscription is repeated: Redis confirms that, and unlike PING it needs no other permission.
+        """Subscribe, and deliver messages to the actor until it stops.
+
+        A server that hangs keeps its connections open. So after a silence the subscription is
+        repeated: Redis confirms that, and unlike PING it needs no further permission.
         """
         limit_s = socket_timeout_s(self._client) or math.inf
         await found.subscribe(channel)

@@ -1,4 +1,8 @@
-"""Turns the error responses of Redis to a consumer into errors that name what was rejected."""
+"""Turns the error responses that a consumer gets from Redis into `BrokerRefused`.
+
+The new error names the command and the key, and has the response as its cause. The predicates here
+look at that cause.
+"""
 
 from __future__ import annotations
 
@@ -10,9 +14,9 @@ _MISSING = ("NOGROUP", "no such key", "key no longer exists")
 
 def rejection(error: Exception, command: str, key: str) -> BrokerRefused:
     """Return the error for a response of Redis, which becomes its cause."""
-    from redis import exceptions  # noqa: PLC0415  # an extra, which is there
+    from redis import exceptions  # noqa: PLC0415  # an extra
 
-    from holon_actors.integrations.redis.failures import response_of  # noqa: PLC0415  # needs it
+    from holon_actors.integrations.redis.failures import response_of  # noqa: PLC0415  # an extra
 
     verb, text = "rejected", str(error)
     if isinstance(error, exceptions.OutOfMemoryError):
@@ -38,7 +42,7 @@ class Naming:
     def __exit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
         if error is None:
             return
-        from redis.exceptions import ResponseError  # noqa: PLC0415  # an extra, which is there
+        from redis.exceptions import ResponseError  # noqa: PLC0415  # an extra
 
         if isinstance(error, ResponseError):
             raise rejection(error, self._command, " and ".join(self._keys))
@@ -51,7 +55,7 @@ def is_temporary(rejected: BrokerRefused) -> bool:
 
 def is_not_permitted(rejected: BrokerRefused) -> bool:
     """Return whether the user lacks a permission."""
-    from redis.exceptions import NoPermissionError  # noqa: PLC0415  # an extra, which is there
+    from redis.exceptions import NoPermissionError  # noqa: PLC0415  # an extra
 
     return isinstance(rejected.__cause__, NoPermissionError)
 

@@ -1,4 +1,8 @@
-"""Steps that the server does at once, in Lua. Times are in milliseconds, of the server's clock."""
+"""The Lua scripts for steps that Redis has to do atomically.
+
+They serve locks, rate limits and idempotency keys. Times are in milliseconds, by the server's
+clock. A client sends a script again if its response was lost.
+"""
 
 from __future__ import annotations
 
@@ -10,8 +14,9 @@ if TYPE_CHECKING:
     from redis.asyncio import Redis
 
 
-# Take a lock for ARGV[2], and return a number that is larger than that of any owner before.
-# Owner ARGV[1] may have it already, if the response to its last request was lost.
+# Take the lock KEYS[1] for the owner ARGV[1] and ARGV[2] milliseconds. Return a fencing token from
+# the counter KEYS[2], or nothing if another owner has the lock. This owner may have it already, if
+# the response to its last request was lost.
 LOCK = """
 local owner = redis.call('GET', KEYS[1])
 if owner and owner ~= ARGV[1] then return false end
@@ -25,7 +30,7 @@ local info = redis.pcall('INFO')
 return type(info) == 'string' and info
 """
 
-# Hold a lock for ARGV[2] more, or give it back, if it is still that of owner ARGV[1].
+# Extend a lock to ARGV[2] milliseconds from now, or release it, if ARGV[1] still owns it.
 RENEW = """
 if redis.call('GET', KEYS[1]) == ARGV[1] then
   return redis.call('PEXPIRE', KEYS[1], ARGV[2])
@@ -39,7 +44,8 @@ end
 return 0
 """
 
-# Remove consumer ARGV[2] of group ARGV[1], unless it has entries: they would go with it.
+# Remove the consumer ARGV[2] from the group ARGV[1], unless it has pending entries, which would be
+# lost with it.
 LEAVE = """
 if #redis.call('XPENDING', KEYS[1], ARGV[1], '-', '+', 1, ARGV[2]) == 0 then
   return redis.call('XGROUP', 'DELCONSUMER', KEYS[1], ARGV[1], ARGV[2])
@@ -47,10 +53,12 @@ end
 return 0
 """
 
-# Take one of a number of turns (the generic cell rate algorithm). ARGV[1] is the distance between
-# two, and ARGV[2] how far ahead a burst may go. Returns how long to wait, or 0 if it was taken.
-# Returns -1 if the key is further ahead than this rate can take it, as a slower rate has used it.
-# With ARGV[3], the key is only of this rate.
+# Take a permit of a rate limit, by the generic cell rate algorithm. The key holds the time at which
+# the next permit is free. ARGV[1] is the interval between permits, and ARGV[2] how far ahead a
+# burst may go. Returns how long to wait, or 0 if the permit was taken.
+#
+# Returns -1 if the key is further ahead than this rate can take it, which means that a slower rate
+# has used it. ARGV[3] turns that check off, for a key that only this rate uses.
 TAKE = """
 local clock = redis.call('TIME')
 local now = clock[1] * 1000 + clock[2] / 1000
@@ -64,9 +72,9 @@ redis.call('SET', KEYS[1], string.format('%.3f', free), 'PX', math.ceil(free - n
 return 0
 """
 
-# Take an idempotency key, or return its record: state, fingerprint and result. ARGV: fingerprint,
-# hold, whether a lost call is taken over, how long a lost one is remembered, the owner, and an id
-# of the request, which the client sends again if the response was lost.
+# Take an idempotency key, or return its record: state, fingerprint and result. ARGV has the
+# fingerprint, how long to hold the key, whether to take over a lost call, how long to remember one,
+# the owner, and an id by which a repeated request is recognized.
 BEGIN_KEY = """
 local state, print, answer, held, request = unpack(
   redis.call('HMGET', KEYS[1], 'state', 'print', 'answer', 'held', 'request'))
@@ -84,13 +92,14 @@ redis.call('PEXPIRE', KEYS[1], ARGV[4])
 return false
 """
 
-# The steps of owner ARGV[1]. They do nothing once the call is done, or another one has the key.
+# A prefix for scripts of the owner ARGV[1]. It returns 0 if the call is done, or if another owner
+# has the key.
 _IF_OWNER = """
 local state, owner = unpack(redis.call('HMGET', KEYS[1], 'state', 'owner'))
 if state ~= 'running' or owner ~= ARGV[1] then return 0 end
 """
-# Write the record of a running call again, if Redis has lost it. ARGV[4] is its fingerprint, and
-# ARGV[5] how long it is remembered. The steps then return 2.
+# A prefix that writes the record of a running call again, if Redis has lost it. ARGV[4] is its
+# fingerprint, and ARGV[5] how long it is remembered. The script then returns 2 instead of 1.
 _RESTORE = """
 local outcome = 1
 if ARGV[4] and redis.call('EXISTS', KEYS[1]) == 0 then
@@ -99,13 +108,13 @@ if ARGV[4] and redis.call('EXISTS', KEYS[1]) == 0 then
   outcome = 2
 end
 """
-# Hold the key for ARGV[2] more.
+# Hold the key until ARGV[2] milliseconds from now.
 RENEW_KEY = f"""{_RESTORE}{_IF_OWNER}
 local clock = redis.call('TIME')
 redis.call('HSET', KEYS[1], 'held', clock[1] * 1000 + clock[2] / 1000 + ARGV[2])
 return outcome
 """
-# Keep the result ARGV[2] for ARGV[3].
+# Store the result ARGV[2] for ARGV[3] milliseconds.
 FINISH_KEY = f"""{_RESTORE}{_IF_OWNER}
 redis.call('HSET', KEYS[1], 'state', 'done', 'answer', ARGV[2])
 redis.call('PEXPIRE', KEYS[1], ARGV[3])
@@ -115,18 +124,19 @@ FORGET_KEY = f"""{_IF_OWNER}
 return redis.call('DEL', KEYS[1])
 """
 
-FREE_S = 2.0  # longer: a caller that was cancelled waits longer for a server that hangs
+FREE_S = 2.0  # The time limit of a release. It delays a cancelled caller if the server hangs.
 
 _logger = logging.getLogger("holon_actors")
 
 
 async def free(client: Redis, key: str, owner: str) -> bool:
-    """Free a key if `owner` has it. A failure would hide what became of the work under the lock, so
-    it is only logged. Returns False if Redis reports that `owner` did not have it.
+    """Release the lock `key`. Return False if Redis reports that `owner` did not have it.
+
+    An error is only logged, because raising it would hide the outcome of the work under the lock.
     """
     try:
         async with asyncio.timeout(FREE_S):
             return bool(await client.register_script(UNLOCK)([key], [owner]))
-    except Exception as error:  # noqa: BLE001  # the key expires
+    except Exception as error:  # noqa: BLE001  # The key will expire.
         _logger.warning("%s could not be released, and is left to expire: %s", key, error)
         return True

@@ -20,9 +20,9 @@ from redis.asyncio import Redis
 from holon_actors.integrations.consuming.ending import end_tasks
 from holon_actors.telemetry.store_losses import count_loss
 
-POLL_S = 1.0  # events are quicker, but can be missed or denied
+POLL_S = 1.0  # Polling backs up the events, which can be missed or denied.
 RETRY_S = 0.25
-PAUSE_MAX_S = 3.0  # a promotion takes about a second
+PAUSE_MAX_S = 3.0  # the longest pause for a promotion, which usually takes about a second
 _STARTS = "+elected-leader"
 _ABORTS = ("-failover-abort-no-good-slave", "-failover-abort-slave-timeout")
 _EVENTS = (_STARTS, "+promoted-slave", "+switch-master", *_ABORTS)
@@ -46,7 +46,8 @@ class PrimaryWatcher:
         self._sentinels = sentinels
         self._others_min = others_min
         self._on_switch = on_switch
-        self._responses: dict[int, tuple[int, Address] | Exception] = {}  # by Sentinel
+        # By the number of each Sentinel: its configuration epoch and primary, or its last error.
+        self._responses: dict[int, tuple[int, Address] | Exception] = {}
         self._tasks: list[asyncio.Task[None]] = []
         self._changed = asyncio.Event()
         self._paused_until = 0.0
@@ -78,7 +79,8 @@ class PrimaryWatcher:
         """Stop listening, and close the connections to Sentinel."""
         tasks, self._tasks = self._tasks, []
         await end_tasks(*tasks)
-        for number in range(len(self._sentinels)):  # ends the wait of `address`
+        # `address` waits until every Sentinel has a response.
+        for number in range(len(self._sentinels)):
             self._responses.setdefault(number, exceptions.ConnectionError("the client was closed"))
         self._notify()
         for sentinel in self._sentinels:
@@ -86,7 +88,7 @@ class PrimaryWatcher:
 
     def _start(self) -> None:
         self.current, self._responses, self._paused_until = None, {}, 0.0
-        self._changed = asyncio.Event()  # the event loop may be another one
+        self._changed = asyncio.Event()  # The event loop may have changed since `close`.
         self._tasks = [
             asyncio.get_running_loop().create_task(self._watch(n), context=contextvars.Context())
             for n in range(len(self._sentinels))
@@ -132,6 +134,7 @@ class PrimaryWatcher:
         self._paused_until = asyncio.get_running_loop().time() + PAUSE_MAX_S
 
     async def _ask(self, sentinel: Any, *, is_first: bool) -> tuple[int, Address]:
+        """Ask one Sentinel for the configuration epoch and the address of the primary."""
         state = (await sentinel.sentinel_masters()).get(self._name)
         if state is None:
             raise exceptions.ConnectionError("Sentinel does not know this name")
@@ -142,10 +145,11 @@ class PrimaryWatcher:
             # The state has the new epoch with the old address until all replicas have moved.
             host, port = await sentinel.sentinel_get_master_addr_by_name(self._name)
             if is_first and (host, int(port)) == (state["ip"], int(state["port"])):
-                self._pause()  # the event came before the subscription
+                self._pause()  # The failover's event came before the subscription.
         return int(state["config-epoch"]), (host, int(port))
 
     def _note(self, number: int, response: tuple[int, Address] | Exception) -> None:
+        """Record the response of one Sentinel, and switch if the primary has changed."""
         self._responses[number] = response
         known = [each for each in self._responses.values() if isinstance(each, tuple)]
         if known:  # without any Sentinel, the last primary is the best guess

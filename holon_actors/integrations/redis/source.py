@@ -1,4 +1,18 @@
-"""A Redis stream as the source of a consumer: one consumer of a group."""
+"""A Redis stream as the `Source` of a consumer: one member of a consumer group.
+
+Redis delivers each entry to one member, and keeps it *pending* under that member's name until it is
+acknowledged. It also counts the entry's *deliveries*, which Holon uses as its attempts.
+
+- A member *renews* the entries that it holds, which resets their idle time.
+- It *claims* entries that have been idle for `min_idle`, as their member has probably died.
+- It *releases* entries that it will not finish, by making them look idle for very long.
+
+An entry with `SUSPECT_DELIVERIES` may have crashed its processes. Such a *suspect* is first
+*reserved*, that is, claimed without counting a delivery. It then runs alone, once the session is
+idle.
+
+The member also reads the group's retry stream, which has the replayed dead letters.
+"""
 
 from __future__ import annotations
 
@@ -36,21 +50,24 @@ if TYPE_CHECKING:
     from redis.asyncio import Redis
 
 
-SUSPECT_DELIVERIES = 2  # with so many, the next attempt runs alone: see `Message.may_have_killed`
+# After this many deliveries, the next attempt runs alone: see `Message.may_have_killed`.
+SUSPECT_DELIVERIES = 2
 FINISHED_S = 300.0
 FINISHED_MAX = 10_000
 FINISHED_BYTES_MAX = 32 * 2**20
 _GENERATED = re.compile(r".*-\d+-[0-9a-f]{12}")
 
-WAIT_MS = 1_000  # for new entries: less than a connection waits for a response
+WAIT_MS = 1_000  # the longest wait for new entries, which is below a connection's timeout
 LAG_S = 5.0
-OUTAGE_S = 8.0  # without a response, though the client has hidden any error; more than `LAG_S`
-IDLE_MIN_S = 0.05  # with less, renewals would keep the consumer and the server busy
+# This long without a response counts as an outage, even if the client's retries have hidden all
+# errors. It has to exceed `LAG_S`.
+OUTAGE_S = 8.0
+IDLE_MIN_S = 0.05  # With a lower `min_idle`, renewals would keep the consumer and the server busy.
 
 _logger = logging.getLogger("holon_actors")
 
 
-# What a consumer remembers of its place in a group, from one connection to the next. Pure.
+# --- what a consumer remembers from one connection to the next ---
 
 
 class Finished:
@@ -59,6 +76,7 @@ class Finished:
     """
 
     def __init__(self) -> None:
+        # For each entry, oldest first: its outcome, the time at which it was added, and its size.
         self._kept: OrderedDict[Key, tuple[Settled, float, int]] = OrderedDict()
         self._bytes = 0
 
@@ -86,9 +104,11 @@ class Membership:
     """The name of a consumer, and what it knows of the entries that are pending under that name."""
 
     def __init__(self, name: str | None) -> None:
-        self.is_named = name is not None  # by the user: the next process has the same name
+        # If the user has chosen the name, the next process has the same one.
+        self.is_named = name is not None
         self.name = name or f"{socket.gethostname()}-{os.getpid()}-{secrets.token_hex(6)}"
-        self.attempted: Collection[Key] | None = None  # by the last connection; None: unknown
+        # The entries on which the last connection has started an attempt, or None if unknown.
+        self.attempted: Collection[Key] | None = None
         self.finished = Finished()
 
 
@@ -98,8 +118,10 @@ def is_generated(name: str) -> bool:
 
 
 def released_counts(own: Iterable[Pending], attempted: Collection[Key] | None) -> dict[Key, int]:
-    """Return the delivery counts with which entries go back to the group. The last delivery counts
-    if it was `attempted`, or if that is unknown.
+    """Return the delivery counts with which entries go back to the group.
+
+    The last delivery is taken back if it led to no attempt. If `attempted` is None, that is
+    unknown, and all deliveries count.
     """
     return {
         each.key: max(0, each.deliveries - (attempted is not None and each.key not in attempted))
@@ -109,8 +131,10 @@ def released_counts(own: Iterable[Pending], attempted: Collection[Key] | None) -
 
 
 def claimable(idle: Sequence[Pending], capacity: int) -> tuple[list[Pending], Pending | None]:
-    """Return the entries to take over together, or else one that may have ended its processes. A
-    delivery counts, so no entry is taken along with such a one.
+    """Return the entries to claim together, and a suspect to reserve if there are no others.
+
+    A claim counts as an attempt, so no entry is claimed along with a suspect, whose crash would
+    cost it that attempt.
     """
     together = [each for each in idle if each.deliveries < SUSPECT_DELIVERIES][:capacity]
     return together, None if together or not idle else idle[0]
@@ -157,14 +181,16 @@ class RedisSource:
         self._min_idle_s = max(settings.min_idle_s, IDLE_MIN_S)
         self._session: Session | None = None
         self._held: dict[Key, Message] = {}
-        self._reserved: Entry | None = None  # it runs alone next; its attempt is not counted yet
+        self._reserved: Entry | None = None  # the suspect that runs next
         self._runs_alone = False
-        self._keeping: asyncio.Task[None] | None = None  # from the end of `open` on
-        self._has_failed = False  # since the last response
+        # the task that renews, once `open` has succeeded
+        self._keeping: asyncio.Task[None] | None = None
+        self._has_failed = False  # whether a request has failed since the last response
         self._is_group_missing = False
         self._is_flushed = False
         self._claim_at = 0.0
-        self._renewals_until = 0.0  # after an outage, only released entries are claimed so long
+        # After an outage, only released entries are claimed until this time.
+        self._renewals_until = 0.0
         self._sweep_at = 0.0
         self._lag_at = 0.0
 
@@ -184,7 +210,8 @@ class RedisSource:
         except self._failures as error:
             if isinstance(error, BrokerRefused) and not is_temporary(error):
                 raise ConfigError(f"{self.name}: {error}") from error
-            if (denied := denial(error)) is not None:
+            denied = denial(error)
+            if denied is not None:
                 raise ConfigError(f"{self.name}: {denied}") from error
             self._has_failed = True
             raise
@@ -193,7 +220,10 @@ class RedisSource:
             self._keeping = asyncio.get_running_loop().create_task(self._keep())
 
     async def _check_targets(self) -> None:
-        """No flow starts while its result would be rejected. Dead letters may never be needed."""
+        """Check that results can be written, so that no flow runs in vain.
+
+        For dead letters a warning is enough, because there may never be any.
+        """
         if self._settings.output is not None:
             await self._reader.check_target(self._settings.output)
         if self._settings.letters is not None:
@@ -229,7 +259,7 @@ class RedisSource:
 
     async def _read(self, session: Session) -> list[Entry]:
         now = asyncio.get_running_loop().time()
-        await self._measure_lag(now)  # also shows whether the server responds
+        await self._measure_lag(now)  # This request also shows whether the server responds.
         if now >= self._sweep_at:
             await self._release_unreceived()
             self._sweep_at = now + self._min_idle_s / 4
@@ -255,11 +285,13 @@ class RedisSource:
         return found
 
     def _capacity(self, session: Session) -> int:
+        """Return how many more entries this member may take now."""
         if self._reserved is not None or self._runs_alone or not session.has_capacity:
             return 0
         slots, intake = self._settings.slots, session.intake
         capacity = 2 * slots - len(self._held)
-        if self._settings.runs_once:  # a crash would make dead letters of entries that only wait
+        # Take only what can start, or a crash would make dead letters of entries that only wait.
+        if self._settings.runs_once:
             return min(capacity, slots - intake.in_flight - intake.count(self._settings.stream))
         # Results that are being written free slots soon, and one large read is cheaper than two.
         return 0 if session.outbox and not intake.in_flight else capacity
@@ -269,7 +301,7 @@ class RedisSource:
         messages, again = [], []
         now = asyncio.get_running_loop().time()
         for entry in found:
-            if entry.stream != self._settings.stream:  # a dead letter that was given back
+            if entry.stream != self._settings.stream:  # The entry is a replayed dead letter.
                 entry = replace(entry, fields=original_fields(entry.fields))
             held = self._held.get(entry.key)
             if held is not None and held.origin.fields == entry.fields:
@@ -310,7 +342,7 @@ class RedisSource:
         self._note_response()
         if now < self._renewals_until:
             idle = [each for each in idle if each.is_released]
-        # What this consumer works on may seem to be forgotten, if renewals have failed.
+        # This member's own entries look idle too if its renewals have failed.
         idle = [each for each in idle if each.key not in self._held]
         if not idle:
             self._claim_at = now + self._min_idle_s / 2
@@ -333,15 +365,18 @@ class RedisSource:
         """Remove the names of ended consumers from the group, once they have no entries."""
         for name in {each.consumer for each in idle} - {self._member.name}:
             if is_generated(name):
-                with suppress(*self._failures):  # the name stays behind, at worst
+                with suppress(*self._failures):  # At worst, the name stays in the group.
                     await self._reader.remove_consumer(name)
 
     async def _release_unreceived(self) -> None:
-        """Release entries that Redis has delivered in a response that never arrived. Under a name
-        from the user, a recently renewed entry may be that of another process.
+        """Release the entries that Redis has delivered in a response that never arrived.
+
+        Another process may use the same name if the user has chosen it. Then only entries that have
+        been idle for half of `min_idle` are released.
         """
         idle_ms = int(500 * self._min_idle_s) if self._member.is_named else 0
-        known = set(self._keys())  # those that are acknowledged meanwhile are not released
+        # Note the held entries first, so that one that is acknowledged meanwhile is not released.
+        known = set(self._keys())
         own = await self._reader.pending(idle_ms, own=True)
         self._note_response()
         if counts := released_counts([each for each in own if each.key not in known], ()):
@@ -356,16 +391,20 @@ class RedisSource:
         await self._reader.release({key: n for key, n in counts.items() if key not in gone})
 
     def _keys(self) -> list[Key]:
+        """Return the keys of the entries that this member holds or has reserved."""
         return [*self._held, *([self._reserved.key] if self._reserved else [])]
 
     async def _keep(self) -> None:
+        """Renew the entries three times per `min_idle`, and more often after a failure."""
         pause_s = self._min_idle_s / 3
         while True:
             await asyncio.sleep(pause_s)
             try:
                 await self._reader.keep(self._keys())
                 pause_s = self._min_idle_s / 3
-            except Exception as error:  # noqa: BLE001  # the entries may be taken over, at worst
+            except Exception as error:  # noqa: BLE001
+                # At worst, another member claims the entries.
+                # Only the first failure in a row is logged.
                 if pause_s == self._min_idle_s / 3:
                     _logger.warning("%s: entries were not renewed: %s", self.name, error)
                 pause_s = min(1.0, self._min_idle_s / 6)
@@ -380,8 +419,9 @@ class RedisSource:
         self._session.note_lost(count, what)
 
     async def _drop_missing(self, keys: Sequence[Key]) -> set[Key]:
-        """Return the pending entries that are no longer in their stream. The member whose
-        acknowledgement removes one reports it.
+        """Acknowledge and return the entries among `keys` that are no longer in their stream.
+
+        Only the member whose acknowledgement removes an entry reports it, so a loss counts once.
         """
         gone = await self._reader.missing(keys)
         if count := await self._reader.acknowledge(gone):
@@ -415,9 +455,7 @@ class RedisSource:
         return None
 
     async def settle(self, done: Sequence[Settled]) -> None:
-        """See `Source`. What Redis has accepted is acknowledged, and is not written again, though
-        it has rejected others.
-        """
+        """See `Source`. If Redis rejects some writes, the others are still acknowledged."""
         rejected = await self._write([each for each in done if not each.written])
         written = [each for each in done if each.written]
         if self._settings.runs_once:
@@ -430,6 +468,7 @@ class RedisSource:
             raise rejected
 
     async def _write(self, due: Sequence[Settled]) -> BrokerRefused | None:
+        """Write results and dead letters in one pipeline. Return the first rejection, if any."""
         settings, sent, rejected = self._settings, [], None
         for settled in due:
             target = settings.output if settled.reason is None else settings.letters
@@ -459,7 +498,7 @@ class RedisSource:
     async def _warn_of_full_dlq(self) -> None:
         letters, limit = self._settings.letters, self._settings.dead_letters_maxlen
         assert letters is not None
-        with suppress(Exception):  # only the warning is missed
+        with suppress(Exception):  # At worst, the warning is missed.
             if await self._client.xlen(letters) == limit:
                 text = "%s: %s is at its limit of %d: each new dead letter deletes the oldest"
                 _logger.warning(text, self.name, letters, limit)
@@ -477,8 +516,10 @@ class RedisSource:
     # --- closing ---
 
     def _attempted(self) -> set[Key]:
-        """Return the entries whose last delivery counts. It does not if only the result could not
-        be written, unless the flow must not run again.
+        """Return the entries whose last delivery counts as an attempt.
+
+        An entry whose result could not be written is not to blame, so its delivery does not count,
+        unless the flow must not run again.
         """
         assert self._session is not None
         unwritten = set() if self._settings.runs_once else set(self._session.outbox)
@@ -486,7 +527,7 @@ class RedisSource:
         return begun | ({self._reserved.key} if self._reserved else set())
 
     async def flush(self) -> None:
-        """See `Source`. What is done is acknowledged already."""
+        """See `Source`. Finished entries are already acknowledged, so this releases the others."""
         await end_tasks(self._keeping)
         # A renewal removes a trimmed entry from the pending ones, so no other member would see it.
         if not self._is_flushed and (gone := await self._reader.missing(self._keys())):
@@ -511,7 +552,7 @@ class RedisSource:
                     await self.flush()
                 if not self._member.is_named:
                     await self._reader.remove_consumer(self._member.name)
-        except Exception as error:  # noqa: BLE001  # the name of a consumer stays behind, at worst
+        except Exception as error:  # noqa: BLE001  # At worst, the name stays in the group.
             _logger.info("%s: the consumer could not leave its group: %s", self.name, error)
         await disconnect(self._client)
 

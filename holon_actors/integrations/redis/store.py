@@ -1,4 +1,8 @@
-"""What replicas share: results of pure flows, rate limits, and idempotency keys."""
+"""What replicas share through Redis: results of pure flows, rate limits and idempotency keys.
+
+A cached result has a lock beside it, so that only one replica computes it while the others poll.
+Rate limits and idempotency keys each change in one atomic step, with the Lua scripts in `scripts`.
+"""
 
 from __future__ import annotations
 
@@ -25,11 +29,11 @@ from holon_actors.serving.catalog import allow_hinted_classes
 from holon_actors.telemetry.store_losses import count_loss
 from holon_actors.util.forks import this_process
 
-HOLD_S = 10.0  # of a result that is being computed; it is renewed while that goes on
-LOOK_S = 0.05  # between two looks at a result that another process computes
+HOLD_S = 10.0  # The expiry of the lock on a result, which is renewed while the result is computed.
+LOOK_S = 0.05  # the interval between polls for a result that another process computes
 LOST_S = 24 * 3600.0  # how long the outcome of a lost call is remembered as unknown
-RETRY_S = 0.5  # between two attempts to store a response
-_RESTORED = 2  # see scripts.py
+RETRY_S = 0.5  # the interval between attempts to store a response
+_RESTORED = 2  # what a script returns if it had to write a lost record again
 _UNKNOWN = object()
 
 T = TypeVar("T")
@@ -68,10 +72,11 @@ class RedisStore(ClosedByBlock):
         self._limit_eviction = eviction_check(url, LIMITS)
         self._requests = itertools.count()
         self._running: dict[str, str] = {}  # the fingerprints of this store's calls, by key
-        self._unstored: dict[str, list[Any]] = {}  # arguments of FINISH_KEY, by key
+        # By idempotency key, the arguments of FINISH_KEY for responses that are not stored yet.
+        self._unstored: dict[str, list[Any]] = {}
         self._storing: asyncio.Task[None] | None = None
         self._is_rejecting = False  # Redis did not accept the last result
-        self._unreadable = ""  # the key that was last logged as such
+        self._unreadable = ""  # the last key that was logged as unreadable
 
     async def close(self) -> None:
         """Close the connections."""
@@ -95,7 +100,8 @@ class RedisStore(ClosedByBlock):
         """Return the result of a flow for an input. Only one of several concurrent callers computes
         it. While Redis rejects writes, results are computed and not stored.
         """
-        # As a message, an input would lack its private and derived attributes.
+        # The input is encoded as a result, because as a message it would lack its private and
+        # derived attributes.
         digest = hashlib.blake2b(dumps_result(_in_order(value)), digest_size=16).hexdigest()
         key = f"{self._prefix}:result:{{{name}:{digest}}}"
         lock, owner = f"{key}:lock", secrets.token_hex(8)
@@ -107,7 +113,8 @@ class RedisStore(ClosedByBlock):
                 await asyncio.sleep(LOOK_S)
                 continue
             try:
-                known = await self._known(key)  # another may have been quicker
+                # Another replica may have stored the result just before the lock became free.
+                known = await self._known(key)
                 if known is not _UNKNOWN:
                     break
                 result = await self._held(lock, owner, compute())
@@ -118,7 +125,7 @@ class RedisStore(ClosedByBlock):
         return known
 
     async def _known(self, key: str) -> Any:
-        """Return a stored result, or `_UNKNOWN`, as for one whose class has changed since."""
+        """Return the stored result. Return `_UNKNOWN` if there is none, or it cannot be decoded."""
         data = await _marked(self._client.get(key))
         try:
             return _UNKNOWN if data is None else loads_result(bytes(data))  # type: ignore[arg-type]
@@ -129,7 +136,7 @@ class RedisStore(ClosedByBlock):
             return _UNKNOWN
 
     async def _keep(self, key: str, data: bytes, ttl: float | None) -> None:
-        """Store a result. An outage must not keep it from its caller."""
+        """Store a result. An outage is only logged, so that the caller still gets the result."""
         try:
             await self._client.set(key, data, px=None if ttl is None else max(1, int(1000 * ttl)))
         except Exception as error:
@@ -145,12 +152,15 @@ class RedisStore(ClosedByBlock):
         self._is_rejecting = True
 
     async def _locked(self, lock: str, owner: str) -> bool | None:
-        """Take the lock of a result, unless it is held. None if Redis rejects writes."""
-        from redis.exceptions import ResponseError  # noqa: PLC0415  # an extra, which is there
+        """Try to take the lock of a result, and return whether that worked.
+
+        Returns None if Redis rejects writes.
+        """
+        from redis.exceptions import ResponseError  # noqa: PLC0415  # an extra
 
         try:
             return bool(await self._client.set(lock, owner, nx=True, px=int(1000 * HOLD_S)))
-        except asyncio.CancelledError:  # the server may have given it
+        except asyncio.CancelledError:  # The server may have granted the lock already.
             await scripts.free(self._client, lock, owner)
             raise
         except ResponseError as error:
@@ -172,7 +182,8 @@ class RedisStore(ClosedByBlock):
             await asyncio.sleep(HOLD_S / 3)
             try:
                 await self._renew([lock], [owner, int(1000 * HOLD_S)])
-            except Exception as error:  # noqa: BLE001  # another replica computes it too, at worst
+            except Exception as error:  # noqa: BLE001
+                # At worst, another replica computes the result too.
                 _logger.warning("%s could not be renewed: %s", lock, error)
 
     # --- rate limits ---
@@ -184,7 +195,9 @@ class RedisStore(ClosedByBlock):
             await _marked(self._limit_eviction.run(self._client, key))
         rate = [1000 * distance, 1000 * burst]
         wait_ms = await _marked(self._take([key], rate))
-        if wait_ms < 0:  # replicas with the slower rate may still run, and keep their count
+        # Replicas with a slower rate have used this key and may still run, so this rate gets its
+        # own.
+        if wait_ms < 0:
             wait_ms = await _marked(self._take([f"{key}:{distance}:{burst}"], [*rate, 1]))
         return float(wait_ms) / 1000
 
@@ -194,7 +207,7 @@ class RedisStore(ClosedByBlock):
         return f"{self._prefix}:call:{key}"
 
     def _owner(self) -> str:
-        return f"{this_process()}-{self._id}"  # a copy in another process is another server
+        return f"{this_process()}-{self._id}"  # A copy in another process is another server.
 
     async def begin(self, key: str, fingerprint: str, hold: float, *, again: bool) -> Record | None:
         """Claim a key, or return its record."""
@@ -225,7 +238,7 @@ class RedisStore(ClosedByBlock):
         self._unstored.setdefault(key, [self._owner(), answer, int(1000 * keep), *restore])
         try:
             await self._store_response(key)
-        except BaseException:  # also the cancellation by a caller's timeout
+        except BaseException:  # This includes the cancellation by a caller's timeout.
             if self._storing is None or self._storing.done():
                 retries = self._store_responses()
                 self._storing = asyncio.create_task(retries, context=contextvars.Context())

@@ -1,8 +1,10 @@
-"""The commands of a consumer group, as plain values in and out.
+"""Wraps the commands of a Redis consumer group, with plain values in and out.
 
-The delivery count of a pending entry is its number of attempts. Redis raises it when it delivers
-the entry, so a delivery that leads to no attempt is taken back. An error response raises
-`BrokerRefused`.
+An entry is *pending* from its delivery to a consumer until its acknowledgement. Its delivery count
+is its number of attempts. Redis raises the count with each delivery, so a delivery that leads to no
+attempt has to be taken back. `source` explains how entries are renewed, claimed and released.
+
+An error response raises `BrokerRefused`.
 """
 
 from __future__ import annotations
@@ -63,20 +65,24 @@ class Pending:
 
 
 def retry_stream(stream: str, group: str, url: str = "") -> str:
-    """Return the stream with the dead letters that are replayed to a group, and to no other. If
-    `url` is that of a cluster, it is in the hash slot of the stream.
+    """Return the name of the stream through which dead letters are replayed to one group.
+
+    If `url` is that of a cluster, the name is in the hash slot of `stream`, because one command
+    reads both.
     """
     name = f"{stream}.{group}.retry"
     usual = name if "{" in stream else f"{{{stream}}}.{group}.retry"
     slot = _slot(stream)
     if not url.partition(":")[0].endswith("+cluster") or _slot(usual) == slot:
         return usual
-    # The name has braces that are no hash tag, and so it cannot be put into one.
+    # The stream's name has braces that are no hash tag, so it cannot become one. Use the first
+    # number that hashes to the same slot.
     tag = next(n for n in numbers() if crc_hqx(b"%d" % n, 0) % _SLOTS == slot)
     return f"{{{tag}}}{name}"
 
 
 def _slot(key: str) -> int:
+    """Return the hash slot of a key in a cluster: that of its `{tag}`, or of the whole key."""
     tag, closing, _ = key.partition("{")[2].partition("}")
     return crc_hqx((tag if tag and closing else key).encode(), 0) % _SLOTS
 
@@ -111,7 +117,8 @@ class GroupReader:
         also for a group that exists.
         """
         for stream in await self.missing_groups():
-            removed = await self._removed_from(stream)  # the new group has not missed those
+            # Entries that were removed before the group existed must not count as its loss.
+            removed = await self._removed_from(stream)
             try:
                 with Naming("XGROUP CREATE", stream):
                     await self.client.xgroup_create(
@@ -126,7 +133,7 @@ class GroupReader:
             with Naming("XINFO STREAM", stream):
                 info = await self.client.xinfo_stream(stream)
         except BrokerRefused:
-            return 0  # there is no stream yet, or the next command shows the problem
+            return 0  # There is no stream yet, or the next command will show the problem.
         return int(info.get("entries-added", info["length"]) - info["length"])
 
     async def check_commands(self) -> None:
@@ -144,7 +151,8 @@ class GroupReader:
             with Naming("XADD", stream):
                 await self.client.xadd(stream, {"data": ""}, id=_NO_ENTRY, nomkstream=True)
         except BrokerRefused as rejected:
-            if "0-0" not in str(rejected.__cause__):  # Redis checks the id last
+            # Redis checks the id last, so a complaint about the id means that all else is fine.
+            if "0-0" not in str(rejected.__cause__):
                 raise
 
     async def lag(self) -> int | None:
@@ -178,7 +186,10 @@ class GroupReader:
     async def pending(
         self, idle_ms: int, count: int = _HELD_MAX, *, own: bool = False
     ) -> list[Pending]:
-        """Return up to `count` entries of each stream that no member has renewed for a while."""
+        """Return up to `count` pending entries of each stream that are idle for `idle_ms`.
+
+        With `only_own`, only those of this consumer.
+        """
         found = []
         for stream in self.streams:
             with Naming("XPENDING", stream):
@@ -199,7 +210,10 @@ class GroupReader:
     async def claim(
         self, wanted: Sequence[Pending], idle_ms: int, *, counts: bool = True
     ) -> list[Entry]:
-        """Take over those of some entries that are still idle, and still in their stream."""
+        """Take over the candidates that are still idle, and still in their stream.
+
+        The claim counts as a delivery if `counts` is true.
+        """
         async with self.client.pipeline(transaction=False) as commands:
             for each in wanted:
                 place = each.stream, self.group, self.consumer
@@ -224,7 +238,9 @@ class GroupReader:
             if not is_group_missing(rejected):
                 raise
             rows = []
-        if not rows:  # it is done, or was trimmed away: then this is the only copy of it
+        # The entry is not pending. Either another member has finished it, or it was trimmed, and
+        # then this member has the only copy.
+        if not rows:
             return bool(await self.missing([entry.key]))
         if rows[0]["consumer"] != self.consumer.encode():
             return False
@@ -232,7 +248,7 @@ class GroupReader:
         return True
 
     async def keep(self, keys: Iterable[Key]) -> None:
-        """Keep other members from taking over entries that are still worked on."""
+        """Renew entries, so that other members do not claim them."""
         for stream, ids in _by_stream(keys).items():
             await self._claim_ids(stream, ids)
 
@@ -282,9 +298,7 @@ def _by_stream(keys: Iterable[Key]) -> dict[str, list[Any]]:
 
 
 def _entries(found: Any) -> list[tuple[str, bytes, Fields]]:
-    """Return stream, id and fields of each entry. The older protocol has lists, the newer one a
-    dict of batches.
-    """
+    """Return the stream, the id and the fields of each entry in a response to XREADGROUP."""
     entries = []
     for name, batches in found.items() if isinstance(found, dict) else found or ():
         batch = (

@@ -1,4 +1,8 @@
-"""Parses the URL of a Redis server, cluster or Sentinel. Each setting is used or rejected."""
+"""Parses the URL of a Redis server, cluster or Sentinel.
+
+redis-py parses only the URL of a single server, and leaves many options as strings. Here each
+option is converted and used, or rejected with a reason. `connection.connect` lists the forms.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +35,7 @@ _NUMBERS = (
     "connection_error_retry_attempts",
 )
 _FILES = ("ssl_ca_certs", "ssl_certfile", "ssl_keyfile")
-# Their values are Python objects, or Holon's retries take their place.
+# These options take Python objects, or Holon's own retries replace them.
 _NOT_IN_URLS = (
     "retry",
     "retry_on_error",
@@ -52,7 +56,7 @@ class RedisUrl:
 
     kind: str  # "cluster", "sentinel", or "" for a single server
     addresses: list[tuple[str, int]]  # empty for a Unix socket
-    primary: str  # its name at Sentinel
+    primary: str  # the name by which Sentinel knows the primary, or ""
     uses_tls: bool
     options: dict[str, Any]  # for redis-py, with login and database
 

@@ -41,7 +41,7 @@ class PassingCommand(BaseCommand):
             variables |= {"HOLON_STORE": project_store().address, "HOLON_STORE_FILE": ""}
         except HolonError as error:
             raise CommandError(str(error), returncode=2) from None
-        connections.close_all()  # those of the system checks would stay open
+        connections.close_all()  # The connections of the system checks would otherwise stay open.
         with (
             _as_process(arguments, variables | {"PYTHONPATH": _project_path()}),
             redirect_stdout(options.get("stdout") or sys.stdout),
@@ -62,7 +62,10 @@ def _project_path() -> str:
 
 @contextmanager
 def _as_process(arguments: Sequence[str], variables: Mapping[str, str]) -> Iterator[None]:
-    """`--processes` and `--reload` start `holon` with the arguments and variables of this one."""
+    """Set `sys.argv` and the environment as if this process had been started as `holon`.
+
+    `--processes` and `--reload` start further processes with the same arguments and variables.
+    """
     argv, earlier = sys.argv, {name: os.environ[name] for name in variables if name in os.environ}
     sys.argv = [argv[0], *arguments]
     os.environ.update(variables)

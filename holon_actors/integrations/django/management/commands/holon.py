@@ -1,4 +1,4 @@
-"""`manage.py holon`."""
+"""`manage.py holon`, which runs any command of `holon` with the project's store."""
 
 from __future__ import annotations
 

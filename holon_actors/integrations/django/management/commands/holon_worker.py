@@ -1,4 +1,4 @@
-"""`manage.py holon_worker`."""
+"""`manage.py holon_worker`, which runs `holon worker` on the project's tasks and flows."""
 
 from __future__ import annotations
 
