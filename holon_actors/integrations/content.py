@@ -45,10 +45,13 @@ def _read_json(body: bytes, exact: bool) -> Any:
             pass
     try:
         text = _text_of(body)
-        value = (_EXACT if exact else _PLAIN).decode(text)
+        decoder = _EXACT if exact else _PLAIN
+        value = decoder.decode(text)
         if "\\u" in text:
+            # Encoding raises for half a surrogate pair, which no store could hold.
             json.dumps(value, ensure_ascii=False).encode()
-            if exact and (marked := mark_bytes(text)) != text:
+            marked = mark_bytes(text) if exact else text
+            if marked != text:
                 value = _EXACT.decode(marked)
         return value
     except UnicodeDecodeError as error:
@@ -65,9 +68,11 @@ def _read_json(body: bytes, exact: bool) -> Any:
 
 def _text_of(body: bytes) -> str:
     """Return the text without the byte order mark that Windows tools write."""
-    if body[:1] < b"\xef":
+    if body[:1] < b"\xef":  # Every byte order mark starts with 0xEF or a higher byte.
         return body.decode()
-    return body.decode("utf-16" if body.startswith((BOM_UTF16_LE, BOM_UTF16_BE)) else "utf-8-sig")
+    if body.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):
+        return body.decode("utf-16")
+    return body.decode("utf-8-sig")
 
 
 def _may_overflow(text: bytes) -> bool:

@@ -19,12 +19,12 @@ def mark_store_outage(error: BaseException) -> None:
 
 def is_store_outage(error: BaseException | None) -> bool:
     """Return whether an error is marked, or was raised from one that is."""
-    seen: set[int] = set()
-    while error is not None and id(error) not in seen:
+    visited_ids: set[int] = set()
+    while error is not None and id(error) not in visited_ids:
         if _NOTE in getattr(error, "__notes__", ()):
             return True
         if isinstance(error, BaseExceptionGroup):
             return all(map(is_store_outage, error.exceptions))
-        seen.add(id(error))
+        visited_ids.add(id(error))
         error = error.__cause__
     return False

@@ -239,7 +239,7 @@ async def test_a_consumer_goes_on_after_a_failure_of_one_of_its_actors(
     async with ActorSystem("shop", supervision=OneForAll(max_restarts=0)) as system:
         bystander = system.spawn(Actor)
         async with ScriptedConsumer(broker, double, engine=Engine(system=system)) as consumer:
-            keeper = consumer._keeper
+            keeper = consumer._supervisor
             (keeper if cls is Supervisor else next(iter(keeper.child_cells))).tell("fail")
             await until(lambda: broker.sessions == 2)
             broker.new = [Message("s", "1", b"1", None)]

@@ -96,19 +96,25 @@ class Batches:
         self, pairs: Pairs, call: Call, watch: _Stopwatch, started: float, answer: Answer
     ) -> None:
         """Report the answers of a batch that has ended, and restart the messages that are left."""
-        part, batch = answer.value, call.input
+        part = answer.value
+        batch = call.input
         if not isinstance(part, Part):
             batch.stopped = True  # Otherwise a thread would go on to its next message.
             if batch.begun:
-                pairs[min(batch.begun, len(pairs)) - 1][0].note_failure(call)
+                running_message, _ = pairs[min(batch.begun, len(pairs)) - 1]
+                running_message.note_failure(call)
             self._failed(pairs, batch, without_blame(call, answer))
             return
-        results, error = part.results, part.error
-        done = len(results) + (error is not None)
-        # Another process has a clock of its own.
+        results = part.results
+        error = part.error
+        done = len(results)
+        if error is not None:
+            done += 1
+        # A batch in a worker process reads that process's clock, and not the stopwatch.
         took_s = self._clock() - started if watch.first is None else watch.last - watch.first
+        ran_out_of_time = error is None and done < len(pairs)
         # Worker processes get no batches: a kill would lose the results of finished messages.
-        if watch.first is None or (error is None and done < len(pairs)):  # or the time was over
+        if watch.first is None or ran_out_of_time:
             self.size = 1
         elif took_s > QUICK_S:
             self.size = max(1, self.size // 2)
@@ -122,9 +128,8 @@ class Batches:
             for (message, _), result in zip(pairs, results, strict=False)
         ]
         if error is not None:
-            answers.append(
-                (pairs[done - 1][0], answer_to_error(error, self._settings.flow.meta.name))
-            )
+            failed_message, _ = pairs[done - 1]
+            answers.append((failed_message, answer_to_error(error, self._settings.flow.meta.name)))
         self._on_results(answers)
         self._start_soon(pairs[done:])
 
@@ -133,14 +138,16 @@ class Batches:
         if len(pairs) == 1:
             self._on_results([(pairs[0][0], answer)])
             return
-        self.size, self.is_cheap = 1, False
+        self.size = 1
+        self.is_cheap = False
         results = [] if batch.progress is None else batch.progress[1]
         # The list is copied, because the batch's thread may still append to it.
         answers = [Answer(Code.OK, result) for result in results[:]]
         self._server.statistics[self._settings.name].count(Code.OK, 0.0, len(answers))
         if batch.begun > len(answers):
             answers.append(answer)
-        self._on_results([(pair[0], each) for pair, each in zip(pairs, answers, strict=False)])
+        messages = [message for message, _ in pairs]
+        self._on_results(list(zip(messages, answers, strict=False)))
         for message, _ in pairs[len(answers) :]:
             message.may_batch = False
         self._start_soon(pairs[len(answers) :])

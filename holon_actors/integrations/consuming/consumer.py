@@ -66,7 +66,7 @@ class Consumer(FlowServing):
         self._store = idempotency_store
         self._jobs = None if store is None else durable.ServedJobs(store)
         self._session: Session | None = None
-        self._keeper: ActorRef[Any] | None = None
+        self._supervisor: ActorRef[Any] | None = None
         self._opened: asyncio.Future[None] | None = None  # `start` waits for this.
         self._has_drained = False
         self._failure: str | None = None  # why the last session failed
@@ -99,7 +99,7 @@ class Consumer(FlowServing):
         self._silent_since = loop.time()
         opened = self._opened = loop.create_future()
         child = Child(SessionActor, self, opened, shutdown=CLOSE_S)
-        self._keeper = Component(self._engine.system, Supervisor, [child], _RESTARTS).ref
+        self._supervisor = Component(self._engine.system, Supervisor, [child], _RESTARTS).ref
         self._engine.system.add_metrics(self._read_metrics)
         try:
             await opened
@@ -143,10 +143,13 @@ class Consumer(FlowServing):
         session = self._session
         if session is None:
             return "starting"
-        now, reason = self._engine.system.loop.time(), session.problem
-        is_watched = session.source.last_response is not None and now >= session.pauses_until
-        if reason is None and is_watched and (silent_s := now - self._last_response()) > SILENT_S:
-            reason = f"the broker has not responded for {silent_s:.0f} s"
+        now = self._engine.system.loop.time()
+        reason = session.problem
+        expects_responses = session.source.last_response is not None and now >= session.pauses_until
+        if reason is None and expects_responses:
+            silent_s = now - self._last_response()
+            if silent_s > SILENT_S:
+                reason = f"the broker has not responded for {silent_s:.0f} s"
         return None if reason is None else f"{session.source.name}: {reason}"
 
     @property
@@ -167,10 +170,10 @@ class Consumer(FlowServing):
         """
         return await super().run(self._drain_s(drain_timeout))
 
-    def _drain_s(self, given: Duration | None) -> float:
-        if given is None:
+    def _drain_s(self, timeout: Duration | None) -> float:
+        if timeout is None:
             return max(DRAIN_S, self._settings.grace_s)
-        return to_seconds("drain(timeout)", given)
+        return to_seconds("drain(timeout)", timeout)
 
     async def drain(self, timeout: Duration | None = None) -> int:
         """Stop reading, and wait up to `timeout` seconds for the messages in flight: by default the
@@ -191,13 +194,13 @@ class Consumer(FlowServing):
         try:
             await self.drain(0.0 if self._has_drained else None)
         finally:
-            keeper, self._keeper = self._keeper, None
+            supervisor, self._supervisor = self._supervisor, None
             if self._opened is not None and not self._opened.done():
                 self._opened.set_result(None)
-            if keeper is not None:
+            if supervisor is not None:
                 self._engine.system.remove_metrics(self._read_metrics)
-                keeper.stop()
-                await keeper.wait_stopped()
+                supervisor.stop()
+                await supervisor.wait_stopped()
             await self._end_engine()
 
 
@@ -215,7 +218,7 @@ class SessionActor(Actor):
         self._consumer = consumer
         self._opened = opened  # done once the first session has tried to connect
         self._task: asyncio.Task[None] | None = None
-        self._watching: asyncio.Task[None] | None = None
+        self._watchdog: asyncio.Task[None] | None = None
 
     def started(self) -> None:
         """Start a session, unless a drain has started."""
@@ -225,11 +228,11 @@ class SessionActor(Actor):
         self._session = self._consumer._new_session()
         self._task = self._start_task(self._session.run(self._on_opened))
         watch = liveness.wait_until_stuck(self._session, self.system.loop.time)
-        self._watching = self._start_task(watch)
+        self._watchdog = self._start_task(watch)
 
     def _start_task(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         def tell_end(task: asyncio.Task[None]) -> None:
-            if task in (self._task, self._watching):  # Otherwise this actor has cancelled the task.
+            if task in (self._task, self._watchdog):  # Otherwise this actor has cancelled the task.
                 self.ref.tell(_Ended(task))
 
         task = self.system.loop.create_task(work)
@@ -245,7 +248,7 @@ class SessionActor(Actor):
         match message:
             case _Ended(task) if task is self._task:
                 await self._on_end(task)
-            case _Ended(task) if task is self._watching:
+            case _Ended(task) if task is self._watchdog:
                 await self._on_stuck(task)
             case _Ended():  # The task is of an earlier session: the mailbox outlives a restart.
                 pass
@@ -285,14 +288,15 @@ class SessionActor(Actor):
 
     async def stopped(self) -> None:
         """End the session."""
-        task, watching, self._task, self._watching = self._task, self._watching, None, None
-        if task is None or watching is None:
+        task, self._task = self._task, None
+        watchdog, self._watchdog = self._watchdog, None
+        if task is None or watchdog is None:
             return
         # Cancel the watchdog now, because its probe takes as long to disconnect as the session
         # does.
-        watching.cancel()
+        watchdog.cancel()
         try:
             await end_tasks(task)
             await self._session.close()
         finally:
-            await end_tasks(watching)
+            await end_tasks(watchdog)

@@ -14,8 +14,8 @@ async def end_tasks(*tasks: asyncio.Future[Any] | None) -> None:
     The cancellation is repeated every `AGAIN_S`. Client libraries use `asyncio.wait_for`, which in
     Python 3.11 loses a cancellation that arrives together with a result.
     """
-    left = {task for task in tasks if task is not None}
-    while left:
-        for task in left:
+    pending = {task for task in tasks if task is not None}
+    while pending:
+        for task in pending:
             task.cancel()
-        left = (await asyncio.wait(left, timeout=AGAIN_S))[1]
+        _, pending = await asyncio.wait(pending, timeout=AGAIN_S)

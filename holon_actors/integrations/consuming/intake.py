@@ -29,7 +29,7 @@ class _Source:
     __slots__ = ("apart", "behind", "count", "halted_by", "in_flight", "ready", "waiting")
 
     def __init__(self) -> None:
-        self.waiting: deque[Message] = deque()
+        self.waiting: deque[Message] = deque()  # in order of arrival
         self.ready: deque[Message] = deque()  # These hold their key, and start next.
         # For each key that a message holds, the later messages that wait for it.
         self.behind: dict[bytes, deque[Message]] = {}
@@ -88,7 +88,7 @@ class Intake:
         self._slots = slots
         self._sources: dict[Hashable, _Source] = {}
         self._turns: deque[Hashable] = deque()  # names of sources; the first has the next turn
-        self._idle = 0  # the number of sources that have nothing in flight
+        self._idle_sources = 0  # the number of sources that have nothing in flight
         self._alone: Message | None = None  # the running message that may crash the process
         self._has_replays = False  # Before the first replay, no message is kept `apart`.
         self.in_flight = 0
@@ -105,7 +105,7 @@ class Intake:
         if source is None:
             source = self._sources[name] = _Source()
             self._turns.append(name)
-            self._idle += 1
+            self._idle_sources += 1
         return source
 
     def add(self, messages: Iterable[Message]) -> None:
@@ -118,7 +118,7 @@ class Intake:
 
     def next(self) -> Message | None:
         """Return a message that starts now, or None if all have to wait."""
-        if self._alone is not None or not self._free:
+        if self._alone is not None or not self._free_slots:
             return None
         for _ in range(len(self._turns)):
             source = self._sources[self._turns[0]]
@@ -139,15 +139,18 @@ class Intake:
     def _take(self, source: _Source) -> Message | None:
         """Remove and return the next message whose key is free, also among replays."""
         while (message := source.take(by_key=self._by_key)) is not None:
-            key, others = message.key, self._keyed[not message.is_replay]
-            if key is None or not others or all(each.key != key for each in others):
+            key = message.key
+            # `take` has checked the source's own keys. A replay and an original can still collide.
+            rivals = self._keyed[not message.is_replay]
+            if key is None or not rivals or all(rival.key != key for rival in rivals):
                 return message
             source.apart[key] = message
             source.count += 1
         return None
 
     def _start(self, source: _Source, message: Message) -> None:
-        self._idle -= not source.in_flight
+        if not source.in_flight:
+            self._idle_sources -= 1
         source.in_flight += 1
         self.in_flight += 1
         if self._by_key and message.key is not None:
@@ -157,9 +160,11 @@ class Intake:
         """Undo `_start`, except for the key."""
         self.in_flight -= 1
         self.extras.discard(message)
-        if (source := self._sources.get(message.source)) is not None:
+        source = self._sources.get(message.source)
+        if source is not None:
             source.in_flight -= 1
-            self._idle += not source.in_flight
+            if not source.in_flight:
+                self._idle_sources += 1
 
     def _leave_key(self, message: Message) -> None:
         """Wake the messages that other sources have kept `apart` for this message's key."""
@@ -172,10 +177,11 @@ class Intake:
     def _has_free_slot(self, source: _Source) -> bool:
         if not source.in_flight:
             return True
-        return self._free > (1 if self._idle else 0)
+        reserved = 1 if self._idle_sources else 0
+        return self._free_slots > reserved
 
     @property
-    def _free(self) -> int:
+    def _free_slots(self) -> int:
         return self._slots - self.in_flight + len(self.extras)
 
     def next_extra(self, name: Hashable, suits: Callable[[Message], bool]) -> Message | None:
@@ -207,7 +213,8 @@ class Intake:
         if message not in self.extras:
             return True
         source = self._sources.get(message.source)
-        has_slot = self._free > (1 if self._idle and not has_run else 0)
+        reserved = 1 if self._idle_sources and not has_run else 0
+        has_slot = self._free_slots > reserved
         self.extras.remove(message)
         if has_slot:
             return True
@@ -229,7 +236,7 @@ class Intake:
             self.free_key(message)
 
     def free_key(self, message: Message) -> None:
-        """Release the key of a message that has ended, so that the next message with it can start."""
+        """Release the key of a message that has ended, for the next message with that key."""
         source = self.held.pop(message)
         self._leave_key(message)
         if source is not None and self._by_key and message.key is not None:
@@ -237,7 +244,10 @@ class Intake:
 
     def set_backoff(self, message: Message, *, waits: bool = True) -> None:
         """Record whether a message in flight waits for its next attempt."""
-        (self.in_backoff.add if waits else self.in_backoff.discard)(message)
+        if waits:
+            self.in_backoff.add(message)
+        else:
+            self.in_backoff.discard(message)
         if message is self._alone:
             self._alone = None  # The process has survived the attempt, so others may start.
 
@@ -253,11 +263,12 @@ class Intake:
 
     def remove(self, source: Hashable) -> None:
         """Forget a source. Its running messages still have to finish."""
-        found = self._sources.pop(source, None)
-        if found is not None:
+        removed = self._sources.pop(source, None)
+        if removed is not None:
             self._turns.remove(source)
-            self._idle -= not found.in_flight
-            for message in found.left():
+            if not removed.in_flight:
+                self._idle_sources -= 1
+            for message in removed.left():
                 # The source may have counted the attempt in advance, and now has to take that back.
                 message.has_started = False
 
@@ -268,5 +279,5 @@ class Intake:
 
     def count(self, source: Hashable) -> int:
         """Return how many messages of a source have not started."""
-        found = self._sources.get(source)
-        return 0 if found is None else found.count
+        queue = self._sources.get(source)
+        return 0 if queue is None else queue.count

@@ -41,7 +41,7 @@ class DeadLetter:
     group: str
     error: str
     attempts: int
-    content: bytes = field(repr=False)  # as it was sent, so that it can be replayed
+    content: bytes = field(repr=False)  # the original bytes, with secrets, for a replay
     key: bytes | None = None
     headers: Mapping[str, str] = field(default_factory=dict)  # for Redis, the entry's other fields
     replayed: bool = False  # whether it was given back to its group
@@ -68,7 +68,9 @@ def secrets_header(masked: Any) -> str:
     The paths have to be stored, because `holon dlq` does not know the flow's types.
     """
     text = json.dumps(masked_paths(masked), separators=(",", ":"))
-    return "" if text == "[]" else text if len(text) <= _SECRETS_MAX else ALL_SECRET
+    if text == "[]":
+        return ""
+    return text if len(text) <= _SECRETS_MAX else ALL_SECRET
 
 
 class DeadLetters(Protocol):
@@ -90,8 +92,8 @@ class DeadLetters(Protocol):
 
 def chosen(letters: Sequence[DeadLetter], ids: Sequence[str]) -> list[DeadLetter]:
     """Return the dead letters with these ids. Raises `LetterNotFound`."""
-    known = {letter.id: letter for letter in letters}
-    for each in ids:
-        if each not in known:
-            raise LetterNotFound(f"dead letter {each!r} was not found for this group")
-    return [known[each] for each in dict.fromkeys(ids)]
+    by_id = {letter.id: letter for letter in letters}
+    for letter_id in ids:
+        if letter_id not in by_id:
+            raise LetterNotFound(f"dead letter {letter_id!r} was not found for this group")
+    return [by_id[letter_id] for letter_id in dict.fromkeys(ids)]

@@ -53,7 +53,8 @@ FLUSH_S = 5.0  # the time limit of the last acknowledgements
 UNSETTLED_MAX = 2_000  # Reading pauses while this many finished messages wait to be settled.
 
 T = TypeVar("T")
-_DISPOSED = object()
+_DISPOSED = object()  # in place of an input: the flow cannot run, and the message was dealt with
+_ABSENT = object()
 _STILL_RUNS = (
     "%s, %s: its flow has timed out and still runs, now beside later messages with its key;"
     ' isolation="process" would end it'
@@ -127,13 +128,14 @@ class Outbox:
 
     def count(self, settled: Settled) -> None:
         """Count a message as processed or as a dead letter."""
-        self._counts["done" if settled.reason is None else "dead"] += 1
+        outcome = "done" if settled.reason is None else "dead"
+        self._counts[outcome] += 1
 
     def __len__(self) -> int:
         return len(self._done) + len(self._writing)
 
     def __iter__(self) -> Iterator[Message]:
-        return (each.message for each in (*self._writing, *self._done))
+        return (settled.message for settled in (*self._writing, *self._done))
 
     async def run(self) -> None:
         """Settle what is done, until this is cancelled."""
@@ -142,7 +144,8 @@ class Outbox:
                 await self._has_done.wait()
                 await self._may_write.wait()
                 self._has_done.clear()
-                self._writing, self._done = self._done, []
+                self._writing = self._done
+                self._done = []
                 await self._settle(self._writing)
                 for settled in self._writing:
                     if not settled.is_deferred:
@@ -198,13 +201,13 @@ class Session:
         self._batches = Batches(server, settings, clock, self._on_results, self._restart)
         # The messages in flight, each with its task or execution, or with None until it has one.
         self._running: dict[Message, Any] = {}
-        self._given_up: set[Message] = set()
+        self._given_up: set[Message] = set()  # cancelled, but their executions have not ended
         # For a flow that may run only once, the latest call of each message.
         self._calls: dict[Message, Call] = {}
         self._changed = asyncio.Event()  # set whenever something has ended
         self.outbox = Outbox(source, counts, rng, self._changed.set)
         self._error: BaseException | None = None  # the first error of a task in `_work`
-        self._is_pumping = False
+        self._is_starting = False
         self._is_draining = False
         self._is_closed = False
         self._reader: asyncio.Future[None] | None = None
@@ -225,7 +228,8 @@ class Session:
         self._reader = loop.create_task(self._read())
         tasks = self._reader, self._writer
         try:
-            for task in (await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED))[0]:
+            ended, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+            for task in ended:
                 if not task.cancelled():
                     task.result()
             if self._error is not None:
@@ -245,10 +249,10 @@ class Session:
 
     async def _finish(self, timeout: float) -> int:
         await end_tasks(self._reader)
-        left = await self.release(None, timeout)
+        given_up_count = await self.release(None, timeout)
         if not self._is_closed:  # A flush of a closed source would connect again.
-            await self._within(FLUSH_S, self.source.flush())
-        return left
+            await self._acknowledge_within(FLUSH_S, self.source.flush())
+        return given_up_count
 
     async def close(self) -> None:
         """Give up what is left, and disconnect."""
@@ -259,11 +263,11 @@ class Session:
             self.intake.remove(name)
         for message in tuple(self._running):
             self._give_up(message)
-        for free in filter(None, [message.on_last_run for message in self.intake.held]):
-            free()
+        for free_key in filter(None, [message.on_last_run for message in self.intake.held]):
+            free_key()
         await self.source.close()
 
-    async def _within(self, seconds: float, awaitable: Awaitable[None]) -> None:
+    async def _acknowledge_within(self, seconds: float, awaitable: Awaitable[None]) -> None:
         try:
             async with asyncio.timeout(seconds):
                 await awaitable
@@ -280,12 +284,12 @@ class Session:
 
     # --- what a source reports ---
 
-    def note_lost(self, count: int, what: str) -> None:
+    def note_lost(self, count: int, description: str) -> None:
         """Log and count messages that the broker has deleted before the group had processed them.
         `count` is 0 if the number is unknown, which counts as one.
         """
         self.lost += max(1, count)
-        _logger.warning("%s: messages were lost: %s", self.source.name, what)
+        _logger.warning("%s: messages were lost: %s", self.source.name, description)
 
     def note_problem(self, subject: Hashable, reason: str | None) -> None:
         """Make the consumer not ready, until this is called with the same subject and None."""
@@ -317,11 +321,14 @@ class Session:
         Meanwhile the consumer is not ready, see `note_problem`. `failed` is called after each
         failure.
         """
-        passing: tuple[type[Exception], ...] = (BrokerRefused, *self.source.unreachable_errors)
+        temporary_errors: tuple[type[Exception], ...] = (
+            BrokerRefused,
+            *self.source.unreachable_errors,
+        )
         while True:
             try:
-                found = await attempt()
-            except passing as error:
+                response = await attempt()
+            except temporary_errors as error:
                 self.note_problem(subject, log_failure(self.source, error))
                 if isinstance(error, BrokerRefused):  # A new session would be rejected too.
                     self.pauses_until = max(self.pauses_until, self._clock() + REJECTED_S)
@@ -330,7 +337,7 @@ class Session:
                 await asyncio.sleep(retry_delay_s(self._rng))
             else:
                 self.note_problem(subject, None)
-                return found
+                return response
 
     async def _read(self) -> None:
         while True:
@@ -369,9 +376,9 @@ class Session:
         A flow that finishes at once calls this again. That inner call does nothing, and the loop
         here starts the next message.
         """
-        if self._is_pumping:
+        if self._is_starting:
             return
-        self._is_pumping = True
+        self._is_starting = True
         try:
             while taken := self._take():
                 for name, together in taken.items():
@@ -379,14 +386,16 @@ class Session:
                         self._add_extras(name, together)
                     self._start_together(together)
         finally:
-            self._is_pumping = False
+            self._is_starting = False
 
     def _add_extras(self, name: Hashable, together: list[tuple[Message, Any]]) -> None:
         """Fill a batch beyond the free slots."""
         for _ in range(self._batches.size - len(together)):
-            if (message := self.intake.next_extra(name, self._batches.takes)) is None:
+            message = self.intake.next_extra(name, self._batches.takes)
+            if message is None:
                 return
-            if (value := self._prepared(message, self._settings.input_of)) is _DISPOSED:
+            value = self._prepared(message, self._settings.input_of)
+            if value is _DISPOSED:
                 return
             together.append((message, value))
 
@@ -405,25 +414,25 @@ class Session:
 
     def _start_together(self, pairs: Pairs) -> None:
         """Run messages in one execution, without those that were given up before they started."""
-        left = []
+        starting = []
         for message, value in pairs:
             if message in self._given_up:
                 self._forget(message)
             else:
                 self._running[message] = None
-                left.append((message, value))
-        if left:
-            execution = self._batches.start(left)
-            for message, _ in left:
-                self._note(message, execution)
+                starting.append((message, value))
+        if starting:
+            execution = self._batches.start(starting)
+            for message, _ in starting:
+                self._note_execution(message, execution)
 
-    def _note(self, message: Message, execution: Any) -> None:
+    def _note_execution(self, message: Message, execution: Any) -> None:
         """Remember the execution of a message, so that it can be cancelled.
 
         By now the message may have ended, or be waiting for its next attempt. Then this does
         nothing.
         """
-        if self._running.get(message, self) is None:
+        if self._running.get(message, _ABSENT) is None:
             self._running[message] = execution
 
     def _take(self) -> dict[Hashable, list[tuple[Message, Any]]]:
@@ -433,26 +442,27 @@ class Session:
         be in a batch is started here.
         """
         taken: dict[Hashable, list[tuple[Message, Any]]] = {}
-        left = self._batches.size
-        while left and (message := self.intake.next()) is not None:
+        room = self._batches.size
+        while room and (message := self.intake.next()) is not None:
             if not message.is_counted:
                 self._work(message, self._count_and_run(message))
             elif not self._batches.takes(message):
                 self._run(message)
-            elif (value := self._prepared(message, self._settings.input_of)) is not _DISPOSED:
-                taken.setdefault(message.source, []).append((message, value))
-                left -= 1
+            else:
+                value = self._prepared(message, self._settings.input_of)
+                if value is not _DISPOSED:
+                    taken.setdefault(message.source, []).append((message, value))
+                    room -= 1
         return taken
 
     def _prepared(self, message: Message, read: Callable[[Message], Any]) -> Any:
         """Return `read(message)`, or `_DISPOSED` if the flow cannot run on the message."""
         settings = self._settings
         message.has_started = True
-        if message.attempts > max(settings.max_attempts, LOST_MAX) and self._keeps_dead_letter(
-            message
-        ):
-            earlier = f"each of {message.attempts - 1} attempts has ended its process, or was lost"
-            self._settle(Settled(message, reason=earlier))
+        is_exhausted = message.attempts > max(settings.max_attempts, LOST_MAX)
+        if is_exhausted and self._keeps_dead_letter(message):
+            reason = f"each of {message.attempts - 1} attempts has ended its process, or was lost"
+            self._settle(Settled(message, reason=reason))
             return _DISPOSED
         if settings.runs_once and message.attempts > 1:
             self._dispose(message, Disposition("dead", str(OutcomeUnknown(settings.name))), None)
@@ -475,13 +485,16 @@ class Session:
             self._work(message, self._call(message, call))
             return
         self._running[message] = None
-        self._note(message, self._server.begin(call, partial(self._on_call_end, message, call)))
+        self._note_execution(
+            message, self._server.begin(call, partial(self._on_call_end, message, call))
+        )
 
     def _work(self, message: Message, work: Coroutine[Any, Any, None]) -> None:
         """Work on a message in a task. Its error ends the session: the message is redelivered."""
 
         def end(task: asyncio.Task[None]) -> None:
-            if task.cancelled() or (error := task.exception()) is None:
+            error = None if task.cancelled() else task.exception()
+            if error is None:
                 return
             _logger.warning("%s, %s: %r", self.source.name, message.place, error)
             self._error = self._error or error
@@ -493,7 +506,8 @@ class Session:
         task.add_done_callback(end)
 
     async def _call(self, message: Message, call: Call) -> None:
-        self._on_call_end(message, call, await steps_in(copy_context(), self._server.answer(call)))
+        answer = await steps_in(copy_context(), self._server.answer(call))
+        self._on_call_end(message, call, answer)
 
     def _on_call_end(self, message: Message, call: Call, answer: Answer) -> None:
         if answer.error is not None:
@@ -508,11 +522,11 @@ class Session:
         while not earlier.isdisjoint(self.outbox) and not self.outbox.has_ended:
             await self.wait_for_change(RETRY_S)
         message.has_started = True
-        if await self._is_counted(message):
+        if await self._record_attempt(message):
             message.is_counted = True
             self._run(message)
 
-    async def _is_counted(self, message: Message) -> bool:
+    async def _record_attempt(self, message: Message) -> bool:
         """Record an attempt at the source. Returns False if the message is another member's."""
         try:
             is_ours = await self._with_retries(
@@ -527,12 +541,13 @@ class Session:
 
     def _on_results(self, answers: Answers) -> None:
         """Handle the results of a batch, and only then start the next ones."""
-        is_pumping, self._is_pumping = self._is_pumping, True
+        was_starting = self._is_starting
+        self._is_starting = True
         try:
             for message, answer in answers:
                 self._on_result(message, answer)
         finally:
-            self._is_pumping = is_pumping
+            self._is_starting = was_starting
         if not self._batches.is_cheap or self.intake.in_flight == len(self.intake.in_backoff):
             self._refill()
         else:
@@ -554,8 +569,12 @@ class Session:
         if message in self._given_up:
             self._forget(message)
             return
-        most, runs_once = self._settings.max_attempts, self._settings.runs_once
-        disposition = disposition_of(answer, message.attempts, most, runs_once=runs_once)
+        disposition = disposition_of(
+            answer,
+            message.attempts,
+            self._settings.max_attempts,
+            runs_once=self._settings.runs_once,
+        )
         result = None
         if disposition.verdict == "done":
             try:
@@ -600,10 +619,12 @@ class Session:
             await asyncio.sleep(pause_s(message.attempts + message.outages, self._rng))
         else:
             await asyncio.sleep(disposition.backoff.seconds_from(unix_time()))
-        message.outages += bool(disposition.reason) and not disposition.counts
+        is_store_outage = bool(disposition.reason) and not disposition.counts
+        if is_store_outage:
+            message.outages += 1
         self.intake.set_backoff(message, waits=False)
         if disposition.counts:
-            if not await self._is_counted(message):
+            if not await self._record_attempt(message):
                 return
             message.attempts += 1
         self._run(message)
@@ -645,7 +666,7 @@ class Session:
         """Drop a message that is another member's now, or will be redelivered."""
         self._given_up.discard(message)
         self._calls.pop(message, None)
-        if self._running.pop(message, self) is not self:
+        if self._running.pop(message, _ABSENT) is not _ABSENT:
             self.intake.end(message)
             self._changed.set()
             self._start_next()
@@ -662,28 +683,32 @@ class Session:
             if _is_of(message, sources):
                 self._give_up(message)
 
-        def left(*others: Message) -> list[Message]:
-            in_flight = (*self._running, *self.outbox, *others)
-            return [each for each in in_flight if _is_of(each, sources)]
+        def unfinished(*held: Message) -> list[Message]:
+            in_flight = (*self._running, *self.outbox, *held)
+            return [message for message in in_flight if _is_of(message, sources)]
 
-        ends = self._clock() + timeout
-        while left(*self.intake.held) and not self.outbox.has_ended and self._clock() < ends:
-            await self.wait_for_change(ends - self._clock())
+        deadline = self._clock() + timeout
+        while (
+            unfinished(*self.intake.held) and not self.outbox.has_ended and self._clock() < deadline
+        ):
+            await self.wait_for_change(deadline - self._clock())
         given_up = [message for message in tuple(self._running) if _is_of(message, sources)]
         for message in given_up:
             self._give_up(message)
         while any(message in self._running for message in given_up):
             await self.wait_for_change(RETRY_S)
-        return len(left()) + len(given_up)
+        return len(unfinished()) + len(given_up)
 
     def _give_up(self, message: Message) -> None:
         """Cancel a flow, or the wait for its next attempt."""
         work = self._running[message]
         # An interrupted attempt does not count, unless the flow may run only once and has begun.
         message.has_started &= self._settings.runs_once and message.is_counted
-        if (call := self._calls.get(message)) is not None:
+        call = self._calls.get(message)
+        if call is not None:
             if call.execution is not None:
-                call.execution.cancel()  # first, or a thread could start it after this look
+                # Cancel first, or a thread could start the flow after the check below.
+                call.execution.cancel()
             message.has_started &= call.execution is not None and call.execution.attempts > 0
         if isinstance(work, asyncio.Task):  # An execution is a future too, but no task.
             work.cancel()

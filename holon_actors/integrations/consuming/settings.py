@@ -94,18 +94,18 @@ class ConsumerSettings:
         for name, target in (("output", output), ("dlq", letters)):
             if target == "":
                 raise ConfigError(f"{owner}({name}=''): must be a name, or None for no {name}")
-        made: Flow[Any, Any] = flow if isinstance(flow, Flow) else make_flow(flow)
-        is_job = is_durable(made)
+        checked_flow: Flow[Any, Any] = flow if isinstance(flow, Flow) else make_flow(flow)
+        is_job = is_durable(checked_flow)
         if is_job and output is not None:
             raise ConfigError(
-                f"{owner}(output={output!r}): flow {made.meta.name!r} is durable, so a"
+                f"{owner}(output={output!r}): flow {checked_flow.meta.name!r} is durable, so a"
                 " record is acknowledged before it has a result; write the result in a step"
             )
         return cls(
-            flow=made,
-            name=_name_of(made, f"{group}.flow" if is_job else "flow"),
-            types=InputTypes(made),
-            results=result_encoder(made),
+            flow=checked_flow,
+            name=_name_of(checked_flow, f"{group}.flow" if is_job else "flow"),
+            types=InputTypes(checked_flow),
+            results=result_encoder(checked_flow),
             format=_FORMATS[format],
             concurrency=concurrency,
             max_attempts=max_attempts,
@@ -114,7 +114,7 @@ class ConsumerSettings:
             has_output=output is not None,
             keeps_dead_letters=letters is not None,
             # A durable flow needs no such care, because its job is stored only once.
-            runs_once=made.meta.at_most_once and not is_job,
+            runs_once=checked_flow.meta.at_most_once and not is_job,
             halts=halts,
             message_max=message_max,
             group=group,
@@ -147,9 +147,11 @@ class ConsumerSettings:
             timeout = headers.get("request-timeout")
             call.idempotency_key = headers.get("idempotency-key") or None
             if message.exact_key is not None:
-                call.earlier_key, call.idempotency_key = call.idempotency_key, message.exact_key
+                call.earlier_key = call.idempotency_key
+                call.idempotency_key = message.exact_key
             if call.idempotency_key is not None:
-                call.convert, call.awaits_key = self._to_store, True
+                call.convert = self._to_store
+                call.awaits_key = True
                 # A stored failure keeps every later attempt and replay from running the flow.
                 call.stores_failure = self.runs_once
             call.timeout = None if timeout is None else parse_duration(timeout, "request-timeout")
@@ -159,7 +161,8 @@ class ConsumerSettings:
             position = message.source, message.place, message.timestamp_ms
             key = job_id_of(message.exact_key) if message.exact_key else call.idempotency_key
             call.job_id = key or job_id_of(self.group, *position)
-            call.job_wait, call.convert = 0.0, None
+            call.job_wait = 0.0
+            call.convert = None
         return call
 
     def secrets_in(self, message: Message) -> str:
@@ -192,10 +195,12 @@ class ConsumerSettings:
             return None  # A Kafka tombstone is passed on as a tombstone.
         # With an idempotency key, `_to_store` has already converted the result.
         is_stored = bool(message.headers.get("idempotency-key"))
-        result = self.format.write(UNTYPED if is_stored else self.results, value)
+        encoder = UNTYPED if is_stored else self.results
+        result = self.format.write(encoder, value)
         if self.message_max is not None:
             size = OVERHEAD + len(result) + len(message.key or b"")
-            size += 0 if message.traceparent is None else OVERHEAD
+            if message.traceparent is not None:
+                size += OVERHEAD
             for name, text in message.headers.items():
                 size += OVERHEAD + len(name.encode()) + len(text.encode())
             if size > self.message_max:
@@ -208,8 +213,12 @@ def _has_generator(value: Any) -> bool:
 
     The result of `map` or `parallel` is a list or a dict, whose items may be generators.
     """
-    parts = value.values() if type(value) is dict else value if type(value) is list else [value]
-    return any(isgenerator(each) or isasyncgen(each) for each in islice(parts, 10))
+    parts: Any = [value]
+    if type(value) is dict:
+        parts = value.values()
+    elif type(value) is list:
+        parts = value
+    return any(isgenerator(part) or isasyncgen(part) for part in islice(parts, 10))
 
 
 def warn_of_loops(source: str, output: str | None, letters: str | None) -> None:
@@ -222,10 +231,10 @@ def warn_of_loops(source: str, output: str | None, letters: str | None) -> None:
         )
 
 
-def _name_of(made: Flow[Any, Any], default: str) -> str:
+def _name_of(flow: Flow[Any, Any], default: str) -> str:
     """Return the flow's own name. Compositions and lambdas have none."""
     try:
-        Catalog([made])
+        Catalog([flow])
     except NameNeeded:
         return default
-    return made.meta.name
+    return flow.meta.name

@@ -41,8 +41,8 @@ class Message:
     # backoff.
     outages: int = 0
     has_started: bool = False  # whether the current attempt has started
-    traceparent: bytes | None = None  # of the span of the flow's run, if that is recorded
-    timestamp_ms: int | None = None  # since 1970
+    traceparent: bytes | None = None  # names the span of the flow's run, if one is recorded
+    timestamp_ms: int | None = None  # when the message was produced, since 1970
     may_batch: bool = True  # False once it may have made a batch fail
     empty_input: Any = None  # what the flow gets if the content has no value
     # The idempotency key with all its bytes, if decoding it for `headers` has lost some.
@@ -96,7 +96,7 @@ class Settled:
     """A message that is done, with what has to be written for it."""
 
     message: Message
-    result: bytes | None = None  # for the output
+    result: bytes | None = None  # the content to write to the output
     reason: str | None = None  # why the message is a dead letter, if it is one
     # True once the result or dead letter is written, so that a repeated `settle` skips that.
     written: bool = False
@@ -120,7 +120,7 @@ class Source(Protocol):
     moment. The session waits and retries after those, and after `BrokerRefused`.
     """
 
-    name: str  # of the topic or stream, for logs
+    name: str  # names the topic or stream in logs
     unreachable_errors: tuple[type[Exception], ...]
     lag: int | None  # messages that no member has processed yet, as far as is known
     # When the broker last responded, by the loop's clock. A poll may end without a response.
