@@ -139,7 +139,8 @@ def _belongs_to(task: asyncio.Task[Any], parts: list[Any]) -> bool:
 
 async def _end_within(task: asyncio.Future[None], seconds: float) -> bool:
     """Wait for a task, and cancel it when the time is over. Returns whether it has succeeded."""
-    is_in_time = bool((await asyncio.wait([task], timeout=seconds))[0])
+    ended, _ = await asyncio.wait([task], timeout=seconds)
+    is_in_time = bool(ended)
     await end_tasks(task)
     return not task.cancelled() and task.exception() is None and is_in_time
 
@@ -200,9 +201,9 @@ def checked_settings(
                 raise ConfigError(
                     f"client={{{name!r}: ...}}: SCRAM requires this setting, as a string"
                 )
-    known = frozenset[str]().union(*map(_names_of, _kinds()))
+    valid_names = frozenset[str]().union(*map(_names_of, _kinds()))
     for name in settings:
-        if name not in known:
+        if name not in valid_names:
             raise ConfigError(f"client={{{name!r}: ...}}: aiokafka has no such setting")
     return settings
 
@@ -215,16 +216,16 @@ def _without_arguments(
     Raises `ConfigError` if such a setting has another value than the argument.
     """
     settings = dict(client)
-    own = {
+    from_arguments = {
         "bootstrap_servers": (bootstrap, "differs from bootstrap="),
         "group_id": (group, "differs from group="),
         "topics": (None, "use topic="),
         "transactional_id": (None, "each partition has its own, GROUP.TOPIC.PARTITION"),
     }
-    for name, (value, why) in own.items():
-        given = settings.pop(name, value)
-        if given not in (value, None, str(value).split(",")):
-            raise ConfigError(f"client={{{name!r}: {given!r}}}: {why}")
+    for name, (value, why) in from_arguments.items():
+        setting = settings.pop(name, value)
+        if setting not in (value, None, str(value).split(",")):
+            raise ConfigError(f"client={{{name!r}: {setting!r}}}: {why}")
     return settings
 
 
@@ -266,11 +267,11 @@ def _names_of(kind: type[Any]) -> frozenset[str]:
     return frozenset(signature(kind).parameters)
 
 
-def made(kind: type[Any], settings: Mapping[str, Any], **more: Any) -> Any:
+def new_client(kind: type[Any], settings: Mapping[str, Any], **overrides: Any) -> Any:
     """Create a client of class `kind`, with the settings that it knows. Raises `ConfigError`."""
-    own = {name: value for name, value in settings.items() if name in _names_of(kind)}
+    accepted = {name: value for name, value in settings.items() if name in _names_of(kind)}
     try:
-        return kind(**(own | more))
+        return kind(**(accepted | overrides))
     except (ValueError, TypeError) as error:
         raise ConfigError(f"aiokafka rejected the client settings: {error}") from error
 
@@ -289,7 +290,7 @@ class Clients:
         """Connect the admin client. Raises `ConfigError` for a rejected login or certificate."""
         from aiokafka.admin import AIOKafkaAdminClient  # noqa: PLC0415  # an extra
 
-        self.admin = made(AIOKafkaAdminClient, self._settings)
+        self.admin = new_client(AIOKafkaAdminClient, self._settings)
         try:
             await start_client(self.admin)
         except unreachable_errors() as error:
@@ -302,7 +303,7 @@ class Clients:
         if self.producer is None:
             is_idempotent = self._settings.get("acks", "all") in ("all", -1)
             defaults = {"enable_idempotence": is_idempotent, "acks": "all"}
-            self.producer = made(AIOKafkaProducer, {**defaults, **self._settings})
+            self.producer = new_client(AIOKafkaProducer, {**defaults, **self._settings})
             try:
                 await start_client(self.producer)
             except BaseException:
@@ -320,10 +321,10 @@ class Clients:
         """Join the group. `defaults` are for the settings that the user has not given."""
         from aiokafka import AIOKafkaConsumer  # noqa: PLC0415  # an extra
 
-        given = {name: value for name, value in self._settings.items() if value is not None}
-        self.consumer = made(
+        user_settings = {name: value for name, value in self._settings.items() if value is not None}
+        self.consumer = new_client(
             AIOKafkaConsumer,
-            {**defaults, **given},
+            {**defaults, **user_settings},
             group_id=self._group,
             enable_auto_commit=False,
             # `KafkaSource` applies the user's policy itself, so that it can report what is lost.
@@ -340,12 +341,12 @@ class Clients:
         """
         from aiokafka import errors  # noqa: PLC0415  # an extra
 
-        found: Mapping[Any, Any] = await self.admin.list_consumer_group_offsets(
+        offsets: Mapping[Any, Any] = await self.admin.list_consumer_group_offsets(
             self._group, partitions=partitions
         )
-        if not all(each in found for each in partitions):
+        if not all(partition in offsets for partition in partitions):
             raise errors.GroupCoordinatorNotAvailableError(f"no offsets of {self._group!r}")
-        return found
+        return offsets
 
     async def has_topic(self, topic: str) -> bool:
         """Return whether a topic is there, and the user may see it."""
@@ -359,14 +360,14 @@ class Clients:
         from aiokafka.admin import AIOKafkaAdminClient  # noqa: PLC0415  # an extra
         from aiokafka.errors import LeaderNotAvailableError  # noqa: PLC0415  # an extra
 
-        admin = made(AIOKafkaAdminClient, self._settings)
+        admin = new_client(AIOKafkaAdminClient, self._settings)
         try:
             try:
                 await start_client(admin)
             except unreachable_errors() as error:
                 raise await explained(error, self._settings) from error
             (described,) = await admin.describe_topics([topic])
-            if any(each["leader"] < 0 for each in described["partitions"]):
+            if any(partition["leader"] < 0 for partition in described["partitions"]):
                 raise LeaderNotAvailableError(f"a partition of {topic!r} has no leader")
             await admin.list_consumer_group_offsets(self._group)
         finally:
@@ -410,7 +411,7 @@ async def explained(error: Exception, settings: Mapping[str, Any]) -> Exception:
     host, _, port = first.rpartition(":")
     names = {"ssl_context", "security_protocol", "sasl_mechanism"}
     names |= {"sasl_plain_username", "sasl_plain_password"}
-    known = {name: settings[name] for name in names & settings.keys()}
+    security = {name: settings[name] for name in names & settings.keys()}
     rejections = (
         errors.AuthenticationFailedError,
         errors.AuthenticationMethodNotSupported,
@@ -418,7 +419,8 @@ async def explained(error: Exception, settings: Mapping[str, Any]) -> Exception:
         errors.UnsupportedSaslMechanismError,
     )
     try:
-        (await create_conn(host.strip("[]"), int(port), **known)).close()
+        connection = await create_conn(host.strip("[]"), int(port), **security)
+        connection.close()
     except rejections as rejected:
         return ConfigError(f"Kafka at {first} rejected the login: {rejected}")
     except ssl.SSLCertVerificationError as wrong:

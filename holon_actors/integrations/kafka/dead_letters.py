@@ -19,7 +19,7 @@ from holon_actors.integrations.consuming.letters import DeadLetter, LetterNotFou
 from holon_actors.integrations.kafka.clients import (
     Clients,
     checked_settings,
-    made,
+    new_client,
     start_client,
     stop_client,
 )
@@ -86,16 +86,15 @@ class KafkaDeadLetters:
         replayed = {
             dict(record.headers).get(_MARK) async for record in self._records(self._retries)
         }
-        found: dict[int, list[DeadLetter]] = {}
+        by_partition: dict[int, list[DeadLetter]] = {}
         async for record in self._records(self._letters):
             if self._is_own(record):
-                letter = _dead_letter(
-                    record, is_replayed=not replayed.isdisjoint(self._marks(record))
-                )
-                found.setdefault(record.partition, []).append(letter)
+                is_replayed = not replayed.isdisjoint(self._marks(record))
+                letter = _dead_letter(record, is_replayed=is_replayed)
+                by_partition.setdefault(record.partition, []).append(letter)
         # Merge and do not sort: `drop` needs the order of each partition, and the clocks of its
         # writers may disagree.
-        return list(heapq.merge(*found.values(), key=lambda letter: letter.time))[:limit]
+        return list(heapq.merge(*by_partition.values(), key=lambda letter: letter.time))[:limit]
 
     def _is_own(self, record: Any) -> bool:
         """Return whether a record is a dead letter of this group and this topic."""
@@ -110,7 +109,8 @@ class KafkaDeadLetters:
 
     def _marks(self, record: Any) -> tuple[bytes, bytes]:
         mark = self._mark(record)
-        return mark, mark.rpartition(b"@")[0]  # earlier versions wrote no time
+        without_time, _, _ = mark.rpartition(b"@")  # as earlier versions wrote it
+        return mark, without_time
 
     async def _records(self, topic: str) -> AsyncIterator[Any]:
         """Yield all records that are there now."""
@@ -119,8 +119,10 @@ class KafkaDeadLetters:
         if topic not in await self._clients.admin.list_topics():
             return
         (described,) = await self._clients.admin.describe_topics([topic])
-        partitions = [TopicPartition(topic, each["partition"]) for each in described["partitions"]]
-        consumer = made(
+        partitions = [
+            TopicPartition(topic, metadata["partition"]) for metadata in described["partitions"]
+        ]
+        consumer = new_client(
             AIOKafkaConsumer,
             self._settings,
             isolation_level="read_committed",
@@ -131,7 +133,7 @@ class KafkaDeadLetters:
                 await start_client(consumer)
                 consumer.assign(partitions)
                 ends = await consumer.end_offsets(partitions)
-                while any([await consumer.position(each) < ends[each] for each in partitions]):
+                while any([await consumer.position(name) < ends[name] for name in partitions]):
                     for records in (await consumer.getmany(timeout_ms=POLL_MS)).values():
                         for record in records:
                             yield record
@@ -145,20 +147,23 @@ class KafkaDeadLetters:
         if self._retries not in await admin.list_topics():
             topics = Topics(self._topic, self._group, None, None)
             await topics.prepare(admin, self._settings["bootstrap_servers"])
-        wanted = {letter.id for letter in letters}
+        remaining_ids = {letter.id for letter in letters}
         async for record in self._records(self._letters):
-            if (found := f"{record.partition}:{record.offset}") not in wanted:
+            letter_id = f"{record.partition}:{record.offset}"
+            if letter_id not in remaining_ids:
                 continue
-            wanted.remove(found)
-            kept = [each for each in record.headers if each[0] not in LETTER_HEADERS]
-            headers = [*kept, (_MARK, self._mark(record))]
+            remaining_ids.remove(letter_id)
+            headers = [
+                (name, value) for name, value in record.headers if name not in LETTER_HEADERS
+            ]
+            headers.append((_MARK, self._mark(record)))
             with permissions_named("Write", ConfigError, self._retries):
                 producer = await self._clients.started_producer()
                 await producer.send_and_wait(
                     self._retries, record.value, key=original_key(record), headers=headers
                 )
-        if wanted:
-            raise LetterNotFound(f"the dead letter {min(wanted)!r} has already been dropped")
+        if remaining_ids:
+            raise LetterNotFound(f"the dead letter {min(remaining_ids)!r} has already been dropped")
 
     async def drop(self, letters: Sequence[DeadLetter]) -> None:
         """Delete dead letters. Raises `NotTheOldest`, and deletes nothing, if older dead letters in
@@ -168,22 +173,22 @@ class KafkaDeadLetters:
         from aiokafka import TopicPartition  # noqa: PLC0415  # an extra
         from aiokafka.admin import RecordsToDelete  # noqa: PLC0415  # an extra
 
-        last: dict[int, int] = {}
+        last_offsets: dict[int, int] = {}
         for letter in letters:
             partition, offset = map(int, letter.id.split(":"))
-            last[partition] = max(offset, last.get(partition, offset))
+            last_offsets[partition] = max(offset, last_offsets.get(partition, offset))
         ids = {letter.id for letter in letters}
         async for record in self._records(self._letters):
-            each = f"{record.partition}:{record.offset}"
-            if record.offset < last.get(record.partition, -1) and each not in ids:
+            letter_id = f"{record.partition}:{record.offset}"
+            if record.offset < last_offsets.get(record.partition, -1) and letter_id not in ids:
                 group = texts_of(record.headers).get("holon-group", "another group")
                 raise NotTheOldest(
-                    f"Kafka deletes the oldest records first, and dead letter {each} of"
+                    f"Kafka deletes the oldest records first, and dead letter {letter_id} of"
                     f" {group} is older"
                 )
         cuts = {
             TopicPartition(self._letters, partition): RecordsToDelete(offset + 1)
-            for partition, offset in last.items()
+            for partition, offset in last_offsets.items()
         }
         if cuts:
             with permissions_named("Delete", ConfigError, self._letters):
@@ -207,10 +212,13 @@ class KafkaDeadLetters:
             marks.setdefault(partition, {})[record.offset] = dict(record.headers).get(_MARK)
         if not marks:
             return
-        kept = {mark async for each in self._records(self._letters) for mark in self._marks(each)}
+        existing_marks: set[bytes] = set()
+        async for letter in self._records(self._letters):
+            existing_marks.update(self._marks(letter))
         for partition, committed in (await self._clients.committed(list(marks))).items():
-            needed = [offset for offset, mark in marks[partition].items() if mark in kept]
-            if (end := min([committed.offset, *needed])) > min(marks[partition]):
+            needed = [offset for offset, mark in marks[partition].items() if mark in existing_marks]
+            end = min([committed.offset, *needed])
+            if end > min(marks[partition]):
                 await self._clients.admin.delete_records({partition: RecordsToDelete(end)})
 
 

@@ -57,7 +57,8 @@ class ExactWriter:
             if state.in_doubt is not None and not await self._recover(state):
                 state.is_taken = True
                 return False
-            if (change := state.to_commit(attempts=attempts)) is not None:
+            change = state.to_commit(attempts=attempts)
+            if change is not None:
                 state.in_doubt = change
                 await state.transactions.commit(*change)
                 self._committed(state, change)
@@ -84,9 +85,9 @@ class ExactWriter:
         """Learn what became of a transaction. Returns False if another member has committed."""
         assert state.transactions is not None
         assert state.in_doubt is not None
-        ours = state.saved, state.in_doubt
+        our_commits = state.saved, state.in_doubt
         # Check before the restart, because a new producer would fence that other member.
-        if await self._saved(state) not in ours:
+        if await self._saved(state) not in our_commits:
             return False
         await state.transactions.restart()
         await self._sort_out(state)
@@ -94,12 +95,12 @@ class ExactWriter:
         if saved == state.in_doubt:
             self._committed(state, saved)
         state.in_doubt = None
-        return saved in ours
+        return saved in our_commits
 
     async def _saved(self, state: Partition) -> tuple[int, str]:
         """Return the offset and the metadata that the broker has for the partition."""
-        found = (await self._clients.committed([state.name]))[state.name]
-        return found.offset, found.metadata or ""
+        committed = (await self._clients.committed([state.name]))[state.name]
+        return committed.offset, committed.metadata or ""
 
     async def _sort_out(self, state: Partition) -> None:
         """Find the records that have made the broker reject a batch.
@@ -114,7 +115,8 @@ class ExactWriter:
         for offset in suspects:
             settled = state.uncommitted[offset]
             while (sent := self._results.sent_for(settled)) is not None:
-                if (fault := await transactions.fault_of(sent)) is None:
+                fault = await transactions.fault_of(sent)
+                if fault is None:
                     transactions.write(offset, sent)
                     break
                 has_cause = True
@@ -123,5 +125,7 @@ class ExactWriter:
                     state.reopen(offset)
                     break
         if suspects:
-            transactions.sends_alone |= not has_cause  # the topic accepts less than a batch
+            if not has_cause:
+                # Each record was accepted alone, so the batch was too large for the topic.
+                transactions.sends_alone = True
             await transactions.restart()

@@ -57,9 +57,11 @@ def letter_headers(record: Any, group: str, settled: Settled, size_max: int) -> 
     space = max(0, space - len(secrets))
     reason = (settled.reason or "").encode("utf-8", "replace")[: min(space, _REASON_MAX)]
     stack = settled.stack.encode("utf-8", "replace")
-    too_many = max(0, len(reason) + len(stack) - space)
-    headers = _headers(record, group, attempts, reason, stack[too_many:])
-    return [*headers, (SECRETS, secrets.encode())] if secrets else headers
+    excess = max(0, len(reason) + len(stack) - space)
+    headers = _headers(record, group, attempts, reason, stack[excess:])
+    if secrets:
+        return [*headers, (SECRETS, secrets.encode())]
+    return headers
 
 
 def least_dead_letter_size(record: Any, group: str, attempts: int) -> int:
@@ -71,7 +73,7 @@ def least_dead_letter_size(record: Any, group: str, attempts: int) -> int:
 
 
 def _headers(record: Any, group: str, attempts: int, reason: bytes, stack: bytes) -> Headers:
-    own = {
+    failure = {
         # Decoding drops a character that was cut in two.
         "holon-error": reason.decode("utf-8", "ignore").encode(),
         "holon-stack": stack.decode("utf-8", "ignore").encode(),
@@ -81,7 +83,8 @@ def _headers(record: Any, group: str, attempts: int, reason: bytes, stack: bytes
         "holon-offset": str(record.offset).encode(),
         "holon-group": group.encode(),
     }
-    return [*((name, value) for name, value in record.headers if name not in own), *own.items()]
+    original = [(name, value) for name, value in record.headers if name not in failure]
+    return [*original, *failure.items()]
 
 
 def texts_of(headers: Headers) -> dict[str, str]:

@@ -25,7 +25,7 @@ class Partition:
     progress: PartitionProgress
     transactions: PartitionTransactions | None
     buffer: deque[Any] = field(default_factory=deque)  # fetched records that are not yet messages
-    due: list[Message] = field(default_factory=list)
+    due: list[Message] = field(default_factory=list)  # These start after the next commit.
     is_retry: bool = False  # whether the partition belongs to the retry topic
     is_leaving: bool = False
     saved: tuple[int, str] = (-1, "")  # the offset and metadata that the broker has
@@ -43,8 +43,9 @@ class Partition:
 
     def add(self, records: list[Any]) -> None:
         """Buffer fetched records, except for those that an earlier owner has finished."""
-        if finished := self.progress.finished:
-            records = [each for each in records if each.offset not in finished]
+        finished = self.progress.finished
+        if finished:
+            records = [record for record in records if record.offset not in finished]
         if not self.is_leaving:
             self.buffer.extend(records)
 
@@ -57,16 +58,20 @@ class Partition:
 
     def committed(self, offset: int, metadata: str) -> None:
         """Record a successful commit."""
-        self.saved, self.in_doubt = (offset, metadata), None
+        self.saved = (offset, metadata)
+        self.in_doubt = None
         self.progress.committed(offset, metadata)
 
     def reopen(self, offset: int) -> None:
         """Mark a record as unfinished again, because its result was rejected."""
-        self.progress.reopen(offset, {at: each.message for at, each in self.uncommitted.items()})
+        messages = {number: settled.message for number, settled in self.uncommitted.items()}
+        self.progress.reopen(offset, messages)
 
     def waits_for_key(self, record: Any) -> bool:
         """Return whether the result of an earlier record with the same key is not written yet."""
-        earlier = (each.key for offset, each in self.halted_by.items() if offset < record.offset)
+        earlier = (
+            message.key for offset, message in self.halted_by.items() if offset < record.offset
+        )
         return record.key is not None and record.key in earlier
 
     @property
@@ -80,7 +85,7 @@ class Partition:
         return self.progress.is_careful and bool(self.buffer or self.due)
 
     def has_suspect(self, slots: int) -> bool:
-        """Return whether the next record may have crashed several processes, and could start now."""
+        """Return whether the next record may have crashed several processes, and can start."""
         if not self.buffer:
             return False
         offset = self.buffer[0].offset
@@ -117,6 +122,8 @@ class Partition:
         """Remove the first record from the buffer, and return it as a message."""
         record = self.buffer.popleft()
         texts = texts_of(record.headers) if record.headers else {}
+        key_with_all_bytes = exact_key(texts, record.headers) if texts else None
+        has_timestamp = (record.timestamp or 0) >= 0
         message = Message(
             source=self.name,
             place=f"partition {record.partition}, offset {record.offset}",
@@ -124,9 +131,9 @@ class Partition:
             origin=(self, record),
             key=record.key,
             headers=texts,
-            exact_key=exact_key(texts, record.headers) if texts else None,
+            exact_key=key_with_all_bytes,
             is_replay=self.is_retry,
-            timestamp_ms=record.timestamp if (record.timestamp or 0) >= 0 else None,
+            timestamp_ms=record.timestamp if has_timestamp else None,
         )
         self.progress.add(record.offset, message)
         return message

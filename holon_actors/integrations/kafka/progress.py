@@ -57,8 +57,10 @@ class Finished:
     @classmethod
     def read(cls, metadata: str) -> Finished:
         """Return the ranges of an offset's metadata. Other programs may have written anything."""
+        _, _, rest = metadata.partition(_PREFIX)
+        entry, _, _ = rest.partition(",")
         try:
-            packed = base64.b64decode(metadata.partition(_PREFIX)[2].partition(",")[0])
+            packed = base64.b64decode(entry)
             bounds = list(accumulate(map(int, zlib.decompress(packed).split(b"."))))
             return cls(zip(bounds[::2], bounds[1::2], strict=True))
         except (ValueError, zlib.error):
@@ -78,13 +80,13 @@ class Finished:
     def behind(self, offset: int) -> list[tuple[int, int]]:
         """Return the ranges that end after `offset`."""
         ranges = zip(self._bounds[::2], self._bounds[1::2], strict=True)
-        return [each for each in ranges if each[1] > offset]
+        return [(first, end) for first, end in ranges if end > offset]
 
     def text(self) -> str:
         """Return the entry for the metadata, with as many of the first ranges as fit."""
         bounds = self._bounds
         while bounds:
-            distances = ".".join(str(later - each) for each, later in pairwise([0, *bounds]))
+            distances = ".".join(str(later - earlier) for earlier, later in pairwise([0, *bounds]))
             packed = base64.b64encode(zlib.compress(distances.encode(), 9)).decode()
             if len(packed) <= _TEXT_MAX:
                 return f"{_PREFIX}{packed},"
@@ -104,20 +106,24 @@ class PartitionProgress:
         self, committed: int | None, metadata: str | None = "", *, stays_careful: bool = False
     ) -> None:
         self._committed = committed
-        self._reported = metadata or ""
+        self._reported = metadata or ""  # the metadata that the broker has
         self._next = committed  # the offset after the last record that was added
         self._open: OrderedDict[int, Message] = OrderedDict()
         self._done: set[int] = set()
-        self.finished = Finished.read(self._reported)  # by an earlier owner
+        self.finished = Finished.read(self._reported)  # what earlier owners have finished
         # By offset, the attempts that earlier owners have started, and whose outcome is unknown.
-        self._earlier = {each: n for each, n in _read(self._reported) if each not in self.finished}
+        self._earlier_attempts = {
+            offset: attempts
+            for offset, attempts in _read(self._reported)
+            if offset not in self.finished
+        }
         # True until this member has moved the offset, and no earlier attempts are left.
         self.is_careful = True
-        self.stays_careful = stays_careful  # for flows that may run only once
+        self.stays_careful = stays_careful  # True for a flow that may run only once
 
     def is_suspect(self, offset: int) -> bool:
         """Return whether a record has to run alone, as it may have crashed several processes."""
-        return self._earlier.get(offset, 0) >= 2
+        return self._earlier_attempts.get(offset, 0) >= 2
 
     def may_start(self, offset: int, slots: int) -> bool:
         """Return whether a record may start while the partition starts carefully.
@@ -125,42 +131,59 @@ class PartitionProgress:
         The more earlier attempts a record has, the fewer others run beside it. That narrows down
         which record crashes the process.
         """
-        earlier = self._earlier.get(offset, 0)
+        earlier = self._earlier_attempts.get(offset, 0)
         if self.stays_careful:
             slots = min(slots, _REPORTED_MAX)
-        most = (slots, max(1, slots // 4), 1)[min(earlier, 2)]
-        return len(self._open) < most
+        if earlier == 0:
+            open_max = slots
+        elif earlier == 1:
+            open_max = max(1, slots // 4)
+        else:
+            open_max = 1
+        return len(self._open) < open_max
 
     def add(self, offset: int, message: Message) -> None:
         """Register a fetched record, and set its message's `attempts`."""
-        message.attempts = self._earlier.pop(offset, 0) + 1
-        if self._earlier:  # those before it are not in the topic any more
-            self._earlier = {each: n for each, n in self._earlier.items() if each > offset}
+        message.attempts = self._earlier_attempts.pop(offset, 0) + 1
+        if self._earlier_attempts:
+            # Records with lower offsets that have not come are no longer in the topic.
+            self._forget_attempts_before(offset + 1)
         self._open[offset] = message
         self._next = offset + 1
 
     def finish(self, offset: int) -> None:
         """Mark a record as done."""
         self._done.add(offset)
-        while self._open and (first := next(iter(self._open))) in self._done:
+        while self._open:
+            first = next(iter(self._open))
+            if first not in self._done:
+                break
             del self._open[first]
             self._done.discard(first)
 
     def reopen(self, offset: int, uncommitted: Mapping[int, Message]) -> None:
         """Undo `finish`. `uncommitted` includes this record and all later ones that are done."""
-        behind = {each: message for each, message in uncommitted.items() if each >= offset}
-        self._done |= behind.keys() - self._open.keys()
+        from_offset = {
+            number: message for number, message in uncommitted.items() if number >= offset
+        }
+        self._done |= from_offset.keys() - self._open.keys()
         self._done.discard(offset)
-        self._open = OrderedDict(sorted((behind | self._open).items()))
+        self._open = OrderedDict(sorted((from_offset | self._open).items()))
 
     def skip_to(self, offset: int) -> None:
         """Note that no more records will come before `offset`."""
         self._next = max(offset, self._next or 0)
-        self._earlier = {each: n for each, n in self._earlier.items() if each >= offset}
+        self._forget_attempts_before(offset)
+
+    def _forget_attempts_before(self, first: int) -> None:
+        self._earlier_attempts = {
+            offset: count for offset, count in self._earlier_attempts.items() if offset >= first
+        }
 
     def assume(self, offset: int, metadata: str) -> None:
         """Note what the broker has, which may differ from the offset at which reading starts."""
-        self._committed, self._reported = offset, metadata
+        self._committed = offset
+        self._reported = metadata
 
     def __len__(self) -> int:
         return len(self._open)
@@ -178,7 +201,8 @@ class PartitionProgress:
         done = self._done_ranges() if is_last or self.stays_careful else ()
         ranges = [*self.finished.behind(reached), *done]
         metadata = self._metadata() + Finished(ranges).text()
-        if reached == self._committed and not (attempts and metadata != self._reported):
+        has_new_attempts = attempts and metadata != self._reported
+        if reached == self._committed and not has_new_attempts:
             return None
         return reached, metadata
 
@@ -199,7 +223,7 @@ class PartitionProgress:
             if self.stays_careful or offset not in self._done
         }
         text = ""
-        for offset, attempts in (begun | self._earlier).items():
+        for offset, attempts in (begun | self._earlier_attempts).items():
             if attempts:
                 text += f"{offset}:{attempts},"
             if len(text) > _METADATA_MAX:
@@ -208,14 +232,15 @@ class PartitionProgress:
 
     def committed(self, offset: int, metadata: str) -> None:
         """Record a successful commit."""
-        if offset != self._committed and not self._earlier:
+        if offset != self._committed and not self._earlier_attempts:
             self.is_careful = self.stays_careful
-        self._committed, self._reported = offset, metadata
+        self._committed = offset
+        self._reported = metadata
 
 
 def _read(metadata: str) -> Iterable[tuple[int, int]]:
     """Yield the offsets and the attempts in the metadata of a commit."""
-    for each in metadata.split(","):
-        offset, _, attempts = each.partition(":")
+    for entry in metadata.split(","):
+        offset, _, attempts = entry.partition(":")
         if offset.isdigit() and attempts.isdigit():
             yield int(offset), int(attempts)

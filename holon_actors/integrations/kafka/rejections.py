@@ -20,14 +20,20 @@ _RECORD_FAULTS = {  # by Kafka's error codes
     32: "its timestamp is outside the limits of the topic",
     INVALID_RECORD: _INVALID,
 }
-_TOPIC, _GROUP, _CLUSTER, _TRANSACTIONAL_ID = 29, 30, 31, 53
+# The codes of a failed authorization, by the kind of resource.
+_TOPIC = 29
+_GROUP = 30
+_CLUSTER = 31
+_TRANSACTIONAL_ID = 53
 
 
 def record_fault(error: BaseException) -> str | None:
     """Return why a topic will never accept a record, or None if the error is not about a record.
     Kafka rejects whole batches, so only a record that was sent alone is known to be the cause.
     """
-    return None if isinstance(error, OSError) else _RECORD_FAULTS.get(getattr(error, "errno", 0))
+    if isinstance(error, OSError):
+        return None
+    return _RECORD_FAULTS.get(getattr(error, "errno", 0))
 
 
 def missing_permission(error: BaseException | None, operation: str, *topics: str) -> str | None:
@@ -40,11 +46,15 @@ def missing_permission(error: BaseException | None, operation: str, *topics: str
             named = error.args[0] if error.args else set(topics)
             if code == _TOPIC and len(topics) == 1:
                 named = topics[0]
-            names = " and ".join(map(repr, sorted(named) if isinstance(named, set) else [named]))
-            needed = {
-                _GROUP: f"Read on the group {names}",
-                _TRANSACTIONAL_ID: f"Write on the transactional id {names}",
-            }.get(code, f"{operation} on the topic {names}")  # any topic opens the cluster
+            resources = sorted(named) if isinstance(named, set) else [named]
+            names = " and ".join(map(repr, resources))
+            if code == _GROUP:
+                needed = f"Read on the group {names}"
+            elif code == _TRANSACTIONAL_ID:
+                needed = f"Write on the transactional id {names}"
+            else:
+                # For `_CLUSTER` too, the permission on any topic is enough.
+                needed = f"{operation} on the topic {names}"
             return f"Kafka denied access: the user needs {needed}"
         error = error.__cause__
     return None
@@ -56,6 +66,9 @@ def permissions_named(operation: str, kind: type[Exception], *topics: str) -> It
     try:
         yield
     except Exception as error:
-        if isinstance(error, kind) or not (why := missing_permission(error, operation, *topics)):
+        if isinstance(error, kind):
+            raise
+        why = missing_permission(error, operation, *topics)
+        if not why:
             raise
         raise kind(why) from error

@@ -39,9 +39,10 @@ class Results:
         self._retry_at = 0.0
 
     def sent_for(self, settled: Settled) -> Sent | None:
-        """Return the result or the dead letter to write for a message, or None if it has neither."""
-        topics, message = self._topics, settled.message
-        record = message.origin[1]
+        """Return the result or the dead letter to write for a message, if it has one."""
+        topics = self._topics
+        message = settled.message
+        _, record = message.origin
         if settled.reason is not None and topics.letters is not None:
             headers = letter_headers(record, topics.group, settled, self._size_max)
             key = record.key
@@ -51,10 +52,10 @@ class Results:
             return Sent(topics.letters, letter_value(record), key, headers)
         if topics.output is None or settled.reason is not None:
             return None
-        kept = [each for each in record.headers if message.passes_on(each[0])]
+        passed_on = [(name, value) for name, value in record.headers if message.passes_on(name)]
         if message.traceparent is not None:
-            kept.append(("traceparent", message.traceparent))
-        return Sent(topics.output, settled.result, record.key, kept)
+            passed_on.append(("traceparent", message.traceparent))
+        return Sent(topics.output, settled.result, record.key, passed_on)
 
     def fall_back(self, settled: Settled, topic: str, fault: str) -> bool:
         """Change a record that `topic` has rejected into a plainer one, if there is any.
@@ -66,21 +67,19 @@ class Results:
         rejected = f"the topic {topic!r} rejected it: {fault}"
         if settled.reason is None and self._topics.letters is not None:
             settled.reason = f"the result cannot be written: {rejected}"
-        elif settled.reason and "key" in fault and message.key is None and self._gets_key(settled):
-            pass
+        elif (
+            settled.reason and "key" in fault and message.key is None and settled not in self._keyed
+        ):
+            self._keyed.add(settled)
         elif settled.reason and (settled.stack or len(settled.reason) > _SHORT_REASON):
-            settled.reason, settled.stack = settled.reason[:_SHORT_REASON], ""
+            settled.reason = settled.reason[:_SHORT_REASON]
+            settled.stack = ""
         else:
-            what = "result" if settled.reason is None else "dead letter"
+            kind = "result" if settled.reason is None else "dead letter"
             where = self._session.source.name, message.place
-            _logger.error("%s, %s: the partition waits for its %s, as %s", *where, what, rejected)
+            _logger.error("%s, %s: the partition waits for its %s, as %s", *where, kind, rejected)
             return False
         return True
-
-    def _gets_key(self, settled: Settled) -> bool:
-        is_new = settled not in self._keyed
-        self._keyed.add(settled)
-        return is_new
 
     def hold(self, settled: Settled) -> None:
         """Keep a message for a later attempt, and start no more records of its partition."""
@@ -122,7 +121,8 @@ class Writer:
 
     async def write(self, done: Sequence[Settled]) -> None:
         """Write the result or dead letter of each message, or hold it if the topic rejects it."""
-        if not self._is_careful and not any(each.message.origin[0].halted_by for each in done):
+        partitions = (settled.message.origin[0] for settled in done)
+        if not self._is_careful and not any(partition.halted_by for partition in partitions):
             await self._write_together(done)
         for settled in done:
             state, record = settled.message.origin
@@ -143,7 +143,8 @@ class Writer:
             for settled in done:
                 if settled.written or settled in self._sending:
                     continue
-                if (sent := self._results.sent_for(settled)) is None:
+                sent = self._results.sent_for(settled)
+                if sent is None:
                     settled.written = True
                     continue
                 producer = producer or await self._clients.started_producer()
@@ -170,10 +171,12 @@ class Writer:
                     producer = await self._clients.started_producer()
                     self._sending[settled] = await send(producer, sent)
                 await asyncio.wait([self._sending[settled]])
-            if (error := self._sending.pop(settled).exception()) is None:
+            error = self._sending.pop(settled).exception()
+            if error is None:
                 break
             await self._clients.drop_producer()
-            if (fault := record_fault(error)) is None:
+            fault = record_fault(error)
+            if fault is None:
                 raise error
             if not self._results.fall_back(settled, sent.topic, fault):
                 self._results.hold(settled)

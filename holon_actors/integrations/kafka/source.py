@@ -43,15 +43,15 @@ from holon_actors.util.loops.asyncio_private import quiet_shield
 
 POLL_MS = 200
 FULL_POLL_S = 0.5  # the interval between polls while all partitions are full
-COMMIT_S = 1.0
+COMMIT_S = 1.0  # the interval between commits
 LAST_COMMIT_S = 5.0  # the time limit of the last commit of a partition
-LAG_S = 5.0
+LAG_S = 5.0  # the interval between measurements of the lag
 ASK_S = 10.0  # the time limit of a request for topics or offsets
 # A fetch that stays rejected fails again within this time, so afterwards the rejection is over.
 REJECTION_S = 3.0
-READ_MAX = 500
+READ_MAX = 500  # records per poll, by default
 AHEAD = 1_000  # A partition is full when this many of its records wait to start.
-OPEN_MAX = 10_000  # It is also full with this many records from its first unfinished one on.
+OPEN_MAX = 10_000  # So is one with this many records from its first unfinished record on.
 
 _logger = logging.getLogger("holon_actors")
 
@@ -146,7 +146,7 @@ class KafkaSource:
         # Commits in flight. Their callers may be cancelled, so this set keeps the tasks alive.
         self._commits: set[asyncio.Future[set[Any]]] = set()
         self._is_closed = True
-        self._is_revoking = False  # from the start of a rebalance until its end
+        self._is_revoking = False  # True during a rebalance
         self._commit_at = 0.0
         self._lag_at = 0.0
         self._poll_at = 0.0
@@ -159,7 +159,8 @@ class KafkaSource:
         """
         self._session = session
         await self.close()  # An earlier attempt that has failed may have left clients behind.
-        clients, topics = self._clients, self._topics
+        clients = self._clients
+        topics = self._topics
         results = self._results = Results(topics, record_max(self._settings), session)
         self._writer = Writer(clients, results)
         await clients.start()
@@ -227,13 +228,16 @@ class KafkaSource:
             await self._hand_over(partitions)
         for name in partitions & self._partitions.keys():
             state = self._partitions[name]
-            if not self._is_exact and (change := state.to_commit(attempts=True)) is not None:
-                self._unsaved[name] = state.saved, change
+            if not self._is_exact:
+                change = state.to_commit(attempts=True)
+                if change is not None:
+                    self._unsaved[name] = state.saved, change
         await self._drop(partitions)
 
     async def _hand_over(self, partitions: set[Any]) -> None:
-        if left := await self._session.release(partitions, self._revoke_s):
-            _logger.warning("%s: records that did not finish in time: %d", self.name, left)
+        given_up = await self._session.release(partitions, self._revoke_s)
+        if given_up:
+            _logger.warning("%s: records that did not finish in time: %d", self.name, given_up)
         try:
             await self._commit_last(partitions)
         except Exception as error:  # noqa: BLE001  # the next owner repeats what was not committed
@@ -247,11 +251,12 @@ class KafkaSource:
                 self._partitions[partition].leave()
 
     async def _drop(self, partitions: Iterable[Any]) -> None:
-        gone = [self._partitions.pop(each, None) for each in partitions]
-        for state in filter(None, gone):
+        popped = [self._partitions.pop(name, None) for name in partitions]
+        states = [state for state in popped if state is not None]
+        for state in states:
             self._session.note_problem(state.name, None)
-        owned = [each.transactions for each in gone if each is not None]
-        await asyncio.gather(*(each.stop() for each in owned if each is not None))
+        stops = [state.transactions.stop() for state in states if state.transactions is not None]
+        await asyncio.gather(*stops)
 
     async def assigned(self, partitions: set[Any]) -> None:
         """Open new partitions at the offsets and attempts that earlier owners have committed.
@@ -273,33 +278,34 @@ class KafkaSource:
 
     async def _open_partitions(self) -> None:
         async with self._opening:
-            consumer = self._clients.consumer
-            due = self._unopened & consumer.assignment()
-            if not due:
+            names = self._unopened & self._clients.consumer.assignment()
+            if not names:
                 return
-            await self._drop(due)
-            fenced: dict[Any, PartitionTransactions] = {}
+            await self._drop(names)
+            # Each partition takes its producer out of this dict. Those that remain are stopped.
+            producers: dict[Any, PartitionTransactions] = {}
             try:
-                if self._is_exact:  # the last owner commits no more
-                    for each in due:
-                        fenced[each] = PartitionTransactions(
-                            each, self._topics.group, self._settings
+                if self._is_exact:
+                    # Fence the last owners before reading the offsets, so that they cannot change.
+                    for name in names:
+                        producers[name] = PartitionTransactions(
+                            name, self._topics.group, self._settings
                         )
-                    starts = (made.start() for made in fenced.values())
+                    starts = (producer.start() for producer in producers.values())
                     for error in await asyncio.gather(*starts, return_exceptions=True):
                         if error is not None:
                             raise error
-                known = await self._clients.committed(list(due))
-                for each in due:
-                    if each in self._unopened:  # else it has just gone to another member
-                        saved = known[each].offset, known[each].metadata or ""
-                        progress = await self._start_at(each, saved)
-                        if each in self._unopened:
-                            self._add(
-                                Partition(each, progress, fenced.pop(each, None), saved=saved)
-                            )
+                committed = await self._clients.committed(list(names))
+                for name in names:
+                    # At each `await`, the partition may go to another member.
+                    if name not in self._unopened:
+                        continue
+                    saved = committed[name].offset, committed[name].metadata or ""
+                    progress = await self._start_at(name, saved)
+                    if name in self._unopened:
+                        self._add(Partition(name, progress, producers.pop(name, None), saved=saved))
             finally:
-                await asyncio.gather(*(made.stop() for made in fenced.values()))
+                await asyncio.gather(*(producer.stop() for producer in producers.values()))
 
     def _add(self, state: Partition) -> None:
         self._unopened.discard(state.name)
@@ -316,8 +322,8 @@ class KafkaSource:
         committed since, it continues where it was, so that finished records do not run again.
         """
         consumer = self._clients.consumer
-        before, unsaved = self._unsaved.get(partition, (None, saved))
-        offset, metadata = unsaved if before == saved else saved
+        saved_at_failure, unsaved = self._unsaved.get(partition, (None, saved))
+        offset, metadata = unsaved if saved_at_failure == saved else saved
         if offset >= 0:
             consumer.seek(partition, offset)
             return self._progress_from(offset, metadata, saved)
@@ -338,7 +344,8 @@ class KafkaSource:
 
     async def _reset(self, name: Any, offset: int) -> None:
         """Continue a partition that does not have the next offset any more."""
-        consumer, state = self._clients.consumer, self._partitions.get(name)
+        consumer = self._clients.consumer
+        state = self._partitions.get(name)
         async with asyncio.timeout(ASK_S):
             first = (await consumer.beginning_offsets([name]))[name]
             end = (await consumer.end_offsets([name]))[name]
@@ -381,29 +388,38 @@ class KafkaSource:
         if self._unopened:
             await self._open_partitions()
         await self._skip_markers()
-        session.is_blocked = any(each.is_blocked for each in self._partitions.values())
+        session.is_blocked = any(state.is_blocked for state in self._partitions.values())
         self._results.retry_held(tuple(self._partitions.values()), clock())
         full = self._full(session)
         if full:  # Wait for capacity here, because a poll would only wait for the other partitions.
             await session.wait_for_change(POLL_MS / 1000)
             full = self._full(session)
-        if len(full) < len(self._partitions) or not full or clock() >= self._poll_at:
+        are_all_full = bool(full) and len(full) >= len(self._partitions)
+        if not are_all_full or clock() >= self._poll_at:
             self._pause(full, consumer)
-            waits = any(each.is_waiting for each in self._partitions.values())
-            wait_ms = 0 if full else POLL_MS // 20 if waits else POLL_MS
-            found = await self._poll(wait_ms)
+            fetched = await self._poll(self._poll_wait_ms(has_full=bool(full)))
             self._poll_at = clock() + FULL_POLL_S
-            for partition, records in found.items():
-                if partition in self._partitions:  # else it has just gone to another member
+            for partition, records in fetched.items():
+                if partition in self._partitions:  # Otherwise it has just gone to another member.
                     self._partitions[partition].add(records)
         now = clock()
-        if now >= self._commit_at or any(each.is_waiting for each in self._partitions.values()):
+        if now >= self._commit_at or self._has_waiting():
             await self._commit()
             self._commit_at = now + COMMIT_S
         if now >= self._lag_at:
             await self._measure_lag(session)
             self._lag_at = now + LAG_S
         return await self._next(session)
+
+    def _has_waiting(self) -> bool:
+        """Return whether a partition that starts carefully has records that wait for a commit."""
+        return any(state.is_waiting for state in self._partitions.values())
+
+    def _poll_wait_ms(self, *, has_full: bool) -> int:
+        """Return how long a poll may wait for records, without holding up other work."""
+        if has_full:
+            return 0
+        return POLL_MS // 20 if self._has_waiting() else POLL_MS
 
     async def _skip_markers(self) -> None:
         """Let the offset pass transaction markers and aborted records at the end of a partition.
@@ -420,13 +436,14 @@ class KafkaSource:
         """Return new records. A partition that cannot be read holds up no other."""
         from aiokafka import errors  # noqa: PLC0415  # an extra
 
-        clock, consumer = asyncio.get_running_loop().time, self._clients.consumer
+        clock = asyncio.get_running_loop().time
+        consumer = self._clients.consumer
         if clock() >= self._rejected_until:
             self._session.note_problem("fetch", None)
         try:
             with permissions_named("Read", BrokerRefused):
                 try:
-                    found: Mapping[Any, list[Any]] = await consumer.getmany(
+                    records: Mapping[Any, list[Any]] = await consumer.getmany(
                         timeout_ms=wait_ms, max_records=self._read_max
                     )
                 except errors.OffsetOutOfRangeError as error:
@@ -435,7 +452,7 @@ class KafkaSource:
                 except errors.NoOffsetForPartitionError:
                     pass  # The partition is not open yet.
                 else:
-                    return found
+                    return records
         except BrokerRefused as rejected:
             if clock() >= self._rejected_until:
                 _logger.error("%s: %s", self.name, rejected)  # A traceback would add nothing.
@@ -471,20 +488,23 @@ class KafkaSource:
         A *suspect* is a record that may have crashed several processes. Suspects are returned one
         by one, when nothing else is in flight.
         """
-        careful = [each for each in self._partitions.values() if each.is_waiting]
-        suspects = [each for each in careful if each.has_suspect(self._slots)]
+        careful = [state for state in self._partitions.values() if state.is_waiting]
+        suspects = [state for state in careful if state.has_suspect(self._slots)]
         if suspects and session.is_busy:
             return []
-        for each in suspects[:1] or careful:
-            each.start_carefully(self._slots)
-        failed = await self._commit(attempts=True) if any(each.due for each in careful) else ()
-        # Some may have gone meanwhile. Another member may have those that have failed.
-        partitions = [each for name, each in self._partitions.items() if name not in failed]
-        messages = [message for each in partitions for message in each.take_due()]
+        for state in suspects[:1] or careful:
+            state.start_carefully(self._slots)
+        failed: set[Any] = set()
+        if any(state.due for state in careful):
+            failed = await self._commit(attempts=True)
+        # Partitions may have gone during the commit, and those whose commit has failed may be
+        # another member's.
+        partitions = [state for name, state in self._partitions.items() if name not in failed]
+        messages = [message for state in partitions for message in state.take_due()]
         if not suspects:
-            for each in partitions:
-                if not each.progress.is_careful:
-                    messages += each.take_all()
+            for state in partitions:
+                if not state.progress.is_careful:
+                    messages += state.take_all()
         return messages
 
     async def _measure_lag(self, session: Session) -> None:
@@ -494,25 +514,25 @@ class KafkaSource:
         )
 
         consumer = self._clients.consumer
-        partitions = [each for each in self._partitions if each in consumer.assignment()]
+        partitions = [name for name in self._partitions if name in consumer.assignment()]
         try:
             async with asyncio.timeout(ASK_S):
                 ends = await consumer.end_offsets(partitions) if partitions else {}
-                begun = {each: await consumer.position(each) for each in partitions}
+                positions = {name: await consumer.position(name) for name in partitions}
         except IllegalStateError:  # A partition has just gone to another member.
             return
         except (UnknownTopicOrPartitionError, *self.unreachable_errors):
             if await self._is_topic_missing():
                 return
             raise
-        if any(each.topic == self._topics.source for each in partitions):
+        if any(name.topic == self._topics.source for name in partitions):
             self._note_response()
             session.note_problem("topic", None)
         else:
             await self._is_topic_missing()
-        lag = sum(max(0, ends[each] - begun[each]) for each in partitions)
-        for each, state in self._partitions.items():
-            lag += len(state.buffer) + session.intake.count(each)
+        lag = sum(max(0, ends[name] - positions[name]) for name in partitions)
+        for name, state in self._partitions.items():
+            lag += len(state.buffer) + session.intake.count(name)
         self.lag = lag
 
     async def _is_topic_missing(self) -> bool:
@@ -531,7 +551,7 @@ class KafkaSource:
         """See `Source`. An attempt after the first is committed with the next offsets."""
         if message.is_counted:
             return True
-        state: Partition = message.origin[0]
+        state, _ = message.origin
         while not state.is_leaving:
             if state.name not in await self._commit(attempts=True):
                 return not state.is_leaving
@@ -542,7 +562,8 @@ class KafkaSource:
 
     def dead_letter_rejection(self, message: Message) -> str | None:
         """See `Source`."""
-        size = least_dead_letter_size(message.origin[1], self._topics.group, message.attempts)
+        _, record = message.origin
+        size = least_dead_letter_size(record, self._topics.group, message.attempts)
         if size <= record_max(self._settings):
             return None
         return (
@@ -573,10 +594,13 @@ class KafkaSource:
     async def _commit_last(self, partitions: set[Any]) -> None:
         """Commit for the next owner. A transaction that has failed is repeated for some seconds."""
         clock = asyncio.get_running_loop().time
-        ends = clock() + LAST_COMMIT_S
-        while (failed := partitions & await self._commit(attempts=True)) and self._is_exact:
+        deadline = clock() + LAST_COMMIT_S
+        while True:
+            failed = partitions & await self._commit(attempts=True)
+            if not failed or not self._is_exact:
+                return
             states = [self._partitions[name] for name in failed & self._partitions.keys()]
-            if clock() >= ends or all(each.is_taken for each in states):
+            if clock() >= deadline or all(state.is_taken for state in states):
                 return
             await asyncio.sleep(POLL_MS / 1000)
 
@@ -597,16 +621,18 @@ class KafkaSource:
             states = dict(self._partitions)
             if isinstance(self._writer, ExactWriter):
                 work = (
-                    self._commit_exactly(self._writer, each, attempts) for each in states.values()
+                    self._commit_exactly(self._writer, state, attempts) for state in states.values()
                 )
                 outcomes = zip(states, await asyncio.gather(*work), strict=True)
                 return {name for name, has_succeeded in outcomes if not has_succeeded}
-            changes = {
-                name: change
-                for name, state in states.items()
-                if (change := state.to_commit(attempts=attempts)) is not None
-            }
-            return set() if not changes or await self._commit_offsets(changes) else set(changes)
+            changes = {}
+            for name, state in states.items():
+                change = state.to_commit(attempts=attempts)
+                if change is not None:
+                    changes[name] = change
+            if changes and not await self._commit_offsets(changes):
+                return set(changes)
+            return set()
 
     async def _commit_offsets(self, changes: Mapping[Any, tuple[int, str]]) -> bool:
         from aiokafka.errors import (  # noqa: PLC0415  # an extra
@@ -614,7 +640,7 @@ class KafkaSource:
             IllegalStateError,
         )
 
-        states = {each: self._partitions[each] for each in changes}
+        states = {name: self._partitions[name] for name in changes}
         try:
             await self._clients.consumer.commit(changes)
         except (CommitFailedError, IllegalStateError) as error:

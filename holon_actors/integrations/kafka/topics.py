@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -19,7 +19,10 @@ from holon_actors.integrations.kafka.letters import retry_topic
 COMMIT_MS = 7_000  # the part of a rebalance that is for the last commit and the request to rejoin
 # The default of `request_timeout_ms` is at most this. A longer wait to join repeats its request.
 JOIN_MAX_MS = 300_000
-_HEARTBEAT_MS, _REQUEST_MS, _POLL_INTERVAL_MS = 3_000, 40_000, 300_000  # defaults of aiokafka
+# The defaults of aiokafka.
+_HEARTBEAT_MS = 3_000
+_REQUEST_MS = 40_000
+_POLL_INTERVAL_MS = 300_000
 _CHOICES = {
     "auto_offset_reset": ("earliest", "latest", "none"),
     "isolation_level": ("read_committed", "read_uncommitted"),
@@ -33,27 +36,32 @@ _logger = logging.getLogger("holon_actors")
 
 def check_member_settings(settings: Mapping[str, Any], *, is_exact: bool, grace_s: float) -> None:
     """Raise `ConfigError` for a setting that a runner cannot follow."""
-    rejected = {
-        "enable_auto_commit": settings.get("enable_auto_commit") and _COMMITS,
-        "auto_commit_interval_ms": _COMMITS,
-        "enable_idempotence": is_exact
-        and not settings.get("enable_idempotence")
-        and 'guarantee="exactly-once" requires it',
-    }
-    for name, choices in _CHOICES.items():
-        rejected[name] = settings.get(name) not in choices and f"must be {' or '.join(choices)}"
-    for name in ("rebalance_timeout_ms", "heartbeat_interval_ms", "max_poll_records"):
-        value = settings.get(name)
-        is_valid = value is None or (isinstance(value, int | float) and value > 0)
-        rejected[name] = not is_valid and "must be a positive number"
-    for name, why in rejected.items():
-        if why and name in settings:
+    for name, why in _objections(settings, is_exact=is_exact):
+        if name in settings:
             raise ConfigError(f"client={{{name!r}: {settings[name]!r}}}: {why}")
-    if (left_s := revoke_s(settings, grace_s)) < grace_s:
+    left_s = revoke_s(settings, grace_s)
+    if left_s < grace_s:
         _logger.warning(
             "rebalance_timeout_ms leaves %g s for flows in a rebalance, less than their time limit",
             left_s,
         )
+
+
+def _objections(settings: Mapping[str, Any], *, is_exact: bool) -> Iterator[tuple[str, str]]:
+    """Yield the name of each setting that is an error if the user has set it, and the reason."""
+    if settings.get("enable_auto_commit"):
+        yield "enable_auto_commit", _COMMITS
+    yield "auto_commit_interval_ms", _COMMITS
+    if is_exact and not settings.get("enable_idempotence"):
+        yield "enable_idempotence", 'guarantee="exactly-once" requires it'
+    for name, choices in _CHOICES.items():
+        if settings.get(name) not in choices:
+            yield name, f"must be {' or '.join(choices)}"
+    for name in ("rebalance_timeout_ms", "heartbeat_interval_ms", "max_poll_records"):
+        value = settings.get(name)
+        is_positive = isinstance(value, int | float) and value > 0
+        if value is not None and not is_positive:
+            yield name, "must be a positive number"
 
 
 def consumer_defaults(settings: Mapping[str, Any], grace_s: float) -> dict[str, Any]:
@@ -71,10 +79,10 @@ def consumer_defaults(settings: Mapping[str, Any], grace_s: float) -> dict[str, 
 
 def revoke_s(settings: Mapping[str, Any], grace_s: float) -> float:
     """Return how long flows may take in a rebalance, before the group would drop their member."""
-    given_ms = settings.get("rebalance_timeout_ms")
-    if given_ms is None:
+    rebalance_ms = settings.get("rebalance_timeout_ms")
+    if rebalance_ms is None:
         return grace_s
-    left_ms = max(given_ms - _heartbeat_ms(settings) - COMMIT_MS, given_ms / 2)
+    left_ms = max(rebalance_ms - _heartbeat_ms(settings) - COMMIT_MS, rebalance_ms / 2)
     return min(grace_s, float(left_ms) / 1000)
 
 
@@ -107,19 +115,20 @@ class Topics:
         """The topics that a runner writes to."""
         return [name for name in (self.output, self.letters) if name is not None]
 
-    def missing(self, there: Collection[str]) -> str | None:
+    def missing(self, existing: Collection[str]) -> str | None:
         """Describe the first topic of the user's that is not in `existing`, or return None."""
         names = self.source, *self.written
-        return next((no_topic(name) for name in names if name not in there), None)
+        return next((no_topic(name) for name in names if name not in existing), None)
 
     async def prepare(self, admin: Any, bootstrap: str) -> None:
         """Make the retry topic. Raises `ConfigError` if that is rejected, or one of the others is
         missing.
         """
-        there = set(await admin.list_topics())
-        if (missing := self.missing(there)) is not None:
+        existing = set(await admin.list_topics())
+        missing = self.missing(existing)
+        if missing is not None:
             raise ConfigError(f"Kafka at {bootstrap}: {missing}")
-        if self.retry not in there:
+        if self.retry not in existing:
             await self._make_retry(admin, bootstrap)
             # A group that forms before the brokers know the topic would overlook it for minutes.
             async with asyncio.timeout(KNOWN_S):
@@ -134,8 +143,10 @@ class Topics:
         (described,) = await admin.describe_topics([self.source])
         copies = len(described["partitions"][0]["replicas"])
         # The topic's records show which dead letters were replayed, so they must not expire.
-        kept = {"retention.ms": "-1"}
-        answer = await admin.create_topics([NewTopic(self.retry, 1, copies, topic_configs=kept)])
+        no_expiry = {"retention.ms": "-1"}
+        answer = await admin.create_topics(
+            [NewTopic(self.retry, 1, copies, topic_configs=no_expiry)]
+        )
         ((_, code, *why),) = answer.topic_errors
         kind = errors.for_code(code)
         # Another member may have created the topic meanwhile.

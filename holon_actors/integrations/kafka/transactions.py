@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from holon_actors.integrations.kafka.clients import made, start_client, stop_client
+from holon_actors.integrations.kafka.clients import new_client, start_client, stop_client
 from holon_actors.integrations.kafka.progress import Finished
 from holon_actors.integrations.kafka.rejections import record_fault
 
@@ -49,7 +49,7 @@ class PartitionTransactions:
         self._partition = partition
         self._group = group
         self._settings = settings
-        self._written: dict[int, Sent | None] = {}
+        self._buffered: dict[int, Sent | None] = {}
         self._producer: Any = None
         self._is_in_doubt = False  # a commit has started, and its outcome is unknown
         self._is_trying = False  # `fault_of` has opened a transaction to be aborted
@@ -61,7 +61,7 @@ class PartitionTransactions:
         from aiokafka import AIOKafkaProducer  # noqa: PLC0415  # an extra
 
         name = f"{self._group}.{self._partition.topic}.{self._partition.partition}"
-        self._producer = made(AIOKafkaProducer, self._settings, transactional_id=name)
+        self._producer = new_client(AIOKafkaProducer, self._settings, transactional_id=name)
         async with asyncio.timeout(LIMIT_S):
             await start_client(self._producer)
 
@@ -81,17 +81,20 @@ class PartitionTransactions:
             if not self._is_trying:
                 self._is_trying = True
                 await self._producer.begin_transaction()
-            await asyncio.wait([future := await send(self._producer, sent)])
-        if (error := future.exception()) is None:
+            future = await send(self._producer, sent)
+            await asyncio.wait([future])
+        error = future.exception()
+        if error is None:
             return None
-        if (fault := record_fault(error)) is None:
+        fault = record_fault(error)
+        if fault is None:
             raise error
         await self.restart()
         return fault
 
     def write(self, offset: int, sent: Sent | None) -> None:
         """Buffer the record to write for the input record at `offset`, or None if there is none."""
-        self._written[offset] = sent
+        self._buffered[offset] = sent
 
     async def commit(self, offset: int, metadata: str) -> None:
         """Commit an offset together with the buffered records that it covers, or nothing at all.
@@ -104,23 +107,24 @@ class PartitionTransactions:
         if self._is_in_doubt:
             raise IllegalStateError("the last transaction may have been committed")
         self._is_in_doubt = True
-        due = _covered(offset, metadata, self._written)
+        due = _covered(offset, metadata, self._buffered)
         async with asyncio.timeout(LIMIT_S) as limit, self._producer.transaction():
             # Send the offset before the records, or aiokafka may mix up the two.
-            known = {self._partition: OffsetAndMetadata(offset, metadata)}
-            await self._producer.send_offsets_to_transaction(known, self._group)
+            offsets = {self._partition: OffsetAndMetadata(offset, metadata)}
+            await self._producer.send_offsets_to_transaction(offsets, self._group)
             await self._send_all(due, limit)
         self._is_in_doubt = False
-        for each in due:
-            del self._written[each]
+        for covered_offset in due:
+            del self._buffered[covered_offset]
 
     async def _send_all(self, due: list[int], limit: asyncio.Timeout) -> None:
         """Send the buffered records. Raise if one is rejected: aiokafka would commit without it."""
         sending: dict[int, asyncio.Future[Any]] = {}
-        for each in due:
-            if (sent := self._written[each]) is None:
+        for offset in due:
+            sent = self._buffered[offset]
+            if sent is None:
                 continue
-            future = sending[each] = await send(self._producer, sent)
+            future = sending[offset] = await send(self._producer, sent)
             if self.sends_alone:
                 await asyncio.wait([future])
                 limit.reschedule(asyncio.get_running_loop().time() + LIMIT_S)
@@ -129,16 +133,20 @@ class PartitionTransactions:
         for future in sending.values():
             if not future.done():
                 await asyncio.wait([future])
-        errors = {each: error for each, sent in sending.items() if (error := sent.exception())}
-        self.suspects = [each for each, error in errors.items() if record_fault(error)]
+        errors = {}
+        for offset, future in sending.items():
+            error = future.exception()
+            if error:
+                errors[offset] = error
+        self.suspects = [offset for offset, error in errors.items() if record_fault(error)]
         if errors:
             raise next(iter(errors.values()))
 
     def forget(self, offset: int, metadata: str, *, among: Iterable[int]) -> list[int]:
         """After a commit, return the offsets in `among` that it covers, and drop their records."""
         covered = _covered(offset, metadata, among)
-        for each in covered:
-            self._written.pop(each, None)
+        for covered_offset in covered:
+            self._buffered.pop(covered_offset, None)
         return covered
 
     async def stop(self) -> None:
@@ -151,4 +159,4 @@ class PartitionTransactions:
 def _covered(offset: int, metadata: str, among: Iterable[int]) -> list[int]:
     """Return the offsets in `among` that a commit of `offset` and `metadata` marks as done."""
     finished = Finished.read(metadata)
-    return sorted(each for each in among if each < offset or each in finished)
+    return sorted(candidate for candidate in among if candidate < offset or candidate in finished)

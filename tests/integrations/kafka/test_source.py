@@ -234,7 +234,7 @@ class Transactions(PartitionTransactions):
         pass
 
     async def commit(self, offset: int, metadata: str) -> None:
-        due = sorted(each for each in self._written if each < offset)
+        due = sorted(each for each in self._buffered if each < offset)
         if due and Transactions.failure is not None:
             failure, Transactions.failure = Transactions.failure, None
             raise failure
@@ -244,7 +244,7 @@ class Transactions(PartitionTransactions):
         if self.gate is not None:
             await self.gate.wait()
         for each in due:
-            del self._written[each]
+            del self._buffered[each]
 
 
 async def test_after_a_transaction_that_failed_its_results_are_written_once_and_no_flow_runs_again(

@@ -49,7 +49,7 @@ async def test_nothing_is_committed_if_one_of_the_results_is_refused(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     producer = Producer()
-    monkeypatch.setattr(transactions, "made", lambda *_, **__: producer)
+    monkeypatch.setattr(transactions, "new_client", lambda *_, **__: producer)
     found = PartitionTransactions(TopicPartition("in", 0), "group", {})
     await found.start()
     found.write(0, Sent("out", b"taken", None, []))
@@ -66,7 +66,7 @@ async def test_results_are_not_written_again_after_a_commit_whose_outcome_is_unk
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     producer = Producer()
-    monkeypatch.setattr(transactions, "made", lambda *_, **__: producer)
+    monkeypatch.setattr(transactions, "new_client", lambda *_, **__: producer)
     found = PartitionTransactions(TopicPartition("in", 0), "group", {})
     await found.start()
     found.write(0, Sent("out", b"taken", None, []))
