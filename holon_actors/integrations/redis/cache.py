@@ -24,10 +24,10 @@ class RedisCache(ClosedByBlock):
         """Return a flow that runs `function` once per input, across all replicas. Raises
         `ConfigError` if the flow is not pure.
         """
-        made = function if isinstance(function, Flow) else flow(function, pure=True)
-        if not made.meta.pure:
-            raise ConfigError(f"RedisCache.wrap({made.meta.name}): requires @flow(pure=True)")
-        wrapped: Flow[Any, Any] = made.memoize(ttl=self._ttl, store=self.store)
+        pure_flow = function if isinstance(function, Flow) else flow(function, pure=True)
+        if not pure_flow.meta.pure:
+            raise ConfigError(f"RedisCache.wrap({pure_flow.meta.name}): requires @flow(pure=True)")
+        wrapped: Flow[Any, Any] = pure_flow.memoize(ttl=self._ttl, store=self.store)
         return wrapped
 
     async def close(self) -> None:

@@ -85,9 +85,10 @@ class AppendingPipeline(Pipeline):
         await connection.send_packed_command(_packed(commands, connection.encoder.encode))
         try:
             responses = await _read(connection, 1, None)
-            while left := min(RESPONSES_PER_TIMEOUT, len(commands) - len(responses)):
+            while len(responses) < len(commands):
+                count = min(RESPONSES_PER_TIMEOUT, len(commands) - len(responses))
                 async with asyncio.timeout(connection.socket_timeout):
-                    responses += await _read(connection, left, math.inf)
+                    responses += await _read(connection, count, math.inf)
         except BaseException as error:
             # Otherwise the next command on this connection would get the remaining responses.
             await connection.disconnect(nowait=True)
@@ -137,12 +138,12 @@ class _ToPrimary(AbstractConnection):
         try:
             return await super().read_response(*args, **kwargs)
         except exceptions.ResponseError as error:
-            found = classified(error)
-            if found is error:
+            classified_error = classified(error)
+            if classified_error is error:
                 raise
-        if isinstance(found, exceptions.ConnectionError):
+        if isinstance(classified_error, exceptions.ConnectionError):
             await self.disconnect(nowait=True)
-        raise found
+        raise classified_error
 
     async def send_command(self, *args: Any, **kwargs: Any) -> None:
         if args[0] == "PUBLISH" and time.monotonic() >= self._role_check_at:
@@ -204,9 +205,10 @@ class _BySentinel(_Tcp):
 
     async def send_packed_command(self, *args: Any, **kwargs: Any) -> None:
         await self._watcher.wait_for_promotion()
-        if self._writer is not None and (
+        has_ended = self._writer is not None and (
             self._writer.is_closing() or (self.host, self.port) != self._watcher.current
-        ):
+        )
+        if has_ended:
             await self.disconnect(nowait=True)
             raise exceptions.ConnectionError(f"the connection to {self.host}:{self.port} has ended")
         await super().send_packed_command(*args, **kwargs)
@@ -287,21 +289,24 @@ class _SentinelClient(_Client):
         _check_private_names_for_sentinel()
         login = {key: options.pop(f"sentinel_{key}", None) for key in ("username", "password")}
         others_min = options.pop("min_other_sentinels", 0)
-        own: dict[str, Any] = {
+        sentinel_options: dict[str, Any] = {
             "db": 0,
             "decode_responses": True,
             "max_connections": 2,
             "protocol": 2,
         }
-        own |= {**login, "retry": Retry(NoBackoff(), 0)}
+        sentinel_options |= {**login, "retry": Retry(NoBackoff(), 0)}
         kind = SSLConnection if url.uses_tls else Connection
         sentinels = [
-            Redis.from_pool(_pool(kind, {**options, **own, "host": host, "port": port}))
+            Redis.from_pool(
+                _pool(kind, {**options, **sentinel_options, "host": host, "port": port})
+            )
             for host, port in url.addresses
         ]
         self.connections: weakref.WeakSet[_BySentinel] = weakref.WeakSet()
         self.watcher = PrimaryWatcher(url.primary, sentinels, others_min, self._abort_all)
-        pool = _pool(_TlsBySentinel if url.uses_tls else _BySentinel, {**options, "owner": self})
+        primary_kind = _TlsBySentinel if url.uses_tls else _BySentinel
+        pool = _pool(primary_kind, {**options, "owner": self})
         super().__init__(connection_pool=pool)
         self.auto_close_connection_pool = True
 
@@ -374,13 +379,14 @@ class ClusterClient(_ClosedWithLoop, RedisCluster):  # type: ignore[misc]
         counts only the subscribers there.
         """
         await self.initialize()
-        known = [self.get_node_from_key(channel), *self.get_nodes()]
-        addresses = [*dict.fromkeys([(n.host, n.port) for n in known if n] + self._addresses)]
+        nodes = [self.get_node_from_key(channel), *self.get_nodes()]
+        discovered = [(node.host, node.port) for node in nodes if node]
+        addresses = list(dict.fromkeys(discovered + self._addresses))
         host, port = addresses[failures % len(addresses)]
         options = {**self._node_options, "host": host, "port": port, "retry": Retry(NoBackoff(), 0)}
         kind = self.connection_kwargs["connection_class"]
-        async with Redis.from_pool(_pool(kind, options)) as node, node.pubsub() as found:
-            yield found
+        async with Redis.from_pool(_pool(kind, options)) as client, client.pubsub() as pubsub:
+            yield pubsub
 
     def _restore_addresses(self) -> None:
         """Add the addresses of the URL to the startup nodes again.
@@ -398,7 +404,7 @@ def _of_discovery(error: exceptions.RedisClusterException) -> Exception:
     cause = error.__cause__
     if isinstance(cause, exceptions.AuthenticationError):
         return exceptions.AuthenticationError(str(cause))
-    response = cause and cause.__context__
+    response = None if cause is None else cause.__context__
     if isinstance(response, exceptions.NoPermissionError):
         denied = exceptions.NoPermissionError(str(response))
         note_denied(denied, "CLUSTER SLOTS")
@@ -433,6 +439,5 @@ def make_client(url: RedisUrl) -> Redis:
     if not url.addresses:
         return _Client.from_pool(_pool(_Unix, options))
     ((host, port),) = url.addresses
-    return _Client.from_pool(
-        _pool(_Tls if url.uses_tls else _Tcp, {"host": host, "port": port, **options})
-    )
+    kind = _Tls if url.uses_tls else _Tcp
+    return _Client.from_pool(_pool(kind, {"host": host, "port": port, **options}))

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from redis.asyncio.client import PubSub
 
 
-def connect(url: str, what: str) -> Redis:
+def connect(url: str, owner: str) -> Redis:
     """Return a client for a URL. It connects when it is used. Raises `ConfigError` for another kind
     of URL or a setting that cannot be used, and `MissingExtra`.
 
@@ -28,13 +28,13 @@ def connect(url: str, what: str) -> Redis:
     try:
         from redis.exceptions import RedisClusterException, RedisError  # noqa: PLC0415  # an extra
     except ImportError:
-        raise MissingExtra("redis", what) from None
+        raise MissingExtra("redis", owner) from None
     from holon_actors.integrations.redis import clients, urls  # noqa: PLC0415  # need the extra
 
     try:
         return clients.make_client(urls.parse(url))
     except (ValueError, TypeError, RedisError, RedisClusterException) as error:
-        raise ConfigError(f"{what}: {_without_password(url)}: {error}") from None
+        raise ConfigError(f"{owner}: {_without_password(url)}: {error}") from None
 
 
 async def disconnect(client: Redis) -> None:
@@ -48,8 +48,8 @@ def subscription(client: Any, channel: str, failures: int) -> AbstractAsyncConte
 
     if isinstance(client, clients.ClusterClient):
         return client.subscription(channel, failures)
-    found: PubSub = client.pubsub()
-    return found
+    pubsub: PubSub = client.pubsub()
+    return pubsub
 
 
 def socket_timeout_s(client: Any) -> float | None:
@@ -61,9 +61,14 @@ def socket_timeout_s(client: Any) -> float | None:
 def _without_password(url: str) -> str:
     scheme, separator, rest = url.partition("://")
     if not separator:
-        scheme, rest = "", url
+        scheme = ""
+        rest = url
     login, _, place = rest.rpartition("@")
-    return scheme + separator + ("..." if "?" in login else place.partition("?")[0])
+    # A "?" before the last "@" may start a query with a password, so nothing after it is shown.
+    if "?" in login:
+        return f"{scheme}{separator}..."
+    address, _, _ = place.partition("?")
+    return scheme + separator + address
 
 
 def error_kinds() -> tuple[type[Exception], ...]:

@@ -56,10 +56,13 @@ class EvictionCheck:
 
     def _note(self, info: dict[str, str]) -> None:
         # Only a reported 0 means no limit, because hosted servers may hide their limit.
-        policy = "noeviction" if info.get("maxmemory") == "0" else info.get("maxmemory_policy", "?")
-        is_new, self._policy = policy != self._policy, policy
-        server, evicted = info.get("run_id", ""), int(info.get("evicted_keys", 0))
-        more = evicted - self._evicted.get(server, evicted)
+        has_no_limit = info.get("maxmemory") == "0"
+        policy = "noeviction" if has_no_limit else info.get("maxmemory_policy", "?")
+        is_new = policy != self._policy
+        self._policy = policy
+        server = info.get("run_id", "")
+        evicted = int(info.get("evicted_keys", 0))
+        newly_evicted = evicted - self._evicted.get(server, evicted)
         self._evicted[server] = evicted
         if is_new and policy == "?":
             _logger.info("Redis does not respond to INFO: make sure that it does not evict keys")
@@ -70,13 +73,15 @@ class EvictionCheck:
                 policy,
                 self._risk,
             )
-        if more > 0:
-            count_loss("evicted", more)
-            _logger.warning("Redis has evicted %d keys. They may include %s", more, self._risk)
+        if newly_evicted > 0:
+            count_loss("evicted", newly_evicted)
+            _logger.warning(
+                "Redis has evicted %d keys. They may include %s", newly_evicted, self._risk
+            )
 
 
 @lru_cache(maxsize=256)
 def eviction_check(url: str, risk: str) -> EvictionCheck:
     """Return the check that all clients of a URL share: programs make a lock object per use."""
-    del url
+    del url  # It is only a key of the cache.
     return EvictionCheck(risk)

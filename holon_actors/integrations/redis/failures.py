@@ -43,18 +43,20 @@ def classified(error: exceptions.ResponseError) -> exceptions.RedisError:
     the connection is of no use: its server is no longer the primary.
     """
     text = str(error)
-    code = found[1] if (found := _CODE.search(text)) else ""
-    if (
+    match = _CODE.search(text)
+    code = match[1] if match else ""
+    is_replica = (
         isinstance(error, exceptions.ReadOnlyError | exceptions.MasterDownError)
         or code in ("READONLY", "MASTERDOWN")
         or (code == "UNBLOCKED" and "instance state changed" in text)
-    ):
+    )
+    if is_replica:
         return exceptions.ConnectionError(f"the server is a replica: {text}")
     if type(error) is not exceptions.ResponseError:
         return error
     if code == "OOM":
         return exceptions.OutOfMemoryError(text)
-    if any(each in text for each in _DENIED_IN_SCRIPT):
+    if any(phrase in text for phrase in _DENIED_IN_SCRIPT):
         return exceptions.NoPermissionError(text)
     return TemporaryError(text) if code in _TEMPORARY else error
 
@@ -63,7 +65,8 @@ def name_command(error: exceptions.NoPermissionError, command: Sequence[Any]) ->
     """Put a denied command and its keys into the message. Redis names at most one of the two."""
     name, *arguments = command
     if name in ("EVAL", "EVALSHA"):
-        keys = arguments[2 : 2 + int(arguments[1])]
+        key_count = int(arguments[1])
+        keys = arguments[2 : 2 + key_count]
     elif b"STREAMS" in arguments:
         # After STREAMS come the keys, and then an id for each.
         rest = arguments[arguments.index(b"STREAMS") + 1 :]
@@ -75,11 +78,11 @@ def name_command(error: exceptions.NoPermissionError, command: Sequence[Any]) ->
     note_denied(error, f"{name}{on}")
 
 
-def note_denied(error: exceptions.NoPermissionError, what: str) -> None:
+def note_denied(error: exceptions.NoPermissionError, command: str) -> None:
     """Put what was denied into the message, once: a cluster client nests commands."""
     if _RESPONSE not in vars(error):
         vars(error)[_RESPONSE] = str(error)
-        error.args = (f"for {what}: {error}",)
+        error.args = (f"for {command}: {error}",)
 
 
 def response_of(error: exceptions.NoPermissionError) -> str:

@@ -26,7 +26,7 @@ from holon_actors.typed_values.units import to_seconds
 from holon_actors.util.forks import this_process
 from holon_actors.util.wire_names import wire_named
 
-LOOK_S = 0.05
+LOOK_S = 0.05  # the interval between attempts to take a lock that is held
 _TRUSTED = 0.98  # the part of the ttl that an owner relies on, as clocks drift and timers are late
 _EXPIRED = "expired while it was held"
 _GONE = f"{_EXPIRED}, or Redis lost it (eviction, failover or restart)"
@@ -62,10 +62,11 @@ class RedisLock:
         check_seconds("ttl", ttl)
         self._url = url
         self._eviction = eviction_check(url, LOCKS)
-        self._keys = [f"{{{name}}}:lock", f"{{{name}}}:fence"]
+        self._key = f"{{{name}}}:lock"
+        self._fence_key = f"{{{name}}}:fence"
         self._ttl_ms = max(1, int(1000 * ttl))
         self._trusted_s = _TRUSTED * self._ttl_ms / 1000
-        self._lost_at = 0.0
+        self._lost_at = 0.0  # when the lock counts as lost, unless it is renewed before
         self._id = secrets.token_hex(8)
         self._cancelling = 0  # the holder's count of cancellations when it entered the block
         self._loss = ""
@@ -75,9 +76,9 @@ class RedisLock:
         """Create the state of one process. A forked process does not hold its parent's lock."""
         self._process = this_process()
         self._client = connect(self._url, "RedisLock")
-        self._holding: asyncio.Task[None] | None = None
+        self._renewing: asyncio.Task[None] | None = None
         # The task that is in the block. None once it has been told that the lock is lost.
-        self._user: asyncio.Task[object] | None = None
+        self._holder: asyncio.Task[object] | None = None
         # Tasks that share this object take turns, because they also share its connection.
         self._turn = asyncio.Lock()
 
@@ -90,8 +91,8 @@ class RedisLock:
         if self._process != this_process():
             self._start()
         # The task would wait for itself forever, because the lock keeps being renewed.
-        if self._user is asyncio.current_task():
-            raise ConfigError(f"{self._keys[0]} is already held by this task, and is not reentrant")
+        if self._holder is asyncio.current_task():
+            raise ConfigError(f"{self._key} is already held by this task, and is not reentrant")
         await self._turn.acquire()
         try:
             token, asked_at = await self._take()
@@ -100,11 +101,11 @@ class RedisLock:
                 mark_store_outage(error)
             await self._end_turn()
             raise
-        self._user = asyncio.current_task()
-        assert self._user is not None
-        self._cancelling = self._user.cancelling()
+        self._holder = asyncio.current_task()
+        assert self._holder is not None
+        self._cancelling = self._holder.cancelling()
         self._lost_at = asked_at + self._trusted_s
-        self._holding = asyncio.get_running_loop().create_task(self._hold(asked_at))
+        self._renewing = asyncio.get_running_loop().create_task(self._hold(asked_at))
         return token
 
     async def _take(self) -> tuple[int, float]:
@@ -116,51 +117,52 @@ class RedisLock:
         take = self._client.register_script(LOCK)
         clock = asyncio.get_running_loop().time
         if self._eviction.is_due:
-            await self._eviction.run(self._client, self._keys[0])
+            await self._eviction.run(self._client, self._key)
         while True:
             asked_at = clock()
             try:
-                token = await take(self._keys, (self._owner, self._ttl_ms))
+                token = await take([self._key, self._fence_key], (self._owner, self._ttl_ms))
             except asyncio.CancelledError:  # The server may have granted the lock already.
-                await free(self._client, self._keys[0], self._owner)
+                await free(self._client, self._key, self._owner)
                 raise
             if token:
                 if clock() < asked_at + self._trusted_s:
                     return int(token), asked_at
-                _logger.warning("retrying to acquire %s: Redis took longer than ttl", self._keys[0])
+                _logger.warning("retrying to acquire %s: Redis took longer than ttl", self._key)
             await asyncio.sleep(LOOK_S)
 
     async def _hold(self, asked_at: float) -> None:
         """Keep renewing the lock. A timer signals its loss, because a renewal may hang."""
         renew = self._client.register_script(RENEW)
-        loop, ttl_s = asyncio.get_running_loop(), self._ttl_ms / 1000
-        end = loop.call_at(self._lost_at, self._lose)
+        loop = asyncio.get_running_loop()
+        ttl_s = self._ttl_ms / 1000
+        expiry = loop.call_at(self._lost_at, self._lose)
         try:
-            while self._user is not None:
+            while self._holder is not None:
                 await asyncio.sleep(asked_at + ttl_s / 3 - loop.time())
                 asked_at = loop.time()
                 try:
-                    is_held = await renew(self._keys[:1], [self._owner, self._ttl_ms])
+                    is_held = await renew([self._key], [self._owner, self._ttl_ms])
                 except Exception as error:  # noqa: BLE001
                     # Redis may be back before the lock expires.
                     _logger.warning("a lock could not be renewed: %s", error)
                     continue
-                end.cancel()
+                expiry.cancel()
                 if is_held:
                     self._lost_at = asked_at + self._trusted_s
-                    end = loop.call_at(self._lost_at, self._lose)
+                    expiry = loop.call_at(self._lost_at, self._lose)
                 else:
                     count_loss("lock")
                     self._lose(_GONE)
         finally:
-            end.cancel()
+            expiry.cancel()
 
     def _lose(self, how: str = _EXPIRED) -> None:
         self._loss = how
-        user, self._user = self._user, None
-        if user is not None and self._holding is not None:
-            self._holding.cancel()
-            user.cancel()
+        holder, self._holder = self._holder, None
+        if holder is not None and self._renewing is not None:
+            self._renewing.cancel()
+            holder.cancel()
 
     async def __aexit__(
         self,
@@ -168,19 +170,21 @@ class RedisLock:
         error: BaseException | None,
         trace: TracebackType | None,
     ) -> None:
-        assert self._holding is not None
-        is_lost, self._user = self._user is None, None
+        assert self._renewing is not None
+        is_lost = self._holder is None
+        self._holder = None
         # The timer has not run if the block kept the event loop busy until its end.
         is_late = error is None and asyncio.get_running_loop().time() >= self._lost_at
         try:
-            await end_tasks(self._holding)
+            await end_tasks(self._renewing)
             if is_lost:
                 task = asyncio.current_task()
                 assert task is not None
                 if task.uncancel() > self._cancelling and isinstance(error, asyncio.CancelledError):
                     return  # As with `asyncio.timeout`, a cancellation from elsewhere is passed on.
             if is_lost or is_late:
-                lost = LockLost(f"{self._keys[0]} {self._loss if is_lost else _EXPIRED}")
+                how = self._loss if is_lost else _EXPIRED
+                lost = LockLost(f"{self._key} {how}")
                 mark_store_outage(lost)
                 raise lost from error
         finally:
@@ -188,9 +192,9 @@ class RedisLock:
 
     async def _end_turn(self, *, frees: bool = False) -> None:
         try:
-            if frees and not await free(self._client, self._keys[0], self._owner):
+            if frees and not await free(self._client, self._key, self._owner):
                 count_loss("lock")
-                _logger.warning("%s %s", self._keys[0], _GONE)
+                _logger.warning("%s %s", self._key, _GONE)
         finally:
             try:
                 await disconnect(self._client)

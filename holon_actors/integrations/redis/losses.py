@@ -114,7 +114,9 @@ class LossCheck:
     @property
     def unread(self) -> int:
         """The number of entries that were last known to be unread."""
-        return max(0, ((self._state and self._state.unread) or 0) - self._read_count)
+        if self._state is None:
+            return 0
+        return max(0, (self._state.unread or 0) - self._read_count)
 
     def note_read(self, first: bytes, last: bytes, count: int) -> None:
         """Note that this consumer has read `count` new entries, with ids from `first` to `last`."""
@@ -123,8 +125,10 @@ class LossCheck:
         self._position = last
         self._read_count += count
 
-    def _report_rollback(self, what: str) -> None:
-        self._report(0, f"{what}: Redis lost recent writes, as in a failover, or an id was reset")
+    def _report_rollback(self, evidence: str) -> None:
+        self._report(
+            0, f"{evidence}: Redis lost recent writes, as in a failover, or an id was reset"
+        )
 
     async def run_if_due(self, now: float) -> None:
         """Report what was lost since the last check."""
@@ -133,26 +137,28 @@ class LossCheck:
         deleted = b"" if self._state is None else self._state.deleted
         try:
             with Naming("EVAL", self._stream):
-                found = await self._client.eval(_CHECK, 1, self._stream, self._group, deleted)
+                fields = await self._client.eval(_CHECK, 1, self._stream, self._group, deleted)
         except BrokerRefused as rejected:  # The consumer also works without this check.
             if is_temporary(rejected):
                 return
             if not self._was_rejected:
                 _logger.warning("trimmed entries cannot be detected: %s", rejected)
-            self._was_rejected, self._check_at = True, now + REJECTED_S
+            self._was_rejected = True
+            self._check_at = now + REJECTED_S
             return
         self._check_at = now + CHECK_S
-        if not found:
+        if not fields:
             return
-        state = _State(*found)
-        self._take_in(state)
+        state = _State(*fields)
+        self._compare(state)
         # The stream is being trimmed and half of it is unread, so check before every read.
         if state.removed > 0 and state.unread and 2 * state.unread >= state.length:
             self._check_at = now
 
-    def _take_in(self, state: _State) -> None:
+    def _compare(self, state: _State) -> None:
         """Report the losses and rollbacks since the last check, and remember the new state."""
-        before, lost = self._state, state.lost
+        before = self._state
+        lost = state.lost
         if state.added < 0:  # Redis 6.2
             lost = -1 if self._has_gap(state) else 0
         elif before is not None and lost >= 0:
@@ -160,13 +166,17 @@ class LossCheck:
         if lost:
             amount = f"{lost} entries" if lost > 0 else "entries"
             place = (before or state).last
-            what = f"{amount} after {place.decode()} were trimmed or deleted before they were read"
-            self._report(max(0, lost), what)
+            description = (
+                f"{amount} after {place.decode()} were trimmed or deleted before they were read"
+            )
+            self._report(max(0, lost), description)
         if _order(state.last) < _order(self._position):
             self._report_rollback(f"the group's position went back from {self._position.decode()}")
         elif before is not None and _order(state.newest) < _order(before.newest):
             self._report_rollback(f"the stream's last id went back from {before.newest.decode()}")
-        self._state, self._position, self._read_count = state, state.last, 0
+        self._state = state
+        self._position = state.last
+        self._read_count = 0
 
     def _has_gap(self, state: _State) -> bool:
         """Return whether the ids alone prove a loss.
@@ -174,11 +184,12 @@ class LossCheck:
         They do if an id that was once the newest lies after the last delivered one, and before the
         first one that is left.
         """
-        last, known = _order(state.last), self._state and self._state.newest
+        last = _order(state.last)
+        earlier_newest = None if self._state is None else self._state.newest
         if not state.first:
-            return state.newest != known and (0, 0) < last < _order(state.newest)
-        if known:
-            return last < _order(known) < _order(state.first)
+            return state.newest != earlier_newest and (0, 0) < last < _order(state.newest)
+        if earlier_newest:
+            return last < _order(earlier_newest) < _order(state.first)
         if (0, 0) < last < _order(state.first):
             _logger.warning(
                 "stream %s: entries between %s and %s may have been trimmed before they were read",

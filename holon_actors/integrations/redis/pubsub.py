@@ -87,7 +87,8 @@ class RedisPubSub(ClosedByBlock):
     ) -> None:
         from redis.exceptions import AuthenticationError, RedisError  # noqa: PLC0415  # an extra
 
-        failures, is_failing = 0, False
+        failures = 0
+        is_failing = False
 
         def on_subscribed() -> None:
             nonlocal is_failing
@@ -100,8 +101,8 @@ class RedisPubSub(ClosedByBlock):
 
         while actor.is_alive:
             try:
-                async with subscription(self._client, channel, failures) as found:
-                    await self._deliver(found, channel, actor, on_subscribed)
+                async with subscription(self._client, channel, failures) as pubsub:
+                    await self._deliver(pubsub, channel, actor, on_subscribed)
             except (RedisError, OSError) as error:
                 if not subscribed.done() and not is_outage(error):
                     if isinstance(error, AuthenticationError):
@@ -110,11 +111,12 @@ class RedisPubSub(ClosedByBlock):
                 if not is_failing:
                     reason = rejection(error) or f"Redis is unreachable: {error}"
                     _logger.warning("channel %s: %s", channel, reason)
-                failures, is_failing = failures + 1, True
+                failures += 1
+                is_failing = True
                 await asyncio.sleep(RETRY_S)
 
     async def _deliver(
-        self, found: PubSub, channel: str, actor: ActorRef[Any], on_subscribed: Callable[[], None]
+        self, pubsub: PubSub, channel: str, actor: ActorRef[Any], on_subscribed: Callable[[], None]
     ) -> None:
         """Subscribe, and deliver messages to the actor until it stops.
 
@@ -122,19 +124,19 @@ class RedisPubSub(ClosedByBlock):
         repeated: Redis confirms that, and unlike PING it needs no further permission.
         """
         limit_s = socket_timeout_s(self._client) or math.inf
-        await found.subscribe(channel)
-        connection: Any = found.connection
+        await pubsub.subscribe(channel)
+        connection: Any = pubsub.connection
         connects = _Connects()
         connection.register_connect_callback(connects.note)
         silent_s = 0.0  # counted in reads, so that a blocked event loop is not taken for silence
         while actor.is_alive:
-            message = await found.get_message(timeout=READ_S)
+            message = await pubsub.get_message(timeout=READ_S)
             if message is None:
                 silent_s += READ_S
                 if silent_s >= QUIET_S + limit_s:
                     raise TimeoutError(f"no response in {limit_s:g} s")
                 if silent_s == QUIET_S:
-                    await found.subscribe(channel)
+                    await pubsub.subscribe(channel)
                 continue
             silent_s = 0.0
             if message["type"] == "message":

@@ -18,7 +18,8 @@ def rejection(error: Exception, command: str, key: str) -> BrokerRefused:
 
     from holon_actors.integrations.redis.failures import response_of  # noqa: PLC0415  # an extra
 
-    verb, text = "rejected", str(error)
+    verb = "rejected"
+    text = str(error)
     if isinstance(error, exceptions.OutOfMemoryError):
         verb = "is full and rejected"
     elif isinstance(error, exceptions.NoPermissionError):

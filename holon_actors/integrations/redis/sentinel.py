@@ -32,6 +32,11 @@ _logger = logging.getLogger("holon_actors")
 Address = tuple[str, int]
 
 
+def _address_in(words: list[str]) -> Address:
+    _, _, host, port, *_ = words
+    return host, int(port)
+
+
 class PrimaryWatcher:
     """Knows the primary from the first call of `address` until `close`.
 
@@ -59,9 +64,11 @@ class PrimaryWatcher:
         while self.current is None and len(self._responses) < len(self._sentinels):
             await self._changed.wait()
         if self.current is None:
-            errors = [each for each in self._responses.values() if isinstance(each, Exception)]
+            errors = [
+                response for response in self._responses.values() if isinstance(response, Exception)
+            ]
             text = f"no Sentinel names the primary {self._name!r}: {'; '.join(map(str, errors))}"
-            if all(isinstance(each, exceptions.AuthenticationError) for each in errors):
+            if all(isinstance(error, exceptions.AuthenticationError) for error in errors):
                 raise exceptions.AuthenticationError(f"{text} (see sentinel_password)")
             raise exceptions.ConnectionError(text)
         return self.current
@@ -87,7 +94,9 @@ class PrimaryWatcher:
             await sentinel.aclose()
 
     def _start(self) -> None:
-        self.current, self._responses, self._paused_until = None, {}, 0.0
+        self.current = None
+        self._responses = {}
+        self._paused_until = 0.0
         self._changed = asyncio.Event()  # The event loop may have changed since `close`.
         self._tasks = [
             asyncio.get_running_loop().create_task(self._watch(n), context=contextvars.Context())
@@ -122,9 +131,10 @@ class PrimaryWatcher:
                         self._on_event(message["channel"], message["data"].split())
 
     def _on_event(self, event: str, words: list[str]) -> None:
+        # An event about a primary has the words "master NAME HOST PORT".
         if words[:2] != ["master", self._name]:
             return
-        if event == _STARTS and self.current == (words[2], int(words[3])):
+        if event == _STARTS and self.current == _address_in(words):
             self._pause()
         elif event in _ABORTS:
             self._paused_until = 0.0
@@ -140,7 +150,8 @@ class PrimaryWatcher:
             raise exceptions.ConnectionError("Sentinel does not know this name")
         if int(state["num-other-sentinels"]) < self._others_min:
             raise exceptions.ConnectionError("Sentinel knows fewer than min_other_sentinels")
-        host, port = state["ip"], state["port"]
+        host = state["ip"]
+        port = state["port"]
         if "failover_in_progress" in state["flags"]:
             # The state has the new epoch with the old address until all replicas have moved.
             host, port = await sentinel.sentinel_get_master_addr_by_name(self._name)
@@ -148,12 +159,18 @@ class PrimaryWatcher:
                 self._pause()  # The failover's event came before the subscription.
         return int(state["config-epoch"]), (host, int(port))
 
+    def _rank(self, answer: tuple[int, Address]) -> tuple[int, bool]:
+        """The latest epoch wins. Within one epoch, the current primary stays."""
+        epoch, address = answer
+        return epoch, address == self.current
+
     def _note(self, number: int, response: tuple[int, Address] | Exception) -> None:
         """Record the response of one Sentinel, and switch if the primary has changed."""
         self._responses[number] = response
-        known = [each for each in self._responses.values() if isinstance(each, tuple)]
-        if known:  # without any Sentinel, the last primary is the best guess
-            _, latest = max(known, key=lambda each: (each[0], each[1] == self.current))
+        answers = [answer for answer in self._responses.values() if isinstance(answer, tuple)]
+        # If no Sentinel responds, the last primary is the best guess.
+        if answers:
+            _, latest = max(answers, key=self._rank)
             before, self.current = self.current, latest
             if before not in (None, latest):
                 count_loss("failover")

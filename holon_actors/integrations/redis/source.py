@@ -77,25 +77,27 @@ class Finished:
 
     def __init__(self) -> None:
         # For each entry, oldest first: its outcome, the time at which it was added, and its size.
-        self._kept: OrderedDict[Key, tuple[Settled, float, int]] = OrderedDict()
+        self._outcomes: OrderedDict[Key, tuple[Settled, float, int]] = OrderedDict()
         self._bytes = 0
 
     def add(self, done: Iterable[Settled], now: float) -> None:
         """Remember outcomes, and forget the oldest ones that are over a limit."""
         for settled in done:
             entry = settled.message.origin
-            if (earlier := self._kept.pop(entry.key, None)) is not None:
-                self._bytes -= earlier[2]
+            if entry.key in self._outcomes:
+                _, _, earlier_size = self._outcomes.pop(entry.key)
+                self._bytes -= earlier_size
             size = len(settled.result or b"") + sum(map(len, entry.fields.values()))
-            self._kept[entry.key] = settled, now, size
+            self._outcomes[entry.key] = settled, now, size
             self._bytes += size
-        while len(self._kept) > FINISHED_MAX or self._bytes > FINISHED_BYTES_MAX:
-            self._bytes -= self._kept.popitem(last=False)[1][2]
+        while len(self._outcomes) > FINISHED_MAX or self._bytes > FINISHED_BYTES_MAX:
+            _, (_, _, oldest_size) = self._outcomes.popitem(last=False)
+            self._bytes -= oldest_size
 
     def outcome_of(self, entry: Entry, now: float) -> Settled | None:
         """Return the outcome of an entry. A stream that was deleted may use an id again."""
-        settled, at, _ = self._kept.get(entry.key, (None, 0.0, 0))
-        if settled is None or now - at > FINISHED_S:
+        settled, added_at, _ = self._outcomes.get(entry.key, (None, 0.0, 0))
+        if settled is None or now - added_at > FINISHED_S:
             return None
         return settled if settled.message.origin.fields == entry.fields else None
 
@@ -117,17 +119,23 @@ def is_generated(name: str) -> bool:
     return _GENERATED.fullmatch(name) is not None
 
 
-def released_counts(own: Iterable[Pending], attempted: Collection[Key] | None) -> dict[Key, int]:
+def released_counts(
+    pending: Iterable[Pending], attempted: Collection[Key] | None
+) -> dict[Key, int]:
     """Return the delivery counts with which entries go back to the group.
 
     The last delivery is taken back if it led to no attempt. If `attempted` is None, that is
     unknown, and all deliveries count.
     """
-    return {
-        each.key: max(0, each.deliveries - (attempted is not None and each.key not in attempted))
-        for each in own
-        if not each.is_released
-    }
+    counts = {}
+    for entry in pending:
+        if entry.is_released:
+            continue
+        if attempted is None or entry.key in attempted:
+            counts[entry.key] = entry.deliveries
+        else:
+            counts[entry.key] = max(0, entry.deliveries - 1)
+    return counts
 
 
 def claimable(idle: Sequence[Pending], capacity: int) -> tuple[list[Pending], Pending | None]:
@@ -136,8 +144,10 @@ def claimable(idle: Sequence[Pending], capacity: int) -> tuple[list[Pending], Pe
     A claim counts as an attempt, so no entry is claimed along with a suspect, whose crash would
     cost it that attempt.
     """
-    together = [each for each in idle if each.deliveries < SUSPECT_DELIVERIES][:capacity]
-    return together, None if together or not idle else idle[0]
+    together = [entry for entry in idle if entry.deliveries < SUSPECT_DELIVERIES][:capacity]
+    if together or not idle:
+        return together, None
+    return [], idle[0]
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -180,11 +190,11 @@ class RedisSource:
         self._timeout_s = socket_timeout_s(client) or math.inf
         self._min_idle_s = max(settings.min_idle_s, IDLE_MIN_S)
         self._session: Session | None = None
-        self._held: dict[Key, Message] = {}
+        self._held: dict[Key, Message] = {}  # delivered to the session, and not acknowledged
         self._reserved: Entry | None = None  # the suspect that runs next
-        self._runs_alone = False
+        self._runs_alone = False  # True while a suspect runs
         # the task that renews, once `open` has succeeded
-        self._keeping: asyncio.Task[None] | None = None
+        self._renewing: asyncio.Task[None] | None = None
         self._has_failed = False  # whether a request has failed since the last response
         self._is_group_missing = False
         self._is_flushed = False
@@ -216,8 +226,8 @@ class RedisSource:
             self._has_failed = True
             raise
         self._note_response()
-        if self._keeping is None:
-            self._keeping = asyncio.get_running_loop().create_task(self._keep())
+        if self._renewing is None:
+            self._renewing = asyncio.get_running_loop().create_task(self._keep_renewing())
 
     async def _check_targets(self) -> None:
         """Check that results can be written, so that no flow runs in vain.
@@ -270,25 +280,31 @@ class RedisSource:
         capacity = self._capacity(session)
         if capacity <= 0:
             await session.wait_for_change(WAIT_MS / 1000)
-            if asyncio.get_running_loop().time() - now >= WAIT_MS / 2000:  # else a read comes soon
+            waited_s = asyncio.get_running_loop().time() - now
+            # After a short wait a read will follow soon, which checks for losses itself.
+            if waited_s >= WAIT_MS / 2000:
                 await self._losses.run_if_due(now)
             return []
-        return await (self._claim if now >= self._claim_at else self._read_new)(capacity, now)
+        if now >= self._claim_at:
+            return await self._claim(capacity, now)
+        return await self._read_new(capacity, now)
 
     async def _read_new(self, capacity: int, now: float) -> list[Entry]:
         await self._losses.run_if_due(now)
         wait_s = min(WAIT_MS / 1000, self._timeout_s / 2, self._claim_at - now)
-        found = await self._reader.read_new(capacity, max(1, int(1000 * wait_s)))
+        entries = await self._reader.read_new(capacity, max(1, int(1000 * wait_s)))
         self._note_response()
-        if ids := [each.id for each in found if each.stream == self._settings.stream]:
+        ids = [entry.id for entry in entries if entry.stream == self._settings.stream]
+        if ids:
             self._losses.note_read(ids[0], ids[-1], len(ids))
-        return found
+        return entries
 
     def _capacity(self, session: Session) -> int:
         """Return how many more entries this member may take now."""
         if self._reserved is not None or self._runs_alone or not session.has_capacity:
             return 0
-        slots, intake = self._settings.slots, session.intake
+        slots = self._settings.slots
+        intake = session.intake
         capacity = 2 * slots - len(self._held)
         # Take only what can start, or a crash would make dead letters of entries that only wait.
         if self._settings.runs_once:
@@ -296,24 +312,28 @@ class RedisSource:
         # Results that are being written free slots soon, and one large read is cheaper than two.
         return 0 if session.outbox and not intake.in_flight else capacity
 
-    async def _accept(self, found: Sequence[Entry]) -> list[Message]:
+    async def _accept(self, entries: Sequence[Entry]) -> list[Message]:
         """Return the messages of entries, without those that a failover has brought back."""
-        messages, again = [], []
+        messages = []
+        finished = []
         now = asyncio.get_running_loop().time()
-        for entry in found:
+        for entry in entries:
             if entry.stream != self._settings.stream:  # The entry is a replayed dead letter.
                 entry = replace(entry, fields=original_fields(entry.fields))
             held = self._held.get(entry.key)
             if held is not None and held.origin.fields == entry.fields:
                 continue
-            if self._settings.runs_once and (done := self._member.finished.outcome_of(entry, now)):
-                again.append(replace(done, written=False))
+            done = None
+            if self._settings.runs_once:
+                done = self._member.finished.outcome_of(entry, now)
+            if done is not None:
+                finished.append(replace(done, written=False))
             else:
                 messages.append(_message_of(entry, self._settings.stream))
-        if again:
+        if finished:
             text = "%s: Redis delivered %d finished entries again; their outcomes are written again"
-            _logger.warning(text, self.name, len(again))
-            await self.settle(again)
+            _logger.warning(text, self.name, len(finished))
+            await self.settle(finished)
         self._held.update((message.origin.key, message) for message in messages)
         return messages
 
@@ -331,7 +351,8 @@ class RedisSource:
         if now >= self._lag_at or self._has_failed:
             lag = await self._reader.lag()
             self._note_response()
-            self.lag, self._lag_at = lag, now + LAG_S
+            self.lag = lag
+            self._lag_at = now + LAG_S
 
     # --- entries of other consumers, and of lost responses ---
 
@@ -341,29 +362,30 @@ class RedisSource:
         idle = await self._reader.pending(idle_ms, capacity + len(self._held))
         self._note_response()
         if now < self._renewals_until:
-            idle = [each for each in idle if each.is_released]
+            idle = [entry for entry in idle if entry.is_released]
         # This member's own entries look idle too if its renewals have failed.
-        idle = [each for each in idle if each.key not in self._held]
+        idle = [entry for entry in idle if entry.key not in self._held]
         if not idle:
             self._claim_at = now + self._min_idle_s / 2
             return []
-        gone = await self._drop_missing([each.key for each in idle])
-        together, suspect = claimable([each for each in idle if each.key not in gone], capacity)
-        found = await self._reader.claim(together, idle_ms)
+        gone = await self._drop_missing([entry.key for entry in idle])
+        together, suspect = claimable([entry for entry in idle if entry.key not in gone], capacity)
+        claimed = await self._reader.claim(together, idle_ms)
         if suspect is not None:
             reserved = await self._reader.claim([suspect], idle_ms, counts=False)
             self._reserved = reserved[0] if reserved else None
         await self._remove_consumers(idle)
-        return found
+        return claimed
 
     async def _deliver_reserved(self, entry: Entry) -> list[Entry]:
         is_ours = await self._reader.deliver_again(entry, entry.deliveries + 1)
-        self._reserved, self._runs_alone = None, is_ours
+        self._reserved = None
+        self._runs_alone = is_ours
         return [replace(entry, deliveries=entry.deliveries + 1)] if is_ours else []
 
     async def _remove_consumers(self, idle: Sequence[Pending]) -> None:
         """Remove the names of ended consumers from the group, once they have no entries."""
-        for name in {each.consumer for each in idle} - {self._member.name}:
+        for name in {entry.consumer for entry in idle} - {self._member.name}:
             if is_generated(name):
                 with suppress(*self._failures):  # At worst, the name stays in the group.
                     await self._reader.remove_consumer(name)
@@ -376,25 +398,32 @@ class RedisSource:
         """
         idle_ms = int(500 * self._min_idle_s) if self._member.is_named else 0
         # Note the held entries first, so that one that is acknowledged meanwhile is not released.
-        known = set(self._keys())
-        own = await self._reader.pending(idle_ms, own=True)
+        held_keys = set(self._keys())
+        pending = await self._reader.pending(idle_ms, only_own=True)
         self._note_response()
-        if counts := released_counts([each for each in own if each.key not in known], ()):
+        unreceived = [entry for entry in pending if entry.key not in held_keys]
+        counts = released_counts(unreceived, attempted=())
+        if counts:
             await self._release(counts)
             self._claim_at = 0.0
 
     async def _release_own(self, attempted: Collection[Key] | None) -> None:
-        await self._release(released_counts(await self._reader.pending(0, own=True), attempted))
+        await self._release(
+            released_counts(await self._reader.pending(0, only_own=True), attempted)
+        )
 
     async def _release(self, counts: dict[Key, int]) -> None:
         gone = await self._drop_missing(list(counts))
-        await self._reader.release({key: n for key, n in counts.items() if key not in gone})
+        await self._reader.release({key: count for key, count in counts.items() if key not in gone})
 
     def _keys(self) -> list[Key]:
         """Return the keys of the entries that this member holds or has reserved."""
-        return [*self._held, *([self._reserved.key] if self._reserved else [])]
+        keys = list(self._held)
+        if self._reserved is not None:
+            keys.append(self._reserved.key)
+        return keys
 
-    async def _keep(self) -> None:
+    async def _keep_renewing(self) -> None:
         """Renew the entries three times per `min_idle`, and more often after a failure."""
         pause_s = self._min_idle_s / 3
         while True:
@@ -414,9 +443,9 @@ class RedisSource:
     def _new_loss_check(self) -> LossCheck:
         return LossCheck(self._client, self._settings.stream, self._settings.group, self._note_lost)
 
-    def _note_lost(self, count: int, what: str) -> None:
+    def _note_lost(self, count: int, description: str) -> None:
         assert self._session is not None
-        self._session.note_lost(count, what)
+        self._session.note_lost(count, description)
 
     async def _drop_missing(self, keys: Sequence[Key]) -> set[Key]:
         """Acknowledge and return the entries among `keys` that are no longer in their stream.
@@ -424,13 +453,15 @@ class RedisSource:
         Only the member whose acknowledgement removes an entry reports it, so a loss counts once.
         """
         gone = await self._reader.missing(keys)
-        if count := await self._reader.acknowledge(gone):
+        count = await self._reader.acknowledge(gone)
+        if count:
             self._note_lost(count, f"{count} entries were trimmed before the flow processed them")
         return set(gone)
 
     async def _note_missing_groups(self) -> None:
         """Report a stream or group that has vanished. The next read creates it again."""
-        settings, missing = self._settings, await self._reader.missing_groups()
+        settings = self._settings
+        missing = await self._reader.missing_groups()
         if not self._is_group_missing:
             unread = self._losses.unread if settings.stream in missing else 0
             self._note_lost(
@@ -439,7 +470,9 @@ class RedisSource:
                 "vanished (deleted, evicted, or lost in a restart or failover); it is created "
                 "again, and starts at the first entry",
             )
-        self._is_group_missing, self._losses, self.lag = True, self._new_loss_check(), None
+        self._is_group_missing = True
+        self._losses = self._new_loss_check()
+        self.lag = None
 
     # --- outcomes ---
 
@@ -456,11 +489,11 @@ class RedisSource:
 
     async def settle(self, done: Sequence[Settled]) -> None:
         """See `Source`. If Redis rejects some writes, the others are still acknowledged."""
-        rejected = await self._write([each for each in done if not each.written])
-        written = [each for each in done if each.written]
+        rejected = await self._write([settled for settled in done if not settled.written])
+        written = [settled for settled in done if settled.written]
         if self._settings.runs_once:
             self._member.finished.add(written, asyncio.get_running_loop().time())
-        keys = [each.message.origin.key for each in written]
+        keys = [settled.message.origin.key for settled in written]
         await self._reader.acknowledge(keys)
         for key in keys:
             self._held.pop(key, None)
@@ -469,7 +502,9 @@ class RedisSource:
 
     async def _write(self, due: Sequence[Settled]) -> BrokerRefused | None:
         """Write results and dead letters in one pipeline. Return the first rejection, if any."""
-        settings, sent, rejected = self._settings, [], None
+        settings = self._settings
+        sent = []
+        rejected = None
         for settled in due:
             target = settings.output if settled.reason is None else settings.letters
             if target is None:
@@ -489,14 +524,14 @@ class RedisSource:
             settled.written = not isinstance(response, Exception)
             if not settled.written and rejected is None:
                 rejected = rejection(response, "XADD", target)
-        if settings.dead_letters_maxlen and any(
-            s.written and s.reason is not None for s, _ in sent
-        ):
+        dead_letters = (settled for settled, _ in sent if settled.reason is not None)
+        if settings.dead_letters_maxlen and any(letter.written for letter in dead_letters):
             await self._warn_of_full_dlq()
         return rejected
 
     async def _warn_of_full_dlq(self) -> None:
-        letters, limit = self._settings.letters, self._settings.dead_letters_maxlen
+        letters = self._settings.letters
+        limit = self._settings.dead_letters_maxlen
         assert letters is not None
         with suppress(Exception):  # At worst, the warning is missed.
             if await self._client.xlen(letters) == limit:
@@ -508,10 +543,12 @@ class RedisSource:
             return letter_fields(settled, self._settings.stream, self._settings.group)
         message = settled.message
         fields = message.origin.fields
-        kept = {name: value for name, value in fields.items() if message.passes_on(_text(name))}
+        passed_on = {
+            name: value for name, value in fields.items() if message.passes_on(_text(name))
+        }
         if message.traceparent is not None:
-            kept[b"traceparent"] = message.traceparent
-        return {**kept, b"data": settled.result or b""}
+            passed_on[b"traceparent"] = message.traceparent
+        return {**passed_on, b"data": settled.result or b""}
 
     # --- closing ---
 
@@ -523,17 +560,24 @@ class RedisSource:
         """
         assert self._session is not None
         unwritten = set() if self._settings.runs_once else set(self._session.outbox)
-        begun = {key for key, m in self._held.items() if m.has_started and m not in unwritten}
-        return begun | ({self._reserved.key} if self._reserved else set())
+        begun = {
+            key
+            for key, message in self._held.items()
+            if message.has_started and message not in unwritten
+        }
+        if self._reserved is not None:
+            begun.add(self._reserved.key)
+        return begun
 
     async def flush(self) -> None:
         """See `Source`. Finished entries are already acknowledged, so this releases the others."""
-        await end_tasks(self._keeping)
+        await end_tasks(self._renewing)
         # A renewal removes a trimmed entry from the pending ones, so no other member would see it.
-        if not self._is_flushed and (gone := await self._reader.missing(self._keys())):
+        gone = [] if self._is_flushed else await self._reader.missing(self._keys())
+        if gone:
             await self._reader.acknowledge(gone)
-            what = f"{len(gone)} entries were trimmed before the flow processed them"
-            self._note_lost(len(gone), what)
+            description = f"{len(gone)} entries were trimmed before the flow processed them"
+            self._note_lost(len(gone), description)
             for key in gone:
                 self._held.pop(key, None)
             if self._reserved is not None and self._reserved.key in gone:
@@ -543,12 +587,12 @@ class RedisSource:
 
     async def close(self) -> None:
         """Leave the group."""
-        await end_tasks(self._keeping)
-        if self._keeping is not None:
+        await end_tasks(self._renewing)
+        if self._renewing is not None:
             self._member.attempted = self._attempted()
         try:
             async with asyncio.timeout(1.0):
-                if self._keeping is not None and not self._is_flushed:
+                if self._renewing is not None and not self._is_flushed:
                     await self.flush()
                 if not self._member.is_named:
                     await self._reader.remove_consumer(self._member.name)
@@ -575,7 +619,9 @@ def _message_of(entry: Entry, stream: str) -> Message:
         content=content,
         origin=entry,
         headers=headers,
-        exact_key=exact_key(headers, ((_text(name), each) for name, each in entry.fields.items())),
+        exact_key=exact_key(
+            headers, ((_text(name), value) for name, value in entry.fields.items())
+        ),
         attempts=entry.deliveries,
         timestamp_ms=int(entry.id.partition(b"-")[0]),
         empty_input=NO_INPUT if content is None else None,

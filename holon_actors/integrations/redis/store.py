@@ -104,9 +104,10 @@ class RedisStore(ClosedByBlock):
         # derived attributes.
         digest = hashlib.blake2b(dumps_result(_in_order(value)), digest_size=16).hexdigest()
         key = f"{self._prefix}:result:{{{name}:{digest}}}"
-        lock, owner = f"{key}:lock", secrets.token_hex(8)
-        while (known := await self._known(key)) is _UNKNOWN:
-            is_locked = await _marked(self._locked(lock, owner))
+        lock = f"{key}:lock"
+        owner = secrets.token_hex(8)
+        while (stored := await self._stored_result(key)) is _UNKNOWN:
+            is_locked = await _marked(self._try_lock(lock, owner))
             if is_locked is None:
                 return await compute()
             if not is_locked:
@@ -114,17 +115,17 @@ class RedisStore(ClosedByBlock):
                 continue
             try:
                 # Another replica may have stored the result just before the lock became free.
-                known = await self._known(key)
-                if known is not _UNKNOWN:
+                stored = await self._stored_result(key)
+                if stored is not _UNKNOWN:
                     break
-                result = await self._held(lock, owner, compute())
-                await self._keep(key, dumps_result(result), ttl)
+                result = await self._while_locked(lock, owner, compute())
+                await self._store_result(key, dumps_result(result), ttl)
                 return result
             finally:
                 await scripts.free(self._client, lock, owner)
-        return known
+        return stored
 
-    async def _known(self, key: str) -> Any:
+    async def _stored_result(self, key: str) -> Any:
         """Return the stored result. Return `_UNKNOWN` if there is none, or it cannot be decoded."""
         data = await _marked(self._client.get(key))
         try:
@@ -135,7 +136,7 @@ class RedisStore(ClosedByBlock):
             self._unreadable = key
             return _UNKNOWN
 
-    async def _keep(self, key: str, data: bytes, ttl: float | None) -> None:
+    async def _store_result(self, key: str, data: bytes, ttl: float | None) -> None:
         """Store a result. An outage is only logged, so that the caller still gets the result."""
         try:
             await self._client.set(key, data, px=None if ttl is None else max(1, int(1000 * ttl)))
@@ -151,7 +152,7 @@ class RedisStore(ClosedByBlock):
             _logger.warning("results are not cached until Redis accepts writes again: %s", error)
         self._is_rejecting = True
 
-    async def _locked(self, lock: str, owner: str) -> bool | None:
+    async def _try_lock(self, lock: str, owner: str) -> bool | None:
         """Try to take the lock of a result, and return whether that worked.
 
         Returns None if Redis rejects writes.
@@ -169,7 +170,7 @@ class RedisStore(ClosedByBlock):
             self._note_rejection(error)
             return None
 
-    async def _held(self, lock: str, owner: str, work: Awaitable[Any]) -> Any:
+    async def _while_locked(self, lock: str, owner: str, work: Awaitable[Any]) -> Any:
         """Await a result, and hold the lock meanwhile."""
         renewals = asyncio.ensure_future(self._renew_lock(lock, owner))
         try:
@@ -217,12 +218,13 @@ class RedisStore(ClosedByBlock):
             await self._store_response(key)
         owner = self._owner()
         arguments: list[Any] = [fingerprint, 1000 * hold, int(again), int(1000 * LOST_S), owner]
-        found = await self._begin([self._key(key)], [*arguments, f"{owner}-{next(self._requests)}"])
-        if found is None:
+        arguments.append(f"{owner}-{next(self._requests)}")
+        record = await self._begin([self._key(key)], arguments)
+        if record is None:
             self._running[key] = fingerprint
             return None
-        state, kept, answer = found
-        return Record(kept.decode(), state.decode(), bytes(answer))
+        state, stored_fingerprint, answer = record
+        return Record(stored_fingerprint.decode(), state.decode(), bytes(answer))
 
     async def renew(self, key: str, hold: float) -> None:
         """Extend the hold on a key, unless another server has taken it over."""

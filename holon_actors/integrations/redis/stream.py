@@ -12,6 +12,7 @@ from __future__ import annotations
 from binascii import crc_hqx
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from itertools import chain
 from itertools import count as numbers
 from typing import TYPE_CHECKING, Any
 
@@ -73,7 +74,8 @@ def retry_stream(stream: str, group: str, url: str = "") -> str:
     name = f"{stream}.{group}.retry"
     usual = name if "{" in stream else f"{{{stream}}}.{group}.retry"
     slot = _slot(stream)
-    if not url.partition(":")[0].endswith("+cluster") or _slot(usual) == slot:
+    scheme, _, _ = url.partition(":")
+    if not scheme.endswith("+cluster") or _slot(usual) == slot:
         return usual
     # The stream's name has braces that are no hash tag, so it cannot become one. Use the first
     # number that hashes to the same slot.
@@ -83,8 +85,10 @@ def retry_stream(stream: str, group: str, url: str = "") -> str:
 
 def _slot(key: str) -> int:
     """Return the hash slot of a key in a cluster: that of its `{tag}`, or of the whole key."""
-    tag, closing, _ = key.partition("{")[2].partition("}")
-    return crc_hqx((tag if tag and closing else key).encode(), 0) % _SLOTS
+    _, _, after_brace = key.partition("{")
+    tag, closing, _ = after_brace.partition("}")
+    hashed = tag if tag and closing else key
+    return crc_hqx(hashed.encode(), 0) % _SLOTS
 
 
 class GroupReader:
@@ -110,7 +114,7 @@ class GroupReader:
             if is_group_missing(rejected):
                 return None
             raise
-        return next((each for each in groups if each["name"] == self.group.encode()), None)
+        return next((group for group in groups if group["name"] == self.group.encode()), None)
 
     async def create_groups(self) -> None:
         """Create the missing groups, from the first entry on. A full Redis would reject the command
@@ -178,52 +182,57 @@ class GroupReader:
         """Return new entries, and wait for the first."""
         new: dict[Any, Any] = dict.fromkeys(self.streams, ">")
         with Naming("XREADGROUP", *self.streams):
-            found = await self.client.xreadgroup(
+            response = await self.client.xreadgroup(
                 self.group, self.consumer, new, count=count, block=wait_ms
             )
-        return [Entry(name, each, fields, 1) for name, each, fields in _entries(found)]
+        return [Entry(name, entry_id, fields, 1) for name, entry_id, fields in _entries(response)]
 
     async def pending(
-        self, idle_ms: int, count: int = _HELD_MAX, *, own: bool = False
+        self, idle_ms: int, count: int = _HELD_MAX, *, only_own: bool = False
     ) -> list[Pending]:
         """Return up to `count` pending entries of each stream that are idle for `idle_ms`.
 
         With `only_own`, only those of this consumer.
         """
-        found = []
+        consumer = self.consumer if only_own else None
+        entries = []
         for stream in self.streams:
             with Naming("XPENDING", stream):
                 rows = await self.client.xpending_range(
-                    stream, self.group, "-", "+", count, self.consumer if own else None, idle_ms
+                    stream, self.group, "-", "+", count, consumer, idle_ms
                 )
-            found += [_pending(stream, row) for row in rows]
-        return found
+            entries += [_pending(stream, row) for row in rows]
+        return entries
 
     async def missing(self, keys: Sequence[Key]) -> list[Key]:
         """Return the entries that were trimmed or deleted."""
         async with self.client.pipeline(transaction=False) as commands:
-            for stream, each in keys:
-                commands.xrange(stream, each, each)
-            found = await _responses(commands, "XRANGE", keys)
-        return [key for key, entries in zip(keys, found, strict=True) if not entries]
+            for stream, entry_id in keys:
+                commands.xrange(stream, entry_id, entry_id)
+            responses = await _responses(commands, "XRANGE", keys)
+        return [key for key, entries in zip(keys, responses, strict=True) if not entries]
 
     async def claim(
-        self, wanted: Sequence[Pending], idle_ms: int, *, counts: bool = True
+        self, candidates: Sequence[Pending], idle_ms: int, *, counts: bool = True
     ) -> list[Entry]:
         """Take over the candidates that are still idle, and still in their stream.
 
         The claim counts as a delivery if `counts` is true.
         """
+        added = 1 if counts else 0
         async with self.client.pipeline(transaction=False) as commands:
-            for each in wanted:
-                place = each.stream, self.group, self.consumer
-                commands.xclaim(*place, idle_ms, [each.id], retrycount=each.deliveries + counts)
-            found = await _responses(commands, "XCLAIM", [each.key for each in wanted])
-        return [
-            Entry(each.stream, each.id, entries[0][1], each.deliveries + counts)
-            for each, entries in zip(wanted, found, strict=True)
-            if entries and entries[0][1]  # Redis 6.2 has nil for an entry that was deleted
-        ]
+            for entry in candidates:
+                place = entry.stream, self.group, self.consumer
+                commands.xclaim(*place, idle_ms, [entry.id], retrycount=entry.deliveries + added)
+            responses = await _responses(commands, "XCLAIM", [entry.key for entry in candidates])
+        claimed = []
+        for entry, response in zip(candidates, responses, strict=True):
+            if not response:
+                continue
+            _, fields = response[0]
+            if fields:  # Redis 6.2 returns nil for an entry that was deleted.
+                claimed.append(Entry(entry.stream, entry.id, fields, entry.deliveries + added))
+        return claimed
 
     async def deliver_again(self, entry: Entry, deliveries: int) -> bool:
         """Count another attempt at an entry. Returns False if it is another consumer's by now. The
@@ -269,19 +278,21 @@ class GroupReader:
     async def release(self, deliveries: dict[Key, int]) -> None:
         """Let any consumer take over entries at once, with these delivery counts."""
         async with self.client.pipeline(transaction=False) as commands:
-            for (stream, each), count in deliveries.items():
+            for (stream, entry_id), count in deliveries.items():
                 place = stream, self.group, self.consumer
-                commands.xclaim(*place, 0, [each], idle=_RELEASED_MS, retrycount=count, justid=True)
+                commands.xclaim(
+                    *place, 0, [entry_id], idle=_RELEASED_MS, retrycount=count, justid=True
+                )
             await _responses(commands, "XCLAIM", deliveries)
 
 
 async def _responses(commands: Any, name: str, keys: Iterable[Key]) -> list[Any]:
     """Run a pipeline with one command for each key."""
-    found: list[Any] = await commands.execute(raise_on_error=False)
-    for (stream, _), response in zip(keys, found, strict=True):
+    responses: list[Any] = await commands.execute(raise_on_error=False)
+    for (stream, _), response in zip(keys, responses, strict=True):
         if isinstance(response, Exception):
             raise rejection(response, name, stream)
-    return found
+    return responses
 
 
 def _pending(stream: str, row: dict[str, Any]) -> Pending:
@@ -291,18 +302,20 @@ def _pending(stream: str, row: dict[str, Any]) -> Pending:
 
 
 def _by_stream(keys: Iterable[Key]) -> dict[str, list[Any]]:
-    found: dict[str, list[Any]] = {}
-    for stream, each in keys:
-        found.setdefault(stream, []).append(each)
-    return found
+    ids: dict[str, list[Any]] = {}
+    for stream, entry_id in keys:
+        ids.setdefault(stream, []).append(entry_id)
+    return ids
 
 
-def _entries(found: Any) -> list[tuple[str, bytes, Fields]]:
+def _entries(response: Any) -> list[tuple[str, bytes, Fields]]:
     """Return the stream, the id and the fields of each entry in a response to XREADGROUP."""
+    if isinstance(response, dict):
+        # In RESP3, each stream has a list of batches.
+        streams = [(name, chain.from_iterable(batches)) for name, batches in response.items()]
+    else:
+        streams = response or []
     entries = []
-    for name, batches in found.items() if isinstance(found, dict) else found or ():
-        batch = (
-            [entry for each in batches for entry in each] if isinstance(found, dict) else batches
-        )
-        entries += [(name.decode(), each, fields or {}) for each, fields in batch]
+    for name, batch in streams:
+        entries += [(name.decode(), entry_id, fields or {}) for entry_id, fields in batch]
     return entries

@@ -27,7 +27,8 @@ _FLAGS = (
     "read_from_replicas",
     "decode_responses",
 )
-_FALSE, _TRUE = ("0", "f", "false", "n", "no", "off"), ("1", "t", "true", "y", "yes", "on")
+_FALSE = ("0", "f", "false", "n", "no", "off")
+_TRUE = ("1", "t", "true", "y", "yes", "on")
 _NUMBERS = (
     "reinitialize_steps",
     "socket_read_size",
@@ -58,7 +59,7 @@ class RedisUrl:
     addresses: list[tuple[str, int]]  # empty for a Unix socket
     primary: str  # the name by which Sentinel knows the primary, or ""
     uses_tls: bool
-    options: dict[str, Any]  # for redis-py, with login and database
+    options: dict[str, Any]  # the arguments for redis-py, including login and database
 
 
 def parse(url: str) -> RedisUrl:
@@ -72,12 +73,12 @@ def parse(url: str) -> RedisUrl:
         )
     place, _, query = rest.partition("?")
     authority, _, path = place.partition("/")
-    login, at, hosts = authority.rpartition("@")
+    login, at_sign, hosts = authority.rpartition("@")
     if "#" in url or (scheme != "unix" and "@" in path):
         raise ValueError("write # as %23, and / in a password as %2F")
     if scheme == "unix":
         return RedisUrl("", [], "", False, _options(url, query))
-    addresses = [_address(each, _DEFAULT_PORTS[kind]) for each in hosts.split(",")]
+    addresses = [_address(host, _DEFAULT_PORTS[kind]) for host in hosts.split(",")]
     if len(addresses) > 1 and not kind:
         raise ValueError("several addresses need redis+cluster:// or redis+sentinel://")
     primary = ""
@@ -85,7 +86,7 @@ def parse(url: str) -> RedisUrl:
         primary, _, path = path.partition("/")
         if not primary:
             raise ValueError("the name of the primary is missing: redis+sentinel://HOST:PORT/NAME")
-    options = _options(f"redis://{login}{at}?{query}", query)
+    options = _options(f"redis://{login}{at_sign}?{query}", query)
     _set_database(options, path.strip("/"), kind)
     return RedisUrl(kind, addresses, primary, _uses_tls(base, options), options)
 
@@ -99,12 +100,12 @@ def _address(text: str, default_port: int) -> tuple[str, int]:
 
 
 def _options(url: str, query: str) -> dict[str, Any]:
-    given = parse_qsl(query)
-    for name, count in Counter(name for name, _ in set(given)).items():
+    pairs = parse_qsl(query)
+    for name, count in Counter(name for name, _ in set(pairs)).items():
         if count > 1:
             raise ValueError(f"{name} has several values")
     options: dict[str, Any] = dict(parse_url(url))
-    for name, value in given:
+    for name, value in pairs:
         if name in _NOT_IN_URLS:
             raise ValueError(f"{name} cannot be set in a URL")
         if name in _FILES and not Path(value).is_file():
