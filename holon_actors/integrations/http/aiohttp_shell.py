@@ -33,43 +33,45 @@ class Shell:
         self._is_routed = is_routed
         self.in_flight = 0  # requests, from their headers to the end of a streamed response
 
-    async def handle(self, given: web.Request) -> web.StreamResponse:
+    async def handle(self, incoming: web.Request) -> web.StreamResponse:
         """Return the response to a request."""
-        body = _Body(given, self._limits, is_routed=self._is_routed)
-        url = given.rel_url
+        body = _Body(incoming, self._limits, is_routed=self._is_routed)
+        url = incoming.rel_url
         request = body.request = Request(
-            method=given.method,
+            method=incoming.method,
             path=url.path,
             raw_path=url.raw_path,
             query=url.raw_query_string,
-            headers=given.headers,  # aiohttp finds a header by its name in any case.
+            headers=incoming.headers,  # aiohttp finds a header by its name in any case.
             read=body.read,
             feed=body.feed,
             certificate=body.certificate,
             abort=body.abort,
-            peer=given.remote or "",
+            peer=incoming.remote or "",
         )
         if self._is_routed:  # The application may be mounted below a path.
-            below = given.match_info.route.resource
-            request.prefix = "" if below is None else below.canonical.removesuffix("/{path}")
+            resource = incoming.match_info.route.resource
+            request.prefix = "" if resource is None else resource.canonical.removesuffix("/{path}")
             request.remove_prefix(request.prefix)
         self.in_flight += 1
         try:
             response = await self._respond(request)
             if not isinstance(response.body, bytes):
-                return await _stream(given, response, response.body)
+                return await _stream(incoming, response, response.body)
         finally:
             self.in_flight -= 1
             # The body and the request refer to each other, and would wait for the garbage
             # collector.
             del body.request
-        if not self._is_routed and (plain := _PlainResponse.of(given, response)) is not None:
-            return plain
+        if not self._is_routed:
+            plain = _PlainResponse.of(incoming, response)
+            if plain is not None:
+                return plain
         headers = response.lines() if response.cookies else response.headers
-        made = web.Response(status=response.status, headers=headers, body=response.body or None)
+        outgoing = web.Response(status=response.status, headers=headers, body=response.body or None)
         if "Connection" in response.headers:
-            made.force_close()  # The header alone would leave the connection open on this side.
-        return made
+            outgoing.force_close()  # The header alone would leave the connection open on this side.
+        return outgoing
 
 
 class _PlainResponse(web.StreamResponse):
@@ -86,7 +88,8 @@ class _PlainResponse(web.StreamResponse):
     @classmethod
     def of(cls, request: web.Request, response: Response) -> _PlainResponse | None:
         """Return the response, or None if it is not of this kind."""
-        headers, body = response.headers, response.body
+        headers = response.headers
+        body = response.body
         assert isinstance(body, bytes)
         is_plain = response.status == 200 and len(body) < _PLAIN_MAX and "Connection" not in headers
         if not (is_plain and request.keep_alive and request.version == HttpVersion11):
@@ -121,18 +124,18 @@ def _date_line(seconds: int) -> str:
 class _Body:
     """Reads the body of one request, and gives access to its connection."""
 
-    __slots__ = ("_given", "_is_routed", "_limits", "request")
+    __slots__ = ("_incoming", "_is_routed", "_limits", "request")
 
-    def __init__(self, given: web.Request, limits: BodyLimits, *, is_routed: bool) -> None:
-        self._given = given
+    def __init__(self, incoming: web.Request, limits: BodyLimits, *, is_routed: bool) -> None:
+        self._incoming = incoming
         self._limits = limits
         self._is_routed = is_routed
         self.request: Request
 
     async def read(self) -> bytes:
         """Return the body, and read no more than the limit."""
-        content = self._given.content
-        is_plain = "content-encoding" not in self._given.headers
+        content = self._incoming.content
+        is_plain = "content-encoding" not in self._incoming.headers
         # Usually the whole body has arrived with the headers.
         if content.is_eof() and is_plain and content.exception() is None:
             body = content.read_nowait()
@@ -144,26 +147,28 @@ class _Body:
 
     async def feed(self, take: Take) -> None:
         """Pass the body to `take` as it arrives."""
-        given, limits = self._given, self.request.limits or self._limits
-        limits.check_size(given.content_length or 0)
-        expects = given.headers.get("expect", "").lower() == "100-continue"
-        if not self._is_routed and expects and given.version == HttpVersion11:
-            await given.writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")
+        incoming = self._incoming
+        limits = self.request.limits or self._limits
+        limits.check_size(incoming.content_length or 0)
+        expects = incoming.headers.get("expect", "").lower() == "100-continue"
+        if not self._is_routed and expects and incoming.version == HttpVersion11:
+            await incoming.writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")
             # aiohttp must not count this as the start of the response.
-            given.writer.output_size = 0
-        encoding = "" if self._is_routed else given.headers.get("content-encoding", "")
+            incoming.writer.output_size = 0
+        encoding = "" if self._is_routed else incoming.headers.get("content-encoding", "")
         try:
-            await pass_within(limits, given.content.iter_any(), take, encoding)
+            await pass_within(limits, incoming.content.iter_any(), take, encoding)
         except web.RequestPayloadError as error:
             raise ContentError(f"the body is malformed: {error}") from None
 
     def certificate(self) -> Mapping[str, Any] | None:
         """Return the verified certificate of the client, or None."""
-        return self._given.get_extra_info("peercert") or None
+        return self._incoming.get_extra_info("peercert") or None
 
     def abort(self) -> None:
         """Close the connection, and drop what the client has not read."""
-        if (transport := self._given.transport) is not None:
+        transport = self._incoming.transport
+        if transport is not None:
             transport.abort()
 
 

@@ -110,7 +110,9 @@ async def read_files(request: Request, binding: Binding, files: ExitStack) -> An
         return form.fields(binding.form_schemas)
     name = binding.uploads[0]
     reading = format_of(content_type) or JSON
-    has_fields = content_type == WITH_BYTES or (content_type and format_of(content_type) is JSON)
+    is_json = bool(content_type) and format_of(content_type) is JSON
+    has_fields = content_type == WITH_BYTES or is_json
+    # If the upload is optional, such a body has the other parameters and is no file.
     if has_fields and name in binding.defaults and len(binding.in_body) > 1:
         return value_of(await request.read(), content_type, reading, binding)
     if content_type in (JSON_STRING, WITH_BYTES):
@@ -120,11 +122,14 @@ async def read_files(request: Request, binding: Binding, files: ExitStack) -> An
     files.callback(upload.close)
     await request.pass_body(upload._append)
     upload.file.seek(0)
-    if not upload.size and not filename and (name in binding.defaults or not content_type):
+    may_be_absent = name in binding.defaults or not content_type
+    if not upload.size and not filename and may_be_absent:
         return NO_BODY
     kinds = binding.schemas[name].get("anyOf") or [binding.schemas[name]]
     is_list = any(kind.get("type") == "array" for kind in kinds)
-    return FormFields({name: [upload] if is_list else upload})
+    if is_list:
+        return FormFields({name: [upload]})
+    return FormFields({name: upload})
 
 
 async def with_digests(value: Any) -> Any:
@@ -132,9 +137,9 @@ async def with_digests(value: Any) -> Any:
     if isinstance(value, UploadFile):
         return [value.filename, await asyncio.to_thread(value._digest)]
     if isinstance(value, dict):
-        return {name: await with_digests(each) for name, each in value.items()}
-    if isinstance(value, list) and any(isinstance(each, UploadFile) for each in value):
-        return [await with_digests(each) for each in value]
+        return {name: await with_digests(part) for name, part in value.items()}
+    if isinstance(value, list) and any(isinstance(part, UploadFile) for part in value):
+        return [await with_digests(part) for part in value]
     return value
 
 
@@ -161,15 +166,16 @@ class FlowApp:
             )
         files = None
         try:
-            found = self.routes.find(request.method, request.path, request.raw_path)
-            if found is None:
+            match = self.routes.find(request.method, request.path, request.raw_path)
+            if match is None:
                 return self.counted(request, self._without_flow(request), Code.NOT_FOUND)
-            endpoint, fields = found
-            sent = request.headers.get("content-type", "")
+            endpoint, fields = match
+            content_type = request.headers.get("content-type", "")
             reads = endpoint.binding.is_declared or request.method == "POST"
-            if reads and (endpoint.binding.uploads or is_multipart(sent)):
+            may_have_files = reads and (endpoint.binding.uploads or is_multipart(content_type))
+            if may_have_files:
                 files = ExitStack()
-            reading = format_of(sent) if reads and files is None else JSON
+            reading = format_of(content_type) if reads and files is None else JSON
             if reading is None:
                 text = "the body must be application/json or application/msgpack"
                 return self.counted(request, problem(415, text))
@@ -200,10 +206,14 @@ class FlowApp:
         """Count a response for which no flow has run, if it is an error, and return it."""
         if response.status >= 400:
             try:
-                found = self.routes.find(request.method, request.path, request.raw_path)
+                match = self.routes.find(request.method, request.path, request.raw_path)
             except ContentError:
-                found = None
-            self.server.count_error(None if found is None else found[0].served.name, code)
+                match = None
+            flow_name = None
+            if match is not None:
+                endpoint, _ = match
+                flow_name = endpoint.served.name
+            self.server.count_error(flow_name, code)
         return response
 
     def _without_flow(self, request: Request) -> Response:
@@ -217,26 +227,23 @@ class FlowApp:
 
     def _call_of(self, endpoint: Endpoint, request: Request) -> Call:
         """Return the call, without its input. Raises `ContentError`."""
-        headers, served = request.headers, endpoint.served
+        headers = request.headers
+        served = endpoint.served
         call = Call(flow=served.name, version=served.version)
-        call.caller, call.origin = request.caller, request.origin()
+        call.caller = request.caller
+        call.origin = request.origin()
         limit_s = self.timeout_s if endpoint.timeout_s is None else endpoint.timeout_s
         asked = headers.get("request-timeout")
         if asked is not None:
-            call.timeout = min(_seconds(asked), self.timeout_max_s if limit_s is None else limit_s)
+            longest_s = self.timeout_max_s if limit_s is None else limit_s
+            call.timeout = min(_seconds(asked), longest_s)
+        elif limit_s is None and served.streams:
+            call.timeout = inf
         else:
-            call.timeout = inf if limit_s is None and served.streams else limit_s
-        if (sent := headers.get("idempotency-key")) is not None:
-            key = call.idempotency_key = sent.strip().removeprefix('"').removesuffix('"')
-            if not (0 < len(key) <= _KEY_MAX and key.isprintable()):
-                raise ContentError(
-                    f"Idempotency-Key must have 1 to {_KEY_MAX} printable characters"
-                )
-            has_one_quote = len(sent.strip()) == len(key) + 1
-            if has_one_quote and not (self.shares_keys or is_durable(served.flow)):
-                call.idempotency_key = sent.strip()
-            elif has_one_quote:  # 0.3.0 reads and writes the same records, and drops the quote
-                _log.warning("the Idempotency-Key %s counts as %s: put it in quotes", sent, key)
+            call.timeout = limit_s
+        key_header = headers.get("idempotency-key")
+        if key_header is not None:
+            call.idempotency_key = self._key_in(key_header, endpoint)
         if "traceparent" in headers or "baggage" in headers:
             call.trace = TraceContext.from_headers(call.origin.headers)
             call.baggage = call.origin.headers.get("baggage", "")
@@ -264,14 +271,16 @@ class FlowApp:
         if self.server.jobs is not None and is_durable(endpoint.served.flow):
             return await self._respond_with_job(endpoint, request, call, writing)
         if call.idempotency_key is None:
-            answer, results = await self.server.answer(call), endpoint.results
+            answer = await self.server.answer(call)
+            results = endpoint.results
         else:
             call.convert = partial(_to_store, endpoint)
             running = self.server.detach(call)
             if files is not None:
                 owned = files.pop_all()
                 running.add_done_callback(lambda _: owned.close())
-            answer, results = await quiet_shield(running), UNTYPED
+            answer = await quiet_shield(running)
+            results = UNTYPED
         if answer.code is not Code.OK:
             return _problem(endpoint, request, call, answer)
         if type(answer.value) in (GeneratorType, AsyncGeneratorType):
@@ -294,6 +303,21 @@ class FlowApp:
         owned = None if files is None else files.pop_all()
         streaming = replace(endpoint, served=served, results=results)
         return await event_stream(self.server, reading, streaming, request, failed, owned)
+
+    def _key_in(self, header: str, endpoint: Endpoint) -> str:
+        """Return the key in an `Idempotency-Key` header, without its quotes."""
+        text = header.strip()
+        key = text.removeprefix('"').removesuffix('"')
+        if not (0 < len(key) <= _KEY_MAX and key.isprintable()):
+            raise ContentError(f"Idempotency-Key must have 1 to {_KEY_MAX} printable characters")
+        has_one_quote = len(text) == len(key) + 1
+        if not has_one_quote:
+            return key
+        # A lone quote is part of the key. But Holon 0.3.0 drops it, and may share stored records.
+        if self.shares_keys or is_durable(endpoint.served.flow):
+            _log.warning("the Idempotency-Key %s counts as %s: put it in quotes", header, key)
+            return key
+        return text
 
     async def _respond_with_job(
         self, endpoint: Endpoint, request: Request, call: Call, writing: Format
@@ -319,9 +343,12 @@ class FlowApp:
         self, endpoint: Endpoint, request: Request, writing: Format, results: Any, value: Any
     ) -> Response:
         """Return the response with a flow's result. `results` is its `ResultEncoder`."""
-        settings, status = None, endpoint.status
+        settings = None
+        status = endpoint.status
         if type(value) is FlowResponse:
-            settings, status, value = value, value.status or status, value.value
+            settings = value
+            status = settings.status or status
+            value = settings.value
         if status > 200 and not has_body(status, value):
             response = with_settings_of(settings, Response(status=status))
             return unmet_condition(request, response) or response
@@ -345,8 +372,11 @@ class FlowApp:
             if request.method in READS:  # The flow's headers may let a cache keep the response.
                 headers["Vary"] = vary
             return unmet_condition(request, with_settings_of(settings, response)) or response
-        asked = request.headers
-        if request.method in READS and ("if-none-match" in asked or "if-match" in asked):
+        request_headers = request.headers
+        is_conditional = request.method in READS and (
+            "if-none-match" in request_headers or "if-match" in request_headers
+        )
+        if is_conditional:
             return unmet_condition(request, response) or response
         return response
 
@@ -369,13 +399,14 @@ async def _input(
         return binding.input_of_query(query)
     request.limits = endpoint.limits
     if files is None:
-        sent = request.headers.get("content-type", "")
-        body = value_of(await request.read(), sent, reading, binding)
+        content_type = request.headers.get("content-type", "")
+        body = value_of(await request.read(), content_type, reading, binding)
     else:
         body = await read_files(request, binding, files)
     if body is not NO_BODY and request.method in ("GET", "HEAD"):
         raise ContentError("a GET request has no body: put its fields in the query")
-    return binding.input_of(read_path(fields, binding.schemas) if fields else fields, query, body)
+    path = read_path(fields, binding.schemas) if fields else fields
+    return binding.input_of(path, query, body)
 
 
 def _format_for(endpoint: Endpoint, accept: str, reading: Format) -> Format | None:
@@ -383,8 +414,11 @@ def _format_for(endpoint: Endpoint, accept: str, reading: Format) -> Format | No
     writing = wanted_format(accept, reading)
     if writing is not None:
         return writing
-    has_own = (endpoint.served.streams and "event-stream" in accept) or endpoint.sends_files
-    return JSON if has_own or "ndjson" in accept else None
+    # Streams and files have content types of their own, and need JSON only for errors.
+    wants_events = endpoint.served.streams and "event-stream" in accept
+    if wants_events or endpoint.sends_files or "ndjson" in accept:
+        return JSON
+    return None
 
 
 def _to_store(endpoint: Endpoint, value: Any) -> Any:
@@ -396,8 +430,10 @@ def _problem(endpoint: Endpoint, request: Request, call: Call, answer: Answer) -
     binding = endpoint.binding
     has_names = binding.is_named or isinstance(call.input, NamedInput)
     names = [*binding.hints] if has_names else None
-    sent, whole = call.input, binding.whole if has_names else None
-    if binding.is_declared and not has_names and (binding.in_path or request.method == "GET"):
+    sent = call.input
+    body_parameter = binding.whole if has_names else None
+    is_in_url = binding.in_path or request.method == "GET"
+    if binding.is_declared and not has_names and is_in_url:
         # The only parameter is not in the body, so the pointer starts with its name.
         names = [*binding.parameters.inputs]
         sent = dict.fromkeys(names, call.input)
@@ -406,19 +442,20 @@ def _problem(endpoint: Endpoint, request: Request, call: Call, answer: Answer) -
         endpoint.served.name,
         sent=sent,
         names=names,
-        whole=whole,
+        body_parameter=body_parameter,
         key=call.idempotency_key,
         instance=call.failure_id,
     )
 
 
 def _unsendable(endpoint: Endpoint, request: Request, value: Any, error: Exception) -> Response:
-    name, instance = endpoint.served.name, new_instance()
+    name = endpoint.served.name
+    instance = new_instance()
     _log.error("flow %r: %s (%s, trace %s)", name, error, instance, request.trace_id())
-    what = "a value that is not JSON serializable"
+    description = "a value that is not JSON serializable"
     if isinstance(value, FileResponse):
-        what = "a file that cannot be read"
-    return problem(500, f"flow {name!r} returned {what}", instance=instance)
+        description = "a file that cannot be read"
+    return problem(500, f"flow {name!r} returned {description}", instance=instance)
 
 
 def _seconds(text: str) -> float:

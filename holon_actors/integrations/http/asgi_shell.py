@@ -35,7 +35,7 @@ def asgi_app(
 
     async def app(scope: dict[str, Any], receive: Receive, send: Send) -> None:
         if scope["type"] == "lifespan":
-            await _live(receive, send, stop, start)
+            await _serve_lifespan(receive, send, stop, start)
         elif scope["type"] == "http":
             await _Exchange(scope, receive, send, limits).run(answer)
         elif scope["type"] == "websocket":
@@ -45,7 +45,7 @@ def asgi_app(
     return app
 
 
-async def _live(receive: Receive, send: Send, stop: Stop, start: Stop | None) -> None:
+async def _serve_lifespan(receive: Receive, send: Send, stop: Stop, start: Stop | None) -> None:
     """Handle the lifespan events, until the shutdown."""
     while True:
         event = (await receive())["type"]
@@ -85,15 +85,17 @@ class _Exchange:
         """Serve the request."""
         scope = self._scope
         root = scope.get("root_path", "")
+        peer, *_ = scope.get("client") or ("",)
+        query = scope.get("query_string", b"").decode("latin-1")
         request = self._request = Request(
             method=scope["method"],
             path=scope["path"],
             raw_path=_raw_path_of(scope),
-            query=scope.get("query_string", b"").decode("latin-1"),
+            query=query,
             headers=self._headers,
             read=self._read,
             feed=self._feed,
-            peer=(scope.get("client") or ("",))[0],
+            peer=peer,
             prefix=root,
         )
         if root and f"{request.path}/".startswith(f"{root.rstrip('/')}/"):
@@ -103,12 +105,13 @@ class _Exchange:
             self._is_read.set()
         loop = asyncio.get_running_loop()
         answering = loop.create_task(self._respond(request, answer))
-        leaving = loop.create_task(self._left(answering))
+        leaving = loop.create_task(self._cancel_when_caller_leaves(answering))
         try:
             await answering
         except asyncio.CancelledError:
             task = asyncio.current_task()
-            if not leaving.done() or (task is not None and task.cancelling()):
+            is_cancelled_itself = task is not None and task.cancelling()
+            if is_cancelled_itself or not leaving.done():
                 raise
         finally:
             answering.cancel()
@@ -137,7 +140,7 @@ class _Exchange:
             more = message.get("more_body", False)
             yield message.get("body", b"")
 
-    async def _left(self, answering: asyncio.Task[None]) -> None:
+    async def _cancel_when_caller_leaves(self, answering: asyncio.Task[None]) -> None:
         """Cancel the response once the caller has left."""
         await self._is_read.wait()
         while (await self._receive())["type"] != "http.disconnect":
@@ -177,10 +180,11 @@ class _Exchange:
         await steps_in(self._server_context, send())
 
     async def _start(self, response: Response, length: int | None = None) -> None:
+        lines = response.lines() if response.cookies else response.headers.items()
         headers = [
             (name.lower().encode("latin-1"), value.encode("utf-8", "replace"))
-            for name, value in (response.lines() if response.cookies else response.headers.items())
-            # HTTP/2 forbids this one.
+            for name, value in lines
+            # HTTP/2 forbids the header `Connection`.
             if name != "Connection" or self._scope.get("http_version", "1.1").startswith("1")
         ]
         if length is not None and response.status not in (204, 304):
@@ -191,10 +195,12 @@ class _Exchange:
 
 def _raw_path_of(scope: dict[str, Any]) -> str:
     """Return the path as it was sent, or nothing if a middleware has changed the decoded one."""
-    raw = (scope.get("raw_path") or b"").partition(b"?")[0].decode("utf-8", "replace")
+    raw_bytes, _, _ = (scope.get("raw_path") or b"").partition(b"?")
+    raw = raw_bytes.decode("utf-8", "replace")
     return raw if unquote(raw) == scope["path"] else ""
 
 
 def _length_of(headers: dict[str, str]) -> int:
     text = headers.get("content-length", "")
-    return int(text) if text.isascii() and text.isdigit() and len(text) < 20 else 0
+    is_number = text.isascii() and text.isdigit() and len(text) < 20
+    return int(text) if is_number else 0

@@ -61,8 +61,9 @@ class Binding:
         self.parameters = parameters = _NONE if body is None else body.parameters
         # The input of a flow with several parameters is a dict of their names.
         self.is_named = parameters.shape == "many"
-        passes = all(each.body.kind in _PASS_SETTINGS for each in entry_chain(flow))
-        is_settable = self.is_named or (self.is_declared and passes)
+        passes_settings = all(stage.body.kind in _PASS_SETTINGS for stage in entry_chain(flow))
+        route_can_set = self.is_declared and passes_settings
+        is_settable = self.is_named or route_can_set
         self.settings = tuple(sorted(parameters.settings)) if is_settable else ()
         self._unsettable = _settings_of(flow) - {*self.settings}
         hints = {} if body is None else body.contract.hints
@@ -71,15 +72,17 @@ class Binding:
         self.defaults = {} if body is None else body.contract.defaults
         self.uploads = [name for name, hint in self.hints.items() if mentions(hint, UploadFile)]
         self.in_body = [name for name in parameters.inputs if name not in self.in_path]
-        self.whole = self._whole_body()
+        self.whole = self._whole_body()  # the parameter that takes the whole body, if any
         self._types = InputTypes(flow)
         self._named_types = InputTypes(flow, by_name=True) if self.settings else self._types
         self.exact = self._types.exact or self._named_types.exact
-        whole = {} if self.whole is None else self.schemas[self.whole]
-        self._members = _members_of(whole)
-        self.file_fields = [*self.uploads, *(n for n, s in self._members.items() if is_file(s))]
+        body_schema = {} if self.whole is None else self.schemas[self.whole]
+        self._members = _members_of(body_schema)  # the fields of that parameter's model
+        file_members = [name for name, schema in self._members.items() if is_file(schema)]
+        self.file_fields = [*self.uploads, *file_members]
         is_posted = route is not None and route.method == "POST" and not self.in_path
-        self._takes_none = is_posted and _allows_null(whole) and not self.uploads  # for no body
+        # Whether a request without a body means the input None.
+        self._takes_none = is_posted and _allows_null(body_schema) and not self.uploads
         self.form_schemas = self._members | self.schemas
         self.narrowed_schemas = narrowed(self.schemas)
         self._check(flow, route)
@@ -125,13 +128,14 @@ class Binding:
         `ContentError`.
         """
         if not self.is_declared:
-            query = query and self._known(query)
+            if query:
+                query = self._known_fields(query)
             if not query and body is not NO_BODY and type(body) is not FormFields:
                 if self._unsettable and self.whole is None and type(body) is dict:
-                    self._known(body)
+                    self._known_fields(body)  # This call only rejects unsettable settings.
                 return self._fitted(body)
         if self.is_opaque:
-            return self._fitted(self._only(query, body))
+            return self._fitted(self._only_value(query, body))
         named = dict(path)
         self._merge(named, query, "query")
         if body is not NO_BODY:
@@ -140,10 +144,10 @@ class Binding:
 
     def input_of_query(self, query: Mapping[str, Any]) -> Any:
         """Return the input of a GET request to a pure flow without a route of its own."""
-        self._known(query)
+        self._known_fields(query)
         if self.is_named:
             return self._fitted(query)
-        return self._input(self._only_parameter(query)) if self.whole else self._only(query)
+        return self._input(self._only_parameter(query)) if self.whole else self._only_value(query)
 
     @property
     def default_input(self) -> Any:
@@ -152,17 +156,17 @@ class Binding:
         """
         return self.defaults.get(next(iter(self.parameters.inputs), ""))
 
-    def _known(self, fields: Mapping[str, Any]) -> dict[str, Any]:
+    def _known_fields(self, fields: Mapping[str, Any]) -> dict[str, Any]:
         """Return the fields that the flow has. Raises `ContentError` for an unsettable setting."""
         for name in fields:
             if name in self._unsettable:
                 raise ContentError(f"field {name!r}: {UNSETTABLE}")
         return {name: value for name, value in fields.items() if name in self.hints}
 
-    def _only(self, query: Mapping[str, Any], body: Any = NO_BODY) -> Any:
+    def _only_value(self, query: Mapping[str, Any], body: Any = NO_BODY) -> Any:
         """Return the one value of a request, for an input without a name."""
-        values = [*query.values(), *(body.values() if type(body) is FormFields else [body])]
-        values = [value for value in values if value is not NO_BODY]
+        body_values = body.values() if type(body) is FormFields else [body]
+        values = [value for value in (*query.values(), *body_values) if value is not NO_BODY]
         if len(values) > 1 and self.is_declared:
             raise ContentError(f"the flow takes one value, and the request has {len(values)}")
         return next(iter(values), NO_INPUT)
@@ -176,8 +180,9 @@ class Binding:
         if self.whole in fields and self.whole not in self._members:
             return dict(fields) if self.is_declared else {self.whole: fields[self.whole]}
         if not self._members.keys().isdisjoint(fields):
-            is_whole = isinstance(fields.get(self.whole), dict)
-            return {self.whole: fields[self.whole] if is_whole else dict(fields)}
+            if isinstance(fields.get(self.whole), dict):
+                return {self.whole: fields[self.whole]}
+            return {self.whole: dict(fields)}
         if self.is_declared or not fields:
             return dict(fields)
         if len(fields) > 1:
@@ -187,7 +192,7 @@ class Binding:
     def _named(self, body: Any) -> Mapping[str, Any]:
         """Return the values in a body by their parameters."""
         if type(body) is FormFields:
-            self._known(body)
+            self._known_fields(body)  # This call only rejects unsettable settings.
             return body if self.whole is None else self._only_parameter(body)
         if self.whole is not None:
             # If the body is for several parameters, an object with their names is unambiguous too.
@@ -197,8 +202,13 @@ class Binding:
             return body if has_names and len(self.in_body) > 1 else {self.whole: body}
         if type(body) is dict:
             return body
-        is_spread = type(body) is list and (len(self.in_body) > 1 or not self.in_path)
-        values = body if is_spread else [] if body is None else [body]
+        takes_list_of_arguments = len(self.in_body) > 1 or not self.in_path
+        if type(body) is list and takes_list_of_arguments:
+            values = body
+        elif body is None:
+            values = []
+        else:
+            values = [body]
         if len(values) > len(self.in_body):
             raise ContentError("the body must be an object with the names of the parameters")
         return dict(zip(self.in_body, values, strict=False))
@@ -208,11 +218,11 @@ class Binding:
             if name in self._unsettable:
                 raise ContentError(f"field {name!r} of the {where}: {UNSETTABLE}")
             if self.is_declared and name not in self.hints and not self._takes_any(name):
-                known = ", ".join(each for each in self.hints if each not in self.in_path)
+                valid = ", ".join(field for field in self.hints if field not in self.in_path)
                 raise ContentError(
-                    f"the {where} has an unknown field {name!r}; valid fields: {known or 'none'}"
+                    f"the {where} has an unknown field {name!r}; valid fields: {valid or 'none'}"
                 )
-            if name in named and (type(named[name]) is not type(value) or named[name] != value):
+            if name in named and not _is_same(named[name], value):
                 other = "path" if name in self.in_path else "query"
                 raise ContentError(f"field {name!r} is both in the {other} and in the {where}")
             named[name] = value
@@ -220,9 +230,12 @@ class Binding:
     def _input(self, named: dict[str, Any]) -> Any:
         """Return the flow's input, given the values by the names of their parameters."""
         if self.is_named:
-            return self._fitted(named if named or self.parameters.inputs else ())
+            has_arguments = named or self.parameters.inputs
+            return self._fitted(named if has_arguments else ())
         if not named.keys().isdisjoint(self.settings):
-            return NamedInput(self._named_types.fit(named).value if self.exact else named)
+            if self.exact:
+                named = self._named_types.fit(named).value
+            return NamedInput(named)
         for name in self.parameters.inputs:
             if name in named:
                 return self._fitted(named[name])
@@ -241,11 +254,18 @@ class Binding:
         return without_marks(value) if self.exact else value
 
 
+def _is_same(first: Any, second: Any) -> bool:
+    """Compare types too, because 1, 1.0 and True are equal in Python."""
+    return type(first) is type(second) and first == second
+
+
 def _first_function(flow: Flow[Any, Any], *, in_branches: bool) -> FunctionBody | None:
     body = entry_of(flow).body
     if in_branches and isinstance(body, ParallelBody):
-        found = (_first_function(branch, in_branches=True) for branch in body.branches)
-        return next((each for each in found if each not in (None, identity.body)), None)
+        functions = (_first_function(branch, in_branches=True) for branch in body.branches)
+        return next(
+            (function for function in functions if function not in (None, identity.body)), None
+        )
     return body if isinstance(body, FunctionBody) else None
 
 
@@ -256,16 +276,19 @@ def _takes_upload(flow: Flow[Any, Any]) -> bool:
 
 
 def _allows_null(schema: Mapping[str, Any]) -> bool:
-    return not schema or any(kind.get("type") == "null" for kind in schema.get("anyOf", [schema]))
+    kinds = schema.get("anyOf", [schema])
+    return not schema or any(kind.get("type") == "null" for kind in kinds)
 
 
 def _is_unsendable(hint: Any) -> bool:
     """Return whether a hint takes only instances of a class that no JSON value becomes."""
     schema = None if hint is Any else core_schema_of(hint)
-    if schema is None or schema["type"] != "is-instance" or reader_of(schema["cls"]):
+    if schema is None or schema["type"] != "is-instance":
+        return False
+    if reader_of(schema["cls"]):  # an array or a table, which is read from JSON
         return False
     return not any(
-        isinstance(each(), schema["cls"]) for each in (str, bytes, int, float, list, dict)
+        isinstance(json_type(), schema["cls"]) for json_type in (str, bytes, int, float, list, dict)
     )
 
 
@@ -282,8 +305,8 @@ def _members_of(schema: Mapping[str, Any]) -> dict[str, Any]:
     types.
     """
     definitions = schema.get("$defs", {})
-    found: dict[str, Any] = {}
+    members: dict[str, Any] = {}
     for kind in schema.get("anyOf") or schema.get("oneOf") or [schema]:
-        for name, each in resolved(kind, definitions).get("properties", {}).items():
-            found[name] = each | {"$defs": definitions}
-    return found
+        for name, member in resolved(kind, definitions).get("properties", {}).items():
+            members[name] = member | {"$defs": definitions}
+    return members

@@ -95,13 +95,20 @@ class _Decompressor:
             self._size += len(piece)
             self._limits.check_size(self._size)
             self._take(piece)
-            data, has_more = member.unconsumed_tail, len(piece) == _PIECE_BYTES
+            data = member.unconsumed_tail
+            has_more = len(piece) == _PIECE_BYTES
             if member.eof:
-                self.member, data, has_more = None, member.unused_data, False
+                self.member = None
+                data = member.unused_data
+                has_more = False
 
     def _next_member(self, first_byte: int) -> zlib._Decompress:
         self._members += 1
         if self._members > _MEMBERS_MAX:
             raise ContentError(f"the body has more than {_MEMBERS_MAX} compressed members")
-        is_raw = self._may_be_raw and first_byte & 0x0F != 8 and first_byte != 0x1F
-        return zlib.decompressobj(-zlib.MAX_WBITS if is_raw else _GZIP_OR_ZLIB)
+        # Some clients send "deflate" without a header. That of zlib has the method 8 in its low
+        # bits, and that of gzip starts with 0x1F.
+        has_header = first_byte & 0x0F == 8 or first_byte == 0x1F
+        if self._may_be_raw and not has_header:
+            return zlib.decompressobj(-zlib.MAX_WBITS)
+        return zlib.decompressobj(_GZIP_OR_ZLIB)

@@ -92,8 +92,14 @@ class _Request:
         accept: str | None = None,
     ) -> None:
         method, _, rest = path.partition(" ")
-        self.method, self.path = (method, rest) if method in METHODS else ("POST", path)
-        self.target = quote(self.path)  # errors and spans show `path`, which has no arguments
+        if method in METHODS:
+            self.method = method
+            self.path = rest
+        else:
+            self.method = "POST"
+            self.path = path
+        # The path that is sent. Errors and spans show `path`, which has no arguments filled in.
+        self.target = quote(self.path)
         self.query: list[tuple[str, str]] = []
         self.single_fields: list[str] = []
         self.body: bytes | None = None
@@ -114,22 +120,34 @@ class _Request:
             return
         self._sent = sent
         if self.method in _WITHOUT_BODY:
-            self.query = _query_of(self.path, sent or {}, operation)
-            names = (n for n, each in (sent or {}).items() if not isinstance(each, list | None))
-            self.single_fields = [quote(str(name)) for name in names]
-            numbers = (n for n, each in (sent or {}).items() if isinstance(each, int | float))
-            self.single_fields += [quote(f"{name}{NOT_TEXT}") for name in numbers]
-        elif sent is None and operation is not None:
-            self.body = served_json(operation.body_for_none()).encode()
-        elif operation is not None and (file := operation.file_in(sent)) is not None:
-            self.body, self.content_type = file, "application/octet-stream"
-        elif has_bytes(sent) and not (operation is not None and operation.needs_json):
-            self.body, self.content_type = packed_input(sent), WITH_BYTES
+            self._take_query(sent or {}, operation)
+            return
+        if operation is not None:
+            if sent is None:
+                self.body = served_json(operation.body_for_none()).encode()
+                return
+            file = operation.file_in(sent)
+            if file is not None:
+                self.body = file
+                self.content_type = "application/octet-stream"
+                return
+        needs_json = operation is not None and operation.needs_json
+        if has_bytes(sent) and not needs_json:
+            self.body = packed_input(sent)
+            self.content_type = WITH_BYTES
             self.accept = self.accept or "application/json"
         else:
             self.body = served_json(sent).encode()
             if isinstance(sent, str):
                 self.content_type = JSON_STRING
+
+    def _take_query(self, fields: Any, operation: Operation | None) -> None:
+        """Put fields into the query, and note for `SINGLE_FIELDS` what its text cannot show."""
+        self.query = _query_of(self.path, fields, operation)
+        singles = [name for name, value in fields.items() if not isinstance(value, list | None)]
+        numbers = [name for name, value in fields.items() if isinstance(value, int | float)]
+        self.single_fields = [quote(str(name)) for name in singles]
+        self.single_fields += [quote(f"{name}{NOT_TEXT}") for name in numbers]
 
     def take_as_earlier_release(self, data: Any) -> bool:
         """Encode the input as a client of 0.3.0 did, and return whether that is worth sending.
@@ -145,13 +163,15 @@ class _Request:
             return False
         if body == self.body or not _is_within(self._sent, json.loads(body)):
             return False
-        self.body, self.content_type = body, "application/json"
+        self.body = body
+        self.content_type = "application/json"
         return True
 
     def depends_on_schema(self, sent: Any) -> bool:
         """Return whether only the server's schema shows how to send these JSON values."""
         if self.method in _WITHOUT_BODY:
-            return has_unset(sent) or not all(map(_is_plain_text, (sent or {}).values()))
+            values = (sent or {}).values()
+            return has_unset(sent) or not all(map(_is_plain_text, values))
         return sent is None or has_unset(sent) or has_bytes(sent)
 
     @property
@@ -162,10 +182,16 @@ class _Request:
         """Return whether another attempt may succeed, and cannot run the flow a second time."""
         if isinstance(error, HttpServerUnreachable):
             has_not_started = _was_refused(error)
-        elif not (has_not_started := error.code in _AGAIN) and not _is_of_proxy(error):
+        else:
+            has_not_started = error.code in _AGAIN
+            if not has_not_started and not _is_of_proxy(error):
+                return False
+        if not self.again:
             return False
-        # A redirect may be the flow's result. What follows it is about another request.
-        return self.again and (self.is_repeatable or (has_not_started and self.redirect is None))
+        if self.is_repeatable:
+            return True
+        # A redirect may be the flow's result, so an error after it does not mean that no flow ran.
+        return has_not_started and self.redirect is None
 
     async def send_once(
         self, sent: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType
@@ -194,17 +220,23 @@ class _Request:
 
     def _loses_input(self, redirect: aiohttp.ClientResponse, sent: aiohttp.ClientRequest) -> bool:
         """Return whether a redirect asks for the same flow elsewhere, without its input."""
-        old, new = redirect.url.with_query(None), sent.url.with_query(None)
+        old = redirect.url.with_query(None)
+        new = sent.url.with_query(None)
         is_moved = old != new and new.path.rstrip("/").endswith(old.path.rstrip("/"))
         if self.body is not None and sent.method != redirect.method:
-            return redirect.status == 301 or (is_moved and redirect.status == 302)
-        return is_moved and redirect.status != 303 and bool(self.query) and not sent.url.query
+            if redirect.status == 302:
+                return is_moved
+            return redirect.status == 301
+        drops_query = bool(self.query) and not sent.url.query
+        return is_moved and redirect.status != 303 and drops_query
 
 
 def _is_within(sent: Any, other: Any) -> bool:
     """Return whether the JSON values `other` contain all of `sent`. Bytes match any value."""
     if isinstance(sent, dict) and isinstance(other, dict):
-        return all(name in other and _is_within(each, other[name]) for name, each in sent.items())
+        if not sent.keys() <= other.keys():
+            return False
+        return all(_is_within(value, other[name]) for name, value in sent.items())
     if isinstance(sent, list) and isinstance(other, list):
         return len(sent) == len(other) and all(map(_is_within, sent, other))
     if isinstance(sent, str) and sent.endswith("+00:00") and other == f"{sent[:-6]}Z":
@@ -234,7 +266,9 @@ def _query_of(path: str, fields: Any, operation: Operation | None) -> list[tuple
         if not items or None in items:
             reason = "a query cannot hold None or an empty list, as the server has no schema for it"
             raise FlowInputError(path, name, reason)
-        query += [(name, each if isinstance(each, str) else json.dumps(each)) for each in items]
+        for item in items:
+            text = item if isinstance(item, str) else json.dumps(item)
+            query.append((name, text))
     return query
 
 
@@ -259,12 +293,15 @@ class HttpClient(ClosedByBlock):
         self._tls = tls
         self._url = url.rstrip("/")
         self._headers = headers or {}
-        self._sessions: LoopStates[aiohttp.ClientSession] = LoopStates(lambda each: each.close())
+        self._sessions: LoopStates[aiohttp.ClientSession] = LoopStates(
+            lambda session: session.close()
+        )
         self._document: Any = None  # the server's OpenAPI document, once an input has needed it
         self._document_ends_at = 0.0
 
     def _opened(self) -> aiohttp.ClientSession:
-        if (session := self._sessions.get()) is not None:
+        session = self._sessions.get()
+        if session is not None:
             return session
         try:
             import aiohttp  # noqa: PLC0415  # an extra
@@ -325,8 +362,10 @@ class HttpClient(ClosedByBlock):
             is_job = is_job and isinstance(value, dict) and value.keys() >= {"id", "flow", "status"}
             return _Job(value) if is_job else value
 
-        found = await self._response_of(request, read)
-        return await self._result_of(request, found.fields) if isinstance(found, _Job) else found
+        result = await self._response_of(request, read)
+        if isinstance(result, _Job):
+            return await self._result_of(request, result.fields)
+        return result
 
     async def _fill(self, request: _Request, data: Any) -> None:
         """Put an input in a request. Raises `HttpCallError` if the request cannot hold it."""
@@ -360,7 +399,8 @@ class HttpClient(ClosedByBlock):
         if request.method in _WITHOUT_BODY and not isinstance(data, Mapping | None):
             text = "the input of a GET or DELETE request must be a dict of its query fields"
             raise ConfigError(text)
-        sent, operation = json_input(data), None
+        sent = json_input(data)
+        operation = None
         if request.depends_on_schema(sent):
             # A plain input also goes to a server whose schema is hidden, or lacks this route.
             try:
@@ -374,7 +414,9 @@ class HttpClient(ClosedByBlock):
             for name, value in data.items():
                 if isinstance(value, float) and sent.get(name, value) is None:
                     operation.check_nan(name)
-        request.take(sent if operation is None else operation.with_needed_unset(sent), operation)
+        if operation is not None:
+            sent = operation.with_needed_unset(sent)
+        request.take(sent, operation)
 
     async def _operation(self, request: _Request) -> Operation:
         self._opened()  # This raises `MissingExtra` before the import below can fail.
@@ -393,12 +435,14 @@ class HttpClient(ClosedByBlock):
             if not (isinstance(document, dict) and "paths" in document):
                 text = f"{request.path}: Args needs the server's OpenAPI document, and it has none"
                 raise HttpCallError(text, 404, Code.NOT_FOUND)
-            self._document, self._document_ends_at = document, now + _DOCUMENT_S
+            self._document = document
+            self._document_ends_at = now + _DOCUMENT_S
         return self._document
 
     async def _result_of(self, request: _Request, job: dict[str, Any]) -> Any:
         """Poll a job until it has finished or paused."""
-        path, pause_s = f"/jobs/{job['id']}", _PAUSE_S / 4
+        path = f"/jobs/{job['id']}"
+        pause_s = _PAUSE_S / 4
         while "result" not in job:
             if "error" in job:
                 raise _error_of(request.path, None, {}, json.dumps(job["error"]).encode())
@@ -505,7 +549,8 @@ class HttpClient(ClosedByBlock):
         trace = current_trace.get()
         if trace is not None:
             headers |= trace.headers()
-        path, request.redirect = request.path, None
+        path = request.path
+        request.redirect = None
         response = await self._opened().request(
             request.method,
             f"{self._url}/{request.target.lstrip('/')}",
@@ -528,7 +573,8 @@ class HttpClient(ClosedByBlock):
 
     async def close(self) -> None:
         """Close the connections."""
-        if (session := self._sessions.get()) is not None:
+        session = self._sessions.get()
+        if session is not None:
             await session.close()
 
 
@@ -561,19 +607,15 @@ def _error_of(path: str, status: int | None, headers: Any, content: bytes) -> Ht
         problem = json.loads(content)
         text = str(problem["detail"])
     except (ValueError, TypeError, KeyError):
-        problem, text = {}, content[:200].decode("utf-8", "replace")
+        problem = {}
+        text = content[:200].decode("utf-8", "replace")
     status = status or problem.get("status", 500)
     code = code_of(status, str(problem.get("type", "")))
     after = headers.get("Retry-After", "")
+    retry_after_s = float(after) if after.isdigit() else None
     kind = HttpCallTimeout if code is Code.TIMED_OUT else HttpCallError
-    return kind(
-        f"{path}: {text}",
-        status,
-        code,
-        problem.get("errors", ()),
-        float(after) if after.isdigit() else None,
-        problem.get("instance"),
-    )
+    errors = problem.get("errors", ())
+    return kind(f"{path}: {text}", status, code, errors, retry_after_s, problem.get("instance"))
 
 
 class EventReader:
@@ -599,6 +641,7 @@ class EventReader:
             elif not line:
                 if self._data:
                     events.append((self._name, b"\n".join(self._data)))
-                self._name, self._data = "", []
+                self._name = ""
+                self._data = []
         self._line.append(rest)
         return events

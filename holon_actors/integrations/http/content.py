@@ -54,14 +54,18 @@ def wanted_format(accept: str, default: Format) -> Format | None:
     """Return the format that a caller likes best, or None if it takes none of them."""
     if not accept.strip():
         return default
-    best: tuple[float, Format] | None = None
+    best = None
+    best_weight = 0.0
     for part in accept.split(","):
-        kind, *parameters = (each.strip().lower() for each in part.split(";"))
+        kind, *parameters = (piece.strip().lower() for piece in part.split(";"))
+        if not kind:
+            continue
+        candidate = default if kind in ("*/*", "application/*") else format_of(kind)
         weight = _weight(parameters)
-        found = default if kind in ("*/*", "application/*") else format_of(kind) if kind else None
-        if found is not None and weight > 0 and (best is None or weight > best[0]):
-            best = weight, found
-    return None if best is None else best[1]
+        if candidate is not None and weight > best_weight:
+            best = candidate
+            best_weight = weight
+    return best
 
 
 def _weight(parameters: list[str]) -> float:
@@ -81,8 +85,9 @@ def text_value(text: str, schema: Mapping[str, Any]) -> Any:
     parsed as JSON.
     """
     kinds = [schema, *schema.get("anyOf", ())]
-    if any(kind.get("type") == "string" or text in kind.get("enum", ()) for kind in kinds):
-        return text
+    for kind in kinds:
+        if kind.get("type") == "string" or text in kind.get("enum", ()):
+            return text
     try:
         return plain_json(text)
     except ContentError:

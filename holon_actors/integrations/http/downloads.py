@@ -56,12 +56,12 @@ def download(
         response.body = file.read()
         return unmet_condition(request, with_settings_of(settings, response)) or response
     opened = file._open()
-    facts = os.fstat(opened.fileno())
+    stat = os.fstat(opened.fileno())
     headers["Accept-Ranges"] = "bytes"
-    headers["ETag"] = f'"{facts.st_mtime_ns:x}-{facts.st_size:x}"'
-    headers["Last-Modified"] = formatdate(facts.st_mtime, usegmt=True)
+    headers["ETag"] = f'"{stat.st_mtime_ns:x}-{stat.st_size:x}"'
+    headers["Last-Modified"] = formatdate(stat.st_mtime, usegmt=True)
     with_settings_of(settings, response)
-    instead = unmet_condition(request, response) or _fill(response, request, opened, facts.st_size)
+    instead = unmet_condition(request, response) or _fill(response, request, opened, stat.st_size)
     if instead is not None:
         opened.close()
     return instead or response
@@ -71,29 +71,37 @@ def _fill(response: Response, request: Request, opened: IO[bytes], size: int) ->
     """Make the file, or the range that is asked for, the body. Returns the problem of a range that
     is outside of the file.
     """
-    start, stop = 0, size
-    wanted = _range_of(request.headers.get("range", ""), size)
+    start = 0
+    stop = size
+    bounds = _range_of(request.headers.get("range", ""), size)
     takes_range = request.method == "GET" and response.status == 200
-    if wanted is not None and takes_range and allows_range(request, response.headers):
-        start, stop = wanted
+    if bounds is not None and takes_range and allows_range(request, response.headers):
+        start, stop = bounds
         if start >= stop:
             text = f"the range is outside of the file, which has {size} bytes"
             return problem(416, text, headers={"Content-Range": f"bytes */{size}"})
         response.status = 206
         response.headers["Content-Range"] = f"bytes {start}-{stop - 1}/{size}"
     response.headers["Content-Length"] = str(stop - start)
-    response.body = _Pieces(opened, start, start if request.method == "HEAD" else stop)
+    if request.method == "HEAD":
+        stop = start
+    response.body = _Pieces(opened, start, stop)
     return None
 
 
 def _range_of(header: str, size: int) -> tuple[int, int] | None:
     """Return the start and the stop in a `Range` header, or None unless it has one range."""
-    found = _RANGE.fullmatch(header.strip())
-    if found is None or not (found[1] or found[2]):
+    match = _RANGE.fullmatch(header.strip())
+    if match is None:
         return None
-    if not found[1]:
-        return max(0, size - int(found[2])), size
-    return int(found[1]), min(size, int(found[2]) + 1) if found[2] else size
+    first, last = match.groups()
+    if first and last:
+        return int(first), min(size, int(last) + 1)
+    if first:
+        return int(first), size
+    if last:  # "-N" asks for the last N bytes.
+        return max(0, size - int(last)), size
+    return None
 
 
 def _disposition(filename: str) -> str:
@@ -108,17 +116,17 @@ class _Pieces:
 
     def __init__(self, file: IO[bytes], start: int, stop: int) -> None:
         self._file = file
-        self._at = start
+        self._position = start
         self._stop = stop
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
-        while self._at < self._stop:
-            size = min(self._stop - self._at, _CHUNK)
-            piece = await asyncio.to_thread(os.pread, self._file.fileno(), size, self._at)
+        while self._position < self._stop:
+            size = min(self._stop - self._position, _CHUNK)
+            piece = await asyncio.to_thread(os.pread, self._file.fileno(), size, self._position)
             # The connection has to break, because the headers have promised the length.
             if not piece:
                 raise OSError(f"{self._file.name} became shorter while it was sent")
-            self._at += len(piece)
+            self._position += len(piece)
             yield piece
 
     async def aclose(self) -> None:

@@ -181,9 +181,9 @@ class _Items:
         except TimeoutError:
             return COMMENT
         if self._item is not None:
-            found, self._item = self._item, None
+            frame, self._item = self._item, None
             self._taken.set()
-            return found
+            return frame
         self._ended = True
         answer = self.answering.result()
         if answer.code is not Code.OK:

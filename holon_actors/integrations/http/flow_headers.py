@@ -35,13 +35,15 @@ _SPELLINGS = {
 
 def has_body(status: int, value: Any) -> bool:
     """Return whether a response with this status sends the value. A redirect has none."""
-    return status not in (204, 205, 304) and not (status >= 300 and value is None)
+    if status in (204, 205, 304):
+        return False
+    return status < 300 or value is not None
 
 
 def add_headers(response: Response, headers: Mapping[str, str]) -> None:
     """Add a flow's headers. They replace the server's own, but `Vary` lists the names of both."""
-    for given, value in headers.items():
-        name = _SPELLINGS.get(given.lower(), given)
+    for flow_spelling, value in headers.items():
+        name = _SPELLINGS.get(flow_spelling.lower(), flow_spelling)
         before = response.headers.get(name) if name == "Vary" else None
         response.headers[name] = value if before is None else f"{value}, {before}"
     response.exposed = tuple(headers)

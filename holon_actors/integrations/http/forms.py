@@ -27,7 +27,7 @@ _HEAD_MAX = 16_384  # bytes in the headers of one part
 # This error handler keeps bytes that are not UTF-8 until the type of their parameter is known.
 _KEEP_BYTES = "surrogateescape"
 _BOUNDARY = re.compile(r';\s*boundary=(?:"([^"]{1,70})"|([^\s;"]{1,70}))', re.IGNORECASE)
-_CHARSET = re.compile(r';\s*charset="?(iso-8859-15?|windows-125[0-8])\b', re.IGNORECASE)
+_CHARSET = re.compile(r';\s*charset="?(?P<name>iso-8859-15?|windows-125[0-8])\b', re.IGNORECASE)
 _PARAMETER = re.compile(
     r';\s*(name|filename\*?)\s*=\s*(?:"((?:\\"(?!\s*(?:;|$))|[^"])*)"|([^\s;"]+))', re.IGNORECASE
 )
@@ -50,23 +50,24 @@ def looks_like_form(body: bytes) -> bool:
 def read_query(query: str, schemas: Schemas) -> FormFields:
     """Return the fields in a query, or in a form that is written like one."""
     try:
-        found = parse_qsl(
+        pairs = parse_qsl(
             query, keep_blank_values=True, errors=_KEEP_BYTES, max_num_fields=_FIELDS_MAX
         )
     except ValueError as error:
         raise ContentError(f"the query is malformed: {error}") from None
-    return _by_name(found, schemas, {})
+    return _by_name(pairs, schemas, {})
 
 
 def read_path(fields: Mapping[str, str], schemas: Schemas) -> dict[str, Any]:
     """Return the values of the fields in a path. One without a declared type stays a string."""
-    found: dict[str, Any] = {}
+    values: dict[str, Any] = {}
     for name, text in fields.items():
         schema = schemas.get(name)
-        found[name] = (
-            text_value(text, resolved(schema, schema.get("$defs", {}))) if schema else text
-        )
-    return found
+        if schema:
+            values[name] = text_value(text, resolved(schema, schema.get("$defs", {})))
+        else:
+            values[name] = text
+    return values
 
 
 class MultipartForm:
@@ -75,12 +76,12 @@ class MultipartForm:
     """
 
     def __init__(self, content_type: str, uploads: Collection[str], files: ExitStack) -> None:
-        named = _BOUNDARY.search(content_type)
-        if named is None:
+        match = _BOUNDARY.search(content_type)
+        if match is None:
             raise ContentError("the form is malformed: its Content-Type has no boundary")
         self._uploads = uploads
         self._files = files
-        self._found: list[tuple[str, Any]] = []
+        self._pairs: list[tuple[str, Any]] = []
         self._head = bytearray()
         self._name = ""
         self._filename: str | None = None
@@ -89,7 +90,8 @@ class MultipartForm:
         self._encoded = b""  # the end of the last piece, which cannot be decoded yet
         self._charsets: dict[str, str] = {}
         self._is_complete = False
-        boundary = (named[1] or named[2]).encode("latin-1", "replace")
+        quoted, unquoted = match.groups()
+        boundary = (quoted or unquoted).encode("latin-1", "replace")
         # The first boundary, or None once it was found. Any text before it is skipped.
         self._start: bytes | None = b"--" + boundary
         self._preamble = b""
@@ -109,11 +111,12 @@ class MultipartForm:
         """Parse the next piece of the body."""
         if self._start is not None:
             chunk = self._preamble + chunk
-            at = chunk.find(self._start)
-            if at < 0:
+            position = chunk.find(self._start)
+            if position < 0:
                 self._preamble = chunk[-len(self._start) :]
                 return
-            chunk, self._start = chunk[at:], None
+            chunk = chunk[position:]
+            self._start = None
         try:
             if not self._is_complete:
                 self._parser.write(chunk)
@@ -127,12 +130,12 @@ class MultipartForm:
         """Return the fields, once the whole body has been taken."""
         if not self._is_complete:
             raise ContentError("the form is incomplete")
-        return _by_name(self._found, schemas, self._charsets)
+        return _by_name(self._pairs, schemas, self._charsets)
 
     def _on_head(self, data: bytes, start: int, end: int) -> None:
         self._head += data[start:end]
         if len(self._head) > _HEAD_MAX:
-            raise ContentError(f"field {len(self._found)} of the form has too many headers")
+            raise ContentError(f"field {len(self._pairs)} of the form has too many headers")
 
     def _on_value(self, data: bytes, start: int, end: int) -> None:
         if not self._is_in_value:
@@ -145,7 +148,7 @@ class MultipartForm:
         self._is_in_value = False
 
     def _on_content_start(self) -> None:
-        if len(self._found) >= _FIELDS_MAX:
+        if len(self._pairs) >= _FIELDS_MAX:
             raise ContentError("the form has too many fields")
         lines = (line.partition(":") for line in self._head.decode(errors="replace").split("\r\n"))
         headers = {name.strip().lower(): value.strip() for name, _, value in lines}
@@ -153,12 +156,14 @@ class MultipartForm:
         disposition = headers.get("content-disposition", "")
         name = _parameters_in(disposition).get("name")
         if name is None:
-            raise ContentError(f"field {len(self._found)} of the form has no name")
-        self._name, self._filename = name, filename_in(disposition)
+            raise ContentError(f"field {len(self._pairs)} of the form has no name")
+        self._name = name
+        self._filename = filename_in(disposition)
         self._content = bytearray()
         self._encoding = headers.get("content-transfer-encoding", "").lower()
-        if charset := _CHARSET.search(headers.get("content-type", "")):
-            self._charsets[name] = charset[1]
+        charset = _CHARSET.search(headers.get("content-type", ""))
+        if charset:
+            self._charsets[name] = charset["name"]
         if name in self._uploads:
             kind = headers.get("content-type") or BINARY
             self._content = UploadFile(filename=self._filename or "", content_type=kind)
@@ -168,12 +173,17 @@ class MultipartForm:
         piece = data[start:end]
         if self._encoding == "base64":
             piece = self._encoded + b"".join(piece.split())
-            whole = len(piece) // 4 * 4
-            piece, self._encoded = b64decode(piece[:whole], validate=True), piece[whole:]
+            # Base64 is decoded in groups of four characters.
+            decodable = len(piece) // 4 * 4
+            self._encoded = piece[decodable:]
+            piece = b64decode(piece[:decodable], validate=True)
         elif self._encoding == "quoted-printable":
             piece = self._encoded + piece
-            whole = at if (at := piece.find(b"=", -2)) >= 0 else len(piece)
-            piece, self._encoded = a2b_qp(piece[:whole]), piece[whole:]
+            # An "=" among the last two bytes starts an escape that continues in the next piece.
+            escape_start = piece.find(b"=", -2)
+            decodable = len(piece) if escape_start < 0 else escape_start
+            self._encoded = piece[decodable:]
+            piece = a2b_qp(piece[:decodable])
         if isinstance(self._content, UploadFile):
             self._content._append(piece)
         else:
@@ -181,45 +191,54 @@ class MultipartForm:
 
     def _on_content_end(self) -> None:
         rest, self._encoded = self._encoded, b""
-        if rest and (self._encoding == "base64" or rest not in (b"=", b"=\n")):
+        is_soft_line_break = self._encoding != "base64" and rest in (b"=", b"=\n")
+        if rest and not is_soft_line_break:
             raise ContentError(f"the field {self._name!r} is not valid {self._encoding}")
         content = self._content
         value: UploadFile | bytes | str | None
         if isinstance(content, UploadFile):
             content.file.seek(0)
-            value, is_empty = content, not content.size
+            value = content
+            is_empty = not content.size
         elif self._filename is None:
-            value, is_empty = content.decode("utf-8", _KEEP_BYTES), False
+            value = content.decode("utf-8", _KEEP_BYTES)
+            is_empty = False
         else:
-            value, is_empty = bytes(content), not content
+            value = bytes(content)
+            is_empty = not content
         # A browser sends a file without a name and without content if none was chosen.
-        self._found.append((self._name, None if is_empty and not self._filename else value))
+        if is_empty and not self._filename:
+            value = None
+        self._pairs.append((self._name, value))
 
     def _on_end(self) -> None:
         self._is_complete = True
 
 
 def _parameters_in(disposition: str) -> dict[str, str]:
-    found = {}
-    for each in _PARAMETER.finditer(disposition):
-        text = each[3] if each[2] is None else each[2].replace('\\"', '"')
-        # Browsers send these three characters in this way, and no other.
-        found[each[1].lower()] = text.replace("%22", '"').replace("%0D", "").replace("%0A", "")
-    return found
+    parameters = {}
+    for match in _PARAMETER.finditer(disposition):
+        name, quoted, unquoted = match.groups()
+        text = unquoted if quoted is None else quoted.replace('\\"', '"')
+        # Browsers percent-encode these three characters, and no others.
+        parameters[name.lower()] = text.replace("%22", '"').replace("%0D", "").replace("%0A", "")
+    return parameters
 
 
 def filename_in(disposition: str) -> str | None:
     """Return the name of the file in a `Content-Disposition` header, or None."""
-    found = _parameters_in(disposition)
-    if "filename*" in found:
-        charset, _, text = found["filename*"].partition("'")
+    parameters = _parameters_in(disposition)
+    if "filename*" in parameters:
+        # The value is CHARSET'LANGUAGE'NAME.
+        charset, _, rest = parameters["filename*"].partition("'")
+        _, _, name = rest.partition("'")
         encoding = "latin-1" if charset.lower() == "iso-8859-1" else "utf-8"
-        return unquote(text.partition("'")[2], encoding, "replace")
-    return found.get("filename")
+        return unquote(name, encoding, "replace")
+    return parameters.get("filename")
 
 
 def _by_name(
-    found: Collection[tuple[str, Any]], schemas: Schemas, charsets: Mapping[str, str]
+    pairs: Collection[tuple[str, Any]], schemas: Schemas, charsets: Mapping[str, str]
 ) -> FormFields:
     """Convert the fields of a query or a form, and return the values by name.
 
@@ -228,21 +247,23 @@ def _by_name(
     """
     lists: dict[str, list[Any]] = {}
     arrays: dict[str, Mapping[str, Any] | None] = {}
-    counts = Counter(name for name, _ in found)
-    for sent_name, sent in found:
+    counts = Counter(name for name, _ in pairs)
+    for sent_name, sent in pairs:
         name = sent_name if sent_name.isascii() else _bytes_of(sent_name).decode(errors="replace")
-        whole = schemas.get(name) or {}
+        parameter_schema = schemas.get(name) or {}
         if name not in arrays:
-            arrays[name] = _schema_of_list(whole)
-        own = _schema_at(arrays[name], len(lists.get(name, ())), sent)
-        schema = resolved(whole if own is None else own, whole.get("$defs", {}))
-        if sent is not None and (not isinstance(sent, str) or sent or _takes_blank(schema)):
+            arrays[name] = _schema_of_list(parameter_schema)
+        item_schema = _schema_at(arrays[name], len(lists.get(name, ())), sent)
+        definitions = parameter_schema.get("$defs", {})
+        schema = resolved(parameter_schema if item_schema is None else item_schema, definitions)
+        is_blank = isinstance(sent, str) and not sent and not _takes_blank(schema)
+        if sent is not None and not is_blank:
             value = _value_of(sent, schema, charsets.get(name)) if isinstance(sent, str) else sent
             lists.setdefault(name, []).append(value)
-        elif own is not None and counts[sent_name] > 1 and _is_nullable(schema):
+        elif item_schema is not None and counts[sent_name] > 1 and _is_nullable(schema):
             # A blank item becomes None, so that later items keep their places.
             lists.setdefault(name, []).append(None)
-        elif _is_nullable(whole):
+        elif _is_nullable(parameter_schema):
             lists.setdefault(name, [])
     return FormFields((name, _one_or_all(values, arrays[name])) for name, values in lists.items())
 
@@ -250,8 +271,8 @@ def _by_name(
 def is_file(schema: Mapping[str, Any]) -> bool:
     """Return whether a schema is that of an `UploadFile`, also in a list or a union."""
     inner = [*schema.get("anyOf", ()), schema.get("items")]
-    is_own = schema.get("contentMediaType") == BINARY and schema.get("format") == "binary"
-    return is_own or any(is_file(each) for each in inner if isinstance(each, dict))
+    is_upload = schema.get("contentMediaType") == BINARY and schema.get("format") == "binary"
+    return is_upload or any(is_file(part) for part in inner if isinstance(part, dict))
 
 
 def _is_nullable(schema: Mapping[str, Any]) -> bool:
@@ -260,9 +281,11 @@ def _is_nullable(schema: Mapping[str, Any]) -> bool:
 
 def _one_or_all(values: list[Any], array: Mapping[str, Any] | None) -> Any:
     """Return the value of a parameter, given its fields. `array` is set if it takes a list."""
-    if len(values) == 1 and (array is None or isinstance(values[0], list)):
-        return values[0]
-    return values or None
+    if len(values) != 1:
+        return values or None
+    (value,) = values
+    is_complete = array is None or isinstance(value, list)
+    return value if is_complete else values
 
 
 def _takes_blank(schema: Mapping[str, Any]) -> bool:
@@ -271,8 +294,11 @@ def _takes_blank(schema: Mapping[str, Any]) -> bool:
         return is_text and "" in kind.get("enum", [""]) and "contentMediaType" not in kind
 
     kinds = schema.get("anyOf") or [schema]
-    is_number = any(kind.get("type") == "number" for kind in kinds)  # a decimal is a string too
-    return not schema or (not is_number and any(map(takes, kinds)))
+    is_number = any(kind.get("type") == "number" for kind in kinds)
+    if not schema:
+        return True
+    # The schema of a decimal also allows a string, but not a blank one.
+    return not is_number and any(map(takes, kinds))
 
 
 def _value_of(sent: str, schema: Mapping[str, Any], charset: str | None) -> Any:
@@ -287,7 +313,8 @@ def _value_of(sent: str, schema: Mapping[str, Any], charset: str | None) -> Any:
     text = _bytes_of(sent).decode(errors="replace")
     if text != sent and charset is not None:
         text = _bytes_of(sent).decode(charset, "replace")
-    takes_bytes = any(kind.get("format") == "binary" for kind in (schema, *schema.get("anyOf", ())))
+    kinds = (schema, *schema.get("anyOf", ()))
+    takes_bytes = any(kind.get("format") == "binary" for kind in kinds)
     return _bytes_of(sent) if takes_bytes and text != sent else text_value(text, schema)
 
 
@@ -308,16 +335,17 @@ def narrowed(schemas: Schemas) -> dict[str, dict[str, Any]]:
     The keys are the entries of that header. `NAME` takes the lists out of a union, and `NAME=json`
     leaves only its numbers and booleans.
     """
-    found = {}
+    by_entry = {}
     for name, schema in schemas.items():
         kinds = resolved(schema, schema.get("$defs", {})).get("anyOf", ())
         rest = [kind for kind in kinds if kind.get("type") != "array"]
-        if len(rest) < len(kinds) and any(kind.get("type") != "null" for kind in rest):
-            found[name] = {name: {**schema, "anyOf": rest}}
+        has_lists = len(rest) < len(kinds)
+        if has_lists and any(kind.get("type") != "null" for kind in rest):
+            by_entry[name] = {name: {**schema, "anyOf": rest}}
         numbers = [kind for kind in rest if kind.get("type") in ("integer", "number", "boolean")]
         if numbers and any(kind.get("type") == "string" for kind in rest):
-            found[name + NOT_TEXT] = {name: {**schema, "anyOf": numbers}}
-    return found
+            by_entry[name + NOT_TEXT] = {name: {**schema, "anyOf": numbers}}
+    return by_entry
 
 
 def _schema_at(array: Mapping[str, Any] | None, index: int, sent: Any) -> Mapping[str, Any] | None:
@@ -329,8 +357,8 @@ def _schema_at(array: Mapping[str, Any] | None, index: int, sent: Any) -> Mappin
         return None
     is_whole = not index and isinstance(sent, str) and sent.lstrip().startswith("[")
     fixed = () if is_whole else array.get("prefixItems", ())
-    found = fixed[index] if index < len(fixed) else array.get("items")
-    return found if found and isinstance(found, dict) else None
+    schema = fixed[index] if index < len(fixed) else array.get("items")
+    return schema if schema and isinstance(schema, dict) else None
 
 
 def resolved(schema: Mapping[str, Any], definitions: Schemas) -> Mapping[str, Any]:
@@ -338,6 +366,7 @@ def resolved(schema: Mapping[str, Any], definitions: Schemas) -> Mapping[str, An
     if not definitions:
         return schema
     if "anyOf" in schema:
-        return {"anyOf": [resolved(each, definitions) for each in schema["anyOf"]]}
-    found = definitions.get(schema.get("$ref", "").rpartition("/")[2], {})
-    return found if "type" in found else schema
+        return {"anyOf": [resolved(choice, definitions) for choice in schema["anyOf"]]}
+    _, _, name = schema.get("$ref", "").rpartition("/")
+    definition = definitions.get(name, {})
+    return definition if "type" in definition else schema

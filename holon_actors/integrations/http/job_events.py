@@ -72,14 +72,15 @@ class JobEvents:
         with ExitStack() as unsent:
             stream = self._add(request)
             unsent.callback(self._remove, stream)
-            found = await stream.open(self._jobs.follow(job_id, request.caller, after))
-            if found.code is not Code.OK:
-                return _rejection(found, request)
+            answer = await stream.open(self._jobs.follow(job_id, request.caller, after))
+            if answer.code is not Code.OK:
+                return _rejection(answer, request)
             response = events.event_response()
             if request.method != "HEAD":
                 response.body = stream
                 unsent.pop_all()
-                if (excess := self._open.pop_excess()) is not None:
+                excess = self._open.pop_excess()
+                if excess is not None:
                     excess.interrupt()
             return response
 
@@ -118,9 +119,9 @@ class _Stream:
             self._reading = None
         if self._is_over:
             return _DRAINING
-        found = finding.result()
-        self._next_update = found.value
-        return found
+        answer = finding.result()
+        self._next_update = answer.value
+        return answer
 
     def _read(self, reading: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         task = self._reading = asyncio.get_running_loop().create_task(reading)
@@ -148,7 +149,8 @@ class _Stream:
         if not reading.done():
             return events.COMMENT
         self._reading = None
-        if reading.cancelled() or (update := reading.result()) is None:
+        update = None if reading.cancelled() else reading.result()
+        if update is None:
             raise StopAsyncIteration
         self._is_over |= update.status is not None
         return _events_of(update)
@@ -166,9 +168,11 @@ def _last_id(request: Request) -> int:
     """Return the id after which to continue. A browser that reconnects repeats the query, so the
     header has precedence. Raises `ContentError`.
     """
-    name, text = "Last-Event-ID", request.headers.get("last-event-id", "").strip()
+    name = "Last-Event-ID"
+    text = request.headers.get("last-event-id", "").strip()
     if not text:
-        name, text = "after", dict(parse_qsl(request.query)).get("after", "")
+        name = "after"
+        text = dict(parse_qsl(request.query)).get("after", "")
     if text and not _ID.fullmatch(text):
         raise ContentError(
             f"{name} must be the id of an output event, which is an integer from 0,"
@@ -182,10 +186,10 @@ def _rejection(answer: Answer, request: Request) -> Response:
 
 
 def _events_of(update: StreamUpdate) -> bytes:
-    parts = [
-        _event("output", {"value": each.value, "step": each.step, "attempt": each.attempt}, each.id)
-        for each in update.outputs
-    ]
+    parts = []
+    for output in update.outputs:
+        data = {"value": output.value, "step": output.step, "attempt": output.attempt}
+        parts.append(_event("output", data, output.id))
     if update.has_progress:
         parts.append(_event("progress", update.progress))
     if update.status is not None:

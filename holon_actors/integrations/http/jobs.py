@@ -37,18 +37,18 @@ _log = logging.getLogger("holon_actors")
 
 def check_routes(routes: RouteTable) -> None:
     """Raise `ConfigError` if a flow is at or below `/jobs`."""
-    for each in routes:
-        if f"{each.path}/".startswith(JOBS):
+    for endpoint in routes:
+        if f"{endpoint.path}/".startswith(JOBS):
             raise ConfigError(
-                f"flow {each.served.name!r} is at {each.path}, but a server with a store"
+                f"flow {endpoint.served.name!r} is at {endpoint.path}, but a server with a store"
                 " reserves /jobs: give the flow another route"
             )
 
 
 def preferred_wait(request: Request) -> float:
     """Return the seconds in `Prefer: wait=`. As RFC 7240 demands, an invalid value is ignored."""
-    found = _WAIT.search(request.headers.get("prefer", ""))
-    return 0.0 if found is None else float(found[1])
+    match = _WAIT.search(request.headers.get("prefer", ""))
+    return 0.0 if match is None else float(match[1])
 
 
 async def accepted(state: JobState, request: Request, writing: Format) -> Response:
@@ -61,8 +61,9 @@ async def accepted(state: JobState, request: Request, writing: Format) -> Respon
 
 async def respond_about_job(jobs: Jobs, streams: JobEvents, request: Request) -> Response:
     """Return the response to a request for a path below `/jobs/`."""
-    below = request.raw_path[1:].partition("/")[2]
-    job_id, is_stream = unquote(below.removesuffix(_STREAM)), below.endswith(_STREAM)
+    _, _, below_jobs = request.raw_path.removeprefix("/").partition("/")
+    is_stream = below_jobs.endswith(_STREAM)
+    job_id = unquote(below_jobs.removesuffix(_STREAM))
     methods = ("GET", "HEAD") if is_stream else ("GET", "HEAD", "DELETE")
     if request.method not in methods:
         rule = "the stream of a job accepts GET" if is_stream else "a job accepts GET and DELETE"
@@ -77,13 +78,15 @@ async def respond_about_job(jobs: Jobs, streams: JobEvents, request: Request) ->
     if answer.code is not Code.OK:
         return problem_of(answer, "jobs")
     state: JobState = answer.value
-    return await _described(state, 202 if cancel else 200, writing, {"progress": state.progress})
+    status = 202 if cancel else 200
+    return await _described(state, status, writing, {"progress": state.progress})
 
 
 def job_problem(state: JobState) -> Response:
     """Return why a job has no result. The text of a flow's own exception is not revealed."""
     assert state.answer is not None
-    error, instance = state.answer.error, new_instance(state.id)
+    error = state.answer.error
+    instance = new_instance(state.id)
     if state.status not in FINISHED:  # The job or one of its descendants is paused.
         reason = getattr(error, "reason", "")
         text = f"the job is paused ({reason}), and continues when it is resumed"
@@ -94,9 +97,9 @@ def job_problem(state: JobState) -> Response:
 
 
 async def _described(
-    state: JobState, status: int, writing: Format, more: dict[str, Any]
+    state: JobState, status: int, writing: Format, extra_fields: dict[str, Any]
 ) -> Response:
-    fields = {"id": state.id, "flow": state.name, "status": state.status, **more}
+    fields = {"id": state.id, "flow": state.name, "status": state.status, **extra_fields}
     write = partial(_body, state, writing, fields)
     is_long = state.answer is not None and is_large(state.answer.value)
     body = await asyncio.to_thread(write) if is_long else write()

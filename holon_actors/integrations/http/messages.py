@@ -44,7 +44,7 @@ class Request:
 
     method: str
     path: str
-    raw_path: str = ""  # not decoded
+    raw_path: str = ""  # the path before percent-decoding
     query: str = ""
     headers: Mapping[str, str] = field(default_factory=dict)  # found by their names in lower case
     read: Callable[[], Awaitable[bytes]]
@@ -53,7 +53,7 @@ class Request:
     certificate: Callable[[], Mapping[str, Any] | None] | None = None
     abort: Callable[[], None] | None = None  # closes the connection, and drops what is unsent
     peer: str = ""
-    prefix: str = ""  # in front of `path`, where the server is mounted in an application
+    prefix: str = ""  # the path at which the server is mounted, which `path` does not include
     # The application sets these.
     limits: BodyLimits | None = None  # the route's limits, in place of the server's
     caller: str | None = None
@@ -114,4 +114,4 @@ class Response:
 
     def lines(self) -> list[tuple[str, str]]:
         """Return the headers, with the cookies."""
-        return [*self.headers.items(), *(("Set-Cookie", each) for each in self.cookies)]
+        return [*self.headers.items(), *(("Set-Cookie", cookie) for cookie in self.cookies)]

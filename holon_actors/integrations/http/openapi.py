@@ -66,20 +66,18 @@ _ERRORS = {
     503: "The server is overloaded or shutting down; see Retry-After",
     504: "The flow timed out",
 }
-_HEADERS = [
-    {
-        "name": "Request-Timeout",
-        "in": "header",
-        "description": 'How long the caller waits: "300ms", "2s", or seconds',
-        "schema": {"type": "string", "examples": ["2s"]},
-    },
-    {
-        "name": "Idempotency-Key",
-        "in": "header",
-        "description": "Calls with the same key run once",
-        "schema": {"type": "string", "minLength": 1, "maxLength": 255},
-    },
-]
+_TIMEOUT_HEADER = {
+    "name": "Request-Timeout",
+    "in": "header",
+    "description": 'How long the caller waits: "300ms", "2s", or seconds',
+    "schema": {"type": "string", "examples": ["2s"]},
+}
+_KEY_HEADER = {
+    "name": "Idempotency-Key",
+    "in": "header",
+    "description": "Calls with the same key run once",
+    "schema": {"type": "string", "minLength": 1, "maxLength": 255},
+}
 _PREFER = {
     "name": "Prefer",
     "in": "header",
@@ -139,21 +137,25 @@ def openapi(
     paths: dict[str, Schema] = {}
     for endpoint in endpoints:
         operations = paths.setdefault(endpoint.path.replace(":path}", "}"), {})
-        for method in endpoint.methods[:1] if endpoint.binding.is_declared else endpoint.methods:
+        # A declared GET route also takes HEAD, which is not listed.
+        methods = endpoint.methods[:1] if endpoint.binding.is_declared else endpoint.methods
+        for method in methods:
             operations[method.lower()] = _operation(endpoint, method)
-    if has_store or any(is_durable(each.served.flow) for each in endpoints):
+    if has_store or any(is_durable(endpoint.served.flow) for endpoint in endpoints):
         schemas["Job"] = _JOB
         paths["/jobs/{id}"] = {
             "get": _job_operation("get_job", "Return a job's status, and its result or error", 200),
             "delete": _job_operation("cancel_job", "Cancel a job", 202),
         }
         paths["/jobs/{id}/stream"] = {"get": _stream_operation()}
-    every = [each for operations in paths.values() for each in operations.values()]
-    _make_ids_unique(every)
-    for operation in every:
+    all_operations: list[Schema] = []
+    for operations in paths.values():
+        all_operations += operations.values()
+    _make_ids_unique(all_operations)
+    for operation in all_operations:
         operation["responses"] = _shared(operation["responses"], schemas)
     of_results = frozenset(schemas)
-    for operation in every:
+    for operation in all_operations:
         operation.update(_shared(operation, schemas, of_results))
     document: Schema = {
         "openapi": "3.1.0",
@@ -174,12 +176,17 @@ def _make_ids_unique(operations: list[Schema]) -> None:
     flow's own name has precedence over a derived one. This removes the temporary key "is_derived".
     """
     taken: set[str] = set()
-    for operation in sorted(operations, key=lambda each: each.pop("is_derived")):
-        name, number = operation["operationId"], 1
-        while (spelling := re.sub(r"[\W_]", "", operation["operationId"]).lower()) in taken:
+    for operation in sorted(operations, key=lambda operation: operation.pop("is_derived")):
+        name = operation["operationId"]
+        number = 1
+        while _in_clients(operation["operationId"]) in taken:
             number += 1
             operation["operationId"] = f"{name}_{number}"
-        taken.add(spelling)
+        taken.add(_in_clients(operation["operationId"]))
+
+
+def _in_clients(operation_id: str) -> str:
+    return re.sub(r"[\W_]", "", operation_id).lower()
 
 
 def _job_operation(name: str, summary: str, status: int) -> Schema:
@@ -207,7 +214,8 @@ def _stream_operation() -> Schema:
 
 
 def _operation(endpoint: Endpoint, method: str) -> Schema:
-    served, binding = endpoint.served, endpoint.binding
+    served = endpoint.served
+    binding = endpoint.binding
     description = served.flow.meta.description
     is_derived = not binding.is_declared and method != "POST"
     name = re.sub(r"\W+", "_", served.name) if binding.is_declared else endpoint.path.strip("/")
@@ -217,22 +225,28 @@ def _operation(endpoint: Endpoint, method: str) -> Schema:
     if has_body:
         in_body = [binding.whole] if binding.whole else binding.in_body
         in_query = [name for name in in_query if name not in in_body and binding.is_declared]
+    operation_id = f"{method.lower()}_{name}" if is_derived else name.strip("_") or "root"
+    summary, _, _ = description.partition("\n")
+    parameters = [_parameter(binding, name, "path") for name in binding.in_path]
+    parameters += [_parameter(binding, name, "query") for name in in_query]
+    parameters.append(_TIMEOUT_HEADER)
+    if method not in ("GET", "HEAD") and not served.streams:
+        parameters.append(_KEY_HEADER)
+    if is_durable(served.flow):
+        parameters.append(_PREFER)
+    flow_parameters = None if binding.is_opaque else parameters_as_list(binding.parameters)
+    body_parameter = None if body is None else binding.whole
     operation = {
-        "operationId": f"{method.lower()}_{name}" if is_derived else name.strip("_") or "root",
+        "operationId": operation_id,
         "is_derived": is_derived,
-        "summary": description.partition("\n")[0],
+        "summary": summary,
         "description": description,
         "tags": list(served.tags),
-        "parameters": [
-            *(_parameter(binding, name, "path") for name in binding.in_path),
-            *(_parameter(binding, name, "query") for name in in_query),
-            *(_HEADERS[:1] if method in ("GET", "HEAD") or served.streams else _HEADERS),
-            *([_PREFER] if is_durable(served.flow) else ()),
-        ],
+        "parameters": parameters,
         "responses": _responses(endpoint),
         PARAMETERS_KEY: {
-            "parameters": None if binding.is_opaque else parameters_as_list(binding.parameters),
-            "body": None if body is None else binding.whole,
+            "parameters": flow_parameters,
+            "body": body_parameter,
             "has_route": binding.is_declared,
         },
     }
@@ -247,18 +261,18 @@ def _parameter(binding: Binding, name: str, place: str) -> Schema:
     if not schema and place == "path":
         schema = {"type": "string", ALSO_BYTES: True}
     is_required = place == "path" or name in binding.parameters.required
-    found: Schema = {"name": name, "in": place, "required": is_required}
+    parameter: Schema = {"name": name, "in": place, "required": is_required}
     if "description" in schema:
-        found["description"] = schema["description"]
+        parameter["description"] = schema["description"]
     if _has_objects(schema):
-        return found | {"content": {"application/json": {"schema": schema}}}
-    return found | {"schema": schema}
+        return parameter | {"content": {"application/json": {"schema": schema}}}
+    return parameter | {"schema": schema}
 
 
 def _request_body(endpoint: Endpoint) -> Schema | None:
     binding = endpoint.binding
     names = binding.in_body if binding.is_declared else [*binding.hints]
-    if binding.is_declared and not (names or binding.is_opaque):
+    if binding.is_declared and not names and not binding.is_opaque:
         return None
     fields: Schema = {
         "type": "object",
@@ -305,8 +319,8 @@ def _responses(endpoint: Endpoint) -> Schema:
     stored = {"202": _ACCEPTED} if is_durable(endpoint.served.flow) else {}
     responses = {str(endpoint.status): success, **stored, **_errors(_ERRORS)}
     for status, text in endpoint.responses.items():
-        known = responses.get(str(status)) or _further(status, success, schema)
-        responses[str(status)] = known | {"description": text}
+        response = responses.get(str(status)) or _further(status, success, schema)
+        responses[str(status)] = response | {"description": text}
     return responses
 
 
@@ -334,14 +348,20 @@ class _InputSchema(GenerateJsonSchema):
 
     def bytes_schema(self, schema: Any) -> Schema:
         """Describe bytes as a string: its UTF-8 encoding is their value."""
-        made = super().bytes_schema(schema)
-        return {key: value for key, value in made.items() if (key, value) != ("format", "binary")}
+        json_schema = super().bytes_schema(schema)
+        return {
+            key: value for key, value in json_schema.items() if (key, value) != ("format", "binary")
+        }
 
     def union_schema(self, schema: Any) -> Schema:
         """Mark choices that look the same, as one has bytes where the other has a string."""
-        made = super().union_schema(schema)
-        is_merged = len(made.get("anyOf", [made])) < len(schema["choices"])
-        return made | {ALSO_BYTES: True} if is_merged and "'bytes'" in repr(schema) else made
+        json_schema = super().union_schema(schema)
+        is_merged = len(json_schema.get("anyOf", [json_schema])) < len(schema["choices"])
+        return (
+            json_schema | {ALSO_BYTES: True}
+            if is_merged and "'bytes'" in repr(schema)
+            else json_schema
+        )
 
     def timedelta_schema(self, schema: Any) -> Schema:
         """Allow seconds, too."""
@@ -358,11 +378,12 @@ class _InputSchema(GenerateJsonSchema):
 
 def _parameter_schema(binding: Binding, name: str) -> Schema:
     hint = binding.hints.get(name, Any)
-    schema = _generated(_InputSchema(), None if hint is Any else core_schema_of(hint), "validation")
+    core_schema = None if hint is Any else core_schema_of(hint)
+    schema = _generated(_InputSchema(), core_schema, "validation")
     default = binding.defaults.get(name)
     is_simple = isinstance(default, str | int | float | Enum) and "$ref" not in schema
-    shown = to_jsonable_python(default) if is_simple else None
-    return schema | {"default": shown} if is_simple and _is_json(shown) else schema
+    json_default = to_jsonable_python(default) if is_simple else None
+    return schema | {"default": json_default} if is_simple and _is_json(json_default) else schema
 
 
 def _generated(generator: GenerateJsonSchema, core_schema: Any, mode: Any) -> Schema:
@@ -378,7 +399,8 @@ def _named(schema: Schema) -> Schema:
     Numbers that JSON lacks, such as a default of infinity, are removed from any schema.
     """
     schema = dict(_finite(schema))
-    if "title" not in schema or not ("properties" in schema or "enum" in schema):
+    is_class = "properties" in schema or "enum" in schema
+    if "title" not in schema or not is_class:
         return schema
     definitions = schema.pop("$defs", {})
     name = re.sub(r"[^a-zA-Z0-9.\-_]", "_", schema["title"])
@@ -395,7 +417,7 @@ def _has_objects(schema: Any) -> bool:
 
 def _finite(schema: Any) -> Any:
     if isinstance(schema, list):
-        return [_finite(each) for each in schema if _is_json(each)]
+        return [_finite(part) for part in schema if _is_json(part)]
     if not isinstance(schema, dict):
         return schema
     return {key: _finite(value) for key, value in schema.items() if _is_json(value)}
@@ -413,28 +435,35 @@ def _shared(schema: Any, schemas: dict[str, Any], of_results: frozenset[str] = f
     the names that results have taken.
     """
     if isinstance(schema, list):
-        return [_shared(each, schemas, of_results) for each in schema]
+        return [_shared(part, schemas, of_results) for part in schema]
     if not isinstance(schema, dict):
         return schema
     # Each parameter has definitions of its own.
-    own = {
-        key: _shared(each, schemas, of_results) for key, each in schema.items() if key != "$defs"
+    without_definitions = {
+        key: _shared(part, schemas, of_results) for key, part in schema.items() if key != "$defs"
     }
     definitions = schema.get("$defs")
     if not definitions:
-        return own
+        return without_definitions
     numbers = dict.fromkeys(definitions, 1)
     while True:  # Repeat, because a new name changes the definitions that refer to it.
         names = {name: _renamed(name, n, name in of_results) for name, n in numbers.items()}
         places = {f"#/$defs/{old}": f"#/components/schemas/{new}" for old, new in names.items()}
-        moved = {name: _moved(each, places) for name, each in definitions.items()}
-        for name, each in moved.items():
-            if "title" in each and (numbers[name] > 1 or "__" in name):
-                each["title"] = names[name]  # generated clients name their classes by it
-        taken = [name for name, each in moved.items() if schemas.get(names[name], each) != each]
+        moved = {name: _moved(definition, places) for name, definition in definitions.items()}
+        for name, definition in moved.items():
+            is_renamed = numbers[name] > 1 or "__" in name
+            if "title" in definition and is_renamed:
+                definition["title"] = names[
+                    name
+                ]  # Generated clients name their classes by the title.
+        taken = [
+            name
+            for name, definition in moved.items()
+            if schemas.get(names[name], definition) != definition
+        ]
         if not taken:
-            schemas.update({names[name]: each for name, each in moved.items()})
-            return _moved(own, places)
+            schemas.update({names[name]: definition for name, definition in moved.items()})
+            return _moved(without_definitions, places)
         for name in taken:
             numbers[name] += 1
 
@@ -442,14 +471,15 @@ def _shared(schema: Any, schemas: dict[str, Any], of_results: frozenset[str] = f
 def _renamed(name: str, attempt: int, is_of_result: bool) -> str:
     """Return the name to try. The input form of a result is "-Input", in any order of routes."""
     if is_of_result and attempt > 1:
-        name, attempt = f"{name}-Input", attempt - 1
+        name = f"{name}-Input"
+        attempt = attempt - 1
     return name if attempt == 1 else f"{name}-{attempt}"
 
 
 def _moved(schema: Any, places: dict[str, str]) -> Any:
     """Return a schema with new references, also in the mapping of a discriminator."""
     if isinstance(schema, list):
-        return [_moved(each, places) for each in schema]
+        return [_moved(part, places) for part in schema]
     if isinstance(schema, dict):
         return {key: _moved(value, places) for key, value in schema.items()}
     return places.get(schema, schema) if isinstance(schema, str) else schema

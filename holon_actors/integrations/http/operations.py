@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from functools import partial
 from itertools import chain, repeat
@@ -39,7 +39,8 @@ PARAMETERS_KEY = "x-holon-parameters-1"
 ALSO_BYTES = "x-holon-also-bytes-1"
 
 _FIELD = re.compile(r"\{(\w+)(?::path)?\}")
-_UNNAMED = "body"  # for the parameter that is the whole body, if the document does not name it
+_UNNAMED = "body"  # stands for the body's parameter if the document does not name that
+_JSON_TYPES: dict[type, str] = {list: "array", bytes: "string"}
 _MESSAGE = "a {} cannot hold this value so that the server reads it as it is"
 
 
@@ -55,28 +56,49 @@ def operation_at(document: Mapping[str, Any], method: str, path: str) -> Operati
     """Return the operation for a path whose fields are filled in or still in braces. Raises
     `FlowInputError` if several match.
     """
-    listed = {at: each for at, each in document["paths"].items() if method.lower() in each}
+    operations = {
+        template: methods[method.lower()]
+        for template, methods in document["paths"].items()
+        if method.lower() in methods
+    }
     path = _FIELD.sub(r"{\1}", "/" + path.lstrip("/"))
-    found: dict[str, dict[str, str]] = {path: {}} if path in listed else {}
-    for last in ("[^/]+", ".+"):  # the document does not show which field takes the rest
-        matches = {at: re.fullmatch(_pattern_of(at, last), path) for at in listed}
-        found = found or {at: each.groupdict() for at, each in matches.items() if each}
-    if len(found) > 1:
-        reason = f"several routes match; call one of them with its braces: {', '.join(found)}"
+    if path in operations:
+        matches: dict[str, dict[str, str]] = {path: {}}
+    else:
+        # The document does not show whether the last field takes the rest of the path.
+        matches = _matches(operations, path, "[^/]+") or _matches(operations, path, ".+")
+    if not matches:
+        return None
+    if len(matches) > 1:
+        reason = f"several routes match; call one of them with its braces: {', '.join(matches)}"
         raise FlowInputError(path, None, reason)
+    ((template, fields),) = matches.items()
     definitions = document.get("components", {}).get("schemas", {})
-    for at, fields in found.items():
-        return Operation(at, fields, listed[at][method.lower()], definitions)
-    return None
+    return Operation(template, fields, operations[template], definitions)
+
+
+def _matches(templates: Iterable[str], path: str, last: str) -> dict[str, dict[str, str]]:
+    """Return the templates that match a path, each with the values of its fields."""
+    matches = {}
+    for template in templates:
+        match = re.fullmatch(_pattern_of(template, last), path)
+        if match:
+            matches[template] = match.groupdict()
+    return matches
 
 
 def _pattern_of(template: str, last: str) -> str:
     """Return a regular expression for a path template. `last` is that for its last field."""
-    parts = _FIELD.split(template)  # text and names in turn
-    return "".join(
-        f"(?P<{part}>{last if at == len(parts) - 2 else '[^/]+'})" if at % 2 else re.escape(part)
-        for at, part in enumerate(parts)
-    )
+    parts = _FIELD.split(template)  # text and names of fields in turn
+    pattern = ""
+    for index, part in enumerate(parts):
+        if index % 2 == 0:
+            pattern += re.escape(part)
+        elif index == len(parts) - 2:
+            pattern += f"(?P<{part}>{last})"
+        else:
+            pattern += f"(?P<{part}>[^/]+)"
+    return pattern
 
 
 class Operation:
@@ -90,26 +112,26 @@ class Operation:
         self.lacks_path_fields = not in_path.keys() >= {*_FIELD.findall(path)}
         listed = described.get("parameters", ())
         self._fields = {
-            each["name"]: each for each in listed if each.get("in") in ("path", "query")
+            field["name"]: field for field in listed if field.get("in") in ("path", "query")
         }
-        self._schemas = {
-            name: _schema_in(each) and _schema_in(each) | {"$defs": definitions}
-            for name, each in self._fields.items()
-        }
+        self._schemas: dict[str, dict[str, Any]] = {}
+        for name, field in self._fields.items():
+            schema = _schema_in(field)
+            self._schemas[name] = schema | {"$defs": definitions} if schema else {}
         self._definitions = definitions
         self._has_body = "requestBody" in described
         self._body = _schema_in(described.get("requestBody", {}))
         kinds = described.get("requestBody", {}).get("content", {})
         self._is_form = [*kinds] == ["multipart/form-data"]
         self._needs_body = described.get("requestBody", {}).get("required", False)
-        self._own = described.get(PARAMETERS_KEY)
+        self._flow_parameters = described.get(PARAMETERS_KEY)
         # A server of 0.3.0 would take a msgpack body for the uploaded file.
-        self.needs_json = self._is_form and self._own is None
-        self._whole: str | None = None  # the parameter that is the whole body
-        if self._own is not None:
-            self._whole = self._own["body"]
+        self.needs_json = self._is_form and self._flow_parameters is None
+        self._body_parameter: str | None = None  # the parameter that is the whole body
+        if self._flow_parameters is not None:
+            self._body_parameter = self._flow_parameters["body"]
         elif self._has_body and "properties" not in self._body:
-            self._whole = _UNNAMED
+            self._body_parameter = _UNNAMED
 
     def with_needed_unset(self, sent: Any) -> Any:
         """Return the JSON values of an input, with the unset fields that this flow needs."""
@@ -118,7 +140,11 @@ class Operation:
 
     def body_for_none(self) -> Any:
         """Return the body for the input None. A route takes `null` for a body without fields."""
-        has_names = self._own is not None and self._own["has_route"] and self._whole is None
+        has_names = (
+            self._flow_parameters is not None
+            and self._flow_parameters["has_route"]
+            and self._body_parameter is None
+        )
         first = next(iter(self._body.get("properties", ())), None)
         return {first: None} if has_names and first is not None else None
 
@@ -136,8 +162,9 @@ class Operation:
         content = named.get(files[0])
         if len(named) == 1 and content and isinstance(content, bytes | str):
             return content.encode() if isinstance(content, str) else content
-        takes_fields = files[0] not in self._body.get("required", ()) and len(members) > 1
-        if (takes_fields and isinstance(sent, dict)) or named.keys().isdisjoint(files):
+        is_optional = files[0] not in self._body.get("required", ())
+        takes_fields = is_optional and len(members) > 1 and isinstance(sent, dict)
+        if takes_fields or named.keys().isdisjoint(files):
             return None
         reason = "HttpClient sends one file that is not empty, and no other field; post a form"
         raise FlowInputError(self._path, files[0], reason)
@@ -181,23 +208,29 @@ class Operation:
         if not isinstance(schema, dict) or ALSO_BYTES in schema:
             return True
         schema = resolved(schema, self._definitions)
-        wanted = "array" if type(value) is list else "string" if type(value) is bytes else "object"
-        kinds = [k for k in schema.get("anyOf", [schema]) if k.get("type", wanted) == wanted]
-        if not kinds or "type" not in (kind := kinds[0]) or ALSO_BYTES in kind:
-            return bool(kinds)
+        json_type = _JSON_TYPES.get(type(value), "object")
+        choices = schema.get("anyOf", [schema])
+        kinds = [choice for choice in choices if choice.get("type", json_type) == json_type]
+        if not kinds:
+            return False
+        kind = kinds[0]
+        if "type" not in kind or ALSO_BYTES in kind:
+            return True
         if isinstance(value, list):
             schemas = chain(kind.get("prefixItems", ()), repeat(kind.get("items")))
             return any(map(self._loses_bytes, value, schemas))
         if isinstance(value, dict):
-            known, others = kind.get("properties", {}), kind.get("additionalProperties")
-            schemas = chain(known.get(key, others) for key in value)
+            properties = kind.get("properties", {})
+            schemas = chain(properties.get(key, kind.get("additionalProperties")) for key in value)
             return any(map(self._loses_bytes, value.values(), schemas))
         return False
 
     def _members(self) -> dict[str, Any]:
         """Return the schemas of the fields of a model that is the only parameter."""
-        only = next(iter(self._schemas.values())) if len(self._schemas) == 1 else {}
-        return dict(resolved(only, self._definitions).get("properties", {}))
+        if len(self._schemas) != 1:
+            return {}
+        (schema,) = self._schemas.values()
+        return dict(resolved(schema, self._definitions).get("properties", {}))
 
     def place(self, call: Args) -> Placed:
         """Return the request for a call. Raises `FlowInputError` and `ResultNotJson`."""
@@ -205,8 +238,9 @@ class Operation:
         call = Args(*args, **kwargs)
         parameters = self._parameters(call)
         if parameters is None:
-            is_empty = self._own is not None and call == Args()
-            if not (is_empty or self._has_body) or self._fields:
+            is_empty = self._flow_parameters is not None and call == Args()
+            can_be_sent = is_empty or self._has_body
+            if not can_be_sent or self._fields:
                 raise FlowInputError(self._path, None, "the server's schema has no parameters")
             body = NO_INPUT if is_empty else only_argument(self._path, call)
             return Placed(quote(self._path), [], body)
@@ -217,30 +251,38 @@ class Operation:
             raise FlowInputError(self._path, parameters.rest, "is not in the server's schema")
         named = dict(named)
         target = self._target(named)
-        body = NO_INPUT if self._whole is None else named.pop(self._whole, NO_INPUT)
+        body = (
+            NO_INPUT if self._body_parameter is None else named.pop(self._body_parameter, NO_INPUT)
+        )
         for name in named:
             is_listed = name in self._fields or name in self._body.get("properties", ())
-            if (self._whole is not None and name not in self._fields) or not (
-                is_listed or parameters.takes_any_keyword
-            ):
+            is_accepted = is_listed or parameters.takes_any_keyword
+            has_no_place = self._body_parameter is not None and name not in self._fields
+            if has_no_place or not is_accepted:
                 raise FlowInputError(self._path, name, unlisted(parameters, name))
-        if self._has_body and self._whole is None:
+        if self._has_body and self._body_parameter is None:
             # A JSON body keeps the types of all values, so settings go there too.
             return Placed(target, [], named)
-        query = [each for name, value in named.items() for each in self._query(name, value)]
+        query = []
+        for name, value in named.items():
+            query += self._query(name, value)
         return Placed(target, query, body)
 
     def _parameters(self, call: Args) -> Parameters | None:
-        if self._own is not None:
-            return parameters_from_list(self._own["parameters"])
+        if self._flow_parameters is not None:
+            return parameters_from_list(self._flow_parameters["parameters"])
         # A body without a schema can be left out if it is optional.
-        if self._whole is not None and not self._body:
-            others = frozenset(self._fields)
-            return None if self._needs_body else Parameters((), frozenset(), keyword_only=others)
-        if self._whole is not None and call.kwargs.keys() - self._fields.keys():
+        if self._body_parameter is not None and not self._body:
+            field_names = frozenset(self._fields)
+            return (
+                None if self._needs_body else Parameters((), frozenset(), keyword_only=field_names)
+            )
+        if self._body_parameter is not None and call.kwargs.keys() - self._fields.keys():
             reason = "the server's schema has no name for the body; pass it by position"
             raise FlowInputError(self._path, None, reason)
-        in_body = [self._whole] if self._whole else [*self._body.get("properties", ())]
+        in_body = (
+            [self._body_parameter] if self._body_parameter else [*self._body.get("properties", ())]
+        )
         names = (*self._fields, *in_body)
         if call.args and self._fields and len(names) > 1:
             reason = "the server's schema lacks the order of its parameters; use their names"
@@ -250,7 +292,7 @@ class Operation:
     def _target(self, named: dict[str, Any]) -> str:
         """Return the path, and take its fields out of `named`."""
         parts = _FIELD.split(self._path)
-        for at, name in list(enumerate(parts))[1::2]:
+        for index, name in list(enumerate(parts))[1::2]:
             text = self._in_path.get(name)
             if name in named:
                 text = self._path_text(name, named.pop(name))
@@ -258,11 +300,14 @@ class Operation:
                 raise FlowInputError(self._path, name, "is in the path, and was not given")
             if text != self._in_path.get(name, text):
                 raise FlowInputError(self._path, name, "differs from its value in the path")
-            parts[at] = text
-        return "".join(quote(part, safe="" if at % 2 else "/") for at, part in enumerate(parts))
+            parts[index] = text
+        return "".join(
+            quote(part, safe="" if index % 2 else "/") for index, part in enumerate(parts)
+        )
 
     def _path_text(self, name: str, value: Any) -> str:
-        text = _text_of(value := self.without_bytes(name, value))
+        value = self.without_bytes(name, value)
+        text = _text_of(value)
         read = _reading(lambda: read_path({name: text}, self._schemas))
         if text in ("", ".", "..") or not self._is_read_as(read, name, value):
             raise FlowInputError(self._path, name, _MESSAGE.format("path"))
@@ -276,8 +321,14 @@ class Operation:
 
     def _texts(self, name: str, value: Any) -> list[str] | None:
         """Return the values of a query field that the server reads as `value`, if any."""
-        items = [_text_of(each) for each in value] if isinstance(value, list) else []
-        for texts in ([""] if value is None else items, [_text_of(value)], [json.dumps(value)]):
+        # The candidates are a blank field or a field for each item, the plain text, and JSON.
+        if value is None:
+            plain = [""]
+        elif isinstance(value, list):
+            plain = [_text_of(item) for item in value]
+        else:
+            plain = []
+        for texts in (plain, [_text_of(value)], [json.dumps(value)]):
             query = urlencode([(name, text) for text in texts])
             read = _reading(lambda: read_query(query, self._schemas))  # noqa: B023
             if self._is_read_as(read, name, value):
@@ -292,8 +343,10 @@ class Operation:
         if name not in read:
             return False
         schema = self._schemas.get(name, {})
+        if read[name] == value:
+            return True
         is_converted = "type" in schema and schema["type"] != "string" and value is not None
-        return bool(read[name] == value) or (is_converted and read[name] in _forms_of(value))
+        return is_converted and read[name] in _forms_of(value)
 
 
 def _schema_in(described: Mapping[str, Any]) -> dict[str, Any]:
@@ -304,7 +357,7 @@ def _schema_in(described: Mapping[str, Any]) -> dict[str, Any]:
 
 def _takes_none(schema: Mapping[str, Any]) -> bool:
     choices = schema.get("anyOf", [schema])
-    return any(each.get("type", "null") == "null" and "$ref" not in each for each in choices)
+    return any(choice.get("type", "null") == "null" and "$ref" not in choice for choice in choices)
 
 
 def _reading(read: Callable[[], Mapping[str, Any]]) -> Mapping[str, Any]:

@@ -76,7 +76,7 @@ PAGES = OPEN_PAGES | {"/openapi.json", "/metrics"}
 def docs_response(path: str, title: str) -> Response:
     """Return the page, or one of its files."""
     if path in _FILES:
-        content = _file(path.rpartition("/")[2])
+        content = _file(path.removeprefix("/docs/"))
         headers = {"Content-Type": _FILES[path], "Cache-Control": "max-age=3600"}
         return Response(status=200 if content else 404, headers=headers, body=content)
     if _file("swagger-ui.css"):
@@ -100,12 +100,10 @@ def docs_response(path: str, title: str) -> Response:
 def _file(name: str) -> bytes:
     """Return a file of the package, which is not imported, or nothing if it is not installed."""
     spec = find_spec("swagger_ui")
+    if spec is None:
+        return b""
     try:
-        return (
-            b""
-            if spec is None
-            else Path(str(spec.origin), "../static", name).resolve().read_bytes()
-        )
+        return Path(str(spec.origin), "../static", name).resolve().read_bytes()
     except OSError:
         return b""
 
@@ -147,12 +145,15 @@ class Pages:
             return docs_response(path, self.title)
         if path == "/openapi.json":
             prefix = quote(request.prefix.rstrip("/"), errors="replace")
-            document = self._document | ({"servers": [{"url": prefix}]} if prefix else {})
+            document = self._document
+            if prefix:
+                document = document | {"servers": [{"url": prefix}]}
             return _text(json.dumps(document), "application/json")
         if path == "/metrics":
             kind = "text/plain; version=0.0.4; charset=utf-8"
             return _text(await self.server._metrics_page(), kind)
-        if path == "/readyz" and (reason := self.server.why_not_ready) is not None:
+        reason = self.server.why_not_ready if path == "/readyz" else None
+        if reason is not None:
             if reason == DRAINING:
                 return problem(503, "the server is shutting down", kind="draining")
             return problem(503, reason)

@@ -54,12 +54,14 @@ _OF_ENTITIES = {"timeout": 504, "unavailable": 503, "reused": 422}
 _TITLES = {status.value: status.phrase for status in HTTPStatus}
 _MISFITS_MAX = 20
 # These outcomes are stored, so all calls with the same idempotency key get them.
-_KEPT = (Code.FAILED, Code.OUTCOME_UNKNOWN)
+_STORED_CODES = (Code.FAILED, Code.OUTCOME_UNKNOWN)
 
 
 def new_instance(key: str | None = None) -> str:
     """Return the id of an occurrence. Calls with the same idempotency key get the same id."""
-    return (uuid.uuid4() if key is None else uuid.uuid5(uuid.NAMESPACE_URL, f"holon:{key}")).urn
+    if key is None:
+        return uuid.uuid4().urn
+    return uuid.uuid5(uuid.NAMESPACE_URL, f"holon:{key}").urn
 
 
 def problem(
@@ -100,7 +102,7 @@ def problem_of(
     *,
     sent: Any = None,
     names: Sequence[str] | None = None,
-    whole: str | None = None,
+    body_parameter: str | None = None,
     key: str | None = None,
     instance: str = "",
 ) -> Response:
@@ -110,8 +112,10 @@ def problem_of(
     `sent` is the input, `names` are the parameters if the input is by name, and `body_parameter` is
     the one among them that took the whole body.
     """
-    code, error = answer.code, answer.error
-    instance = instance or new_instance(key if code in _KEPT else None)
+    code = answer.code
+    error = answer.error
+    if not instance:
+        instance = new_instance(key if code in _STORED_CODES else None)
     headers = {}
     if answer.retry_after is not None:
         headers["Retry-After"] = str(_spread(answer.retry_after))
@@ -120,23 +124,28 @@ def problem_of(
         case Code.FAILED:
             is_ours = isinstance(error, AuthenticationFailed)
             detail = str(error) if is_ours else f"flow {flow!r} failed"
-            if (failure := entity_failure(error)) is not None:
+            failure = entity_failure(error)
+            if failure is not None:
                 detail += f": {failure.detail}"
         case Code.CANCELLED if not isinstance(error, ServingError):
             detail = f"flow {flow!r} was cancelled, as the server is shutting down"
         case _:
             detail = str(error)
     if code in (Code.INVALID_INPUT, Code.REJECTED) and isinstance(error, FlowInputError):
-        misfits = (_misfits(each, sent, names, whole) for each in (error, *error.others))
-        more["errors"] = [each for found in misfits for each in found][:_MISFITS_MAX]
-    chosen, of_flow = errors.http_settings_of(error) if code is Code.REJECTED else (None, {})
-    status = chosen or _status_of(answer)
+        misfits = []
+        for input_error in (error, *error.others):
+            misfits += _misfits(input_error, sent, names, body_parameter)
+        more["errors"] = misfits[:_MISFITS_MAX]
+    chosen_status, flow_headers = (
+        errors.http_settings_of(error) if code is Code.REJECTED else (None, {})
+    )
+    status = chosen_status or _status_of(answer)
     if status == 503 and key is None:  # With a key, a retry would only get the same stored error.
         headers.setdefault("Retry-After", str(_spread(1.0)))
     if status == 401:
         headers["WWW-Authenticate"] = "Bearer"
     response = problem(status, detail, kind=code.value, headers=headers, instance=instance, **more)
-    add_headers(response, of_flow)
+    add_headers(response, flow_headers)
     return response
 
 
@@ -144,8 +153,10 @@ def _status_of(answer: Answer) -> int:
     error = answer.error
     if answer.code is Code.REJECTED:
         return _REJECTIONS[errors.rejection_class(error)]
-    if answer.code is Code.FAILED and (failure := entity_failure(error)) is not None:
-        return _OF_ENTITIES[failure.kind]
+    if answer.code is Code.FAILED:
+        failure = entity_failure(error)
+        if failure is not None:
+            return _OF_ENTITIES[failure.kind]
     if answer.code is Code.OUTCOME_UNKNOWN and isinstance(error, StoreUnavailable):
         return 503
     # A call that a rate limit has rejected gets 429, because the server itself is not busy.
@@ -167,31 +178,29 @@ def code_of(status: int, kind: str) -> Code:
     # A proxy has sent this, so the flow may have started.
     if status in (409, 503) and not kind.startswith("urn:holon:"):
         return Code.OUTCOME_UNKNOWN if status == 503 else Code.REJECTED
-    return next((code for code, known in CODES.items() if known == status), Code.FAILED)
+    return next((code for code, code_status in CODES.items() if code_status == status), Code.FAILED)
 
 
 def _misfits(
-    error: FlowInputError, sent: Any, names: Sequence[str] | None, whole: str | None
+    error: FlowInputError, sent: Any, names: Sequence[str] | None, body_parameter: str | None
 ) -> list[dict[str, str]]:
     """Return each invalid part of the body, with a JSON pointer to it."""
     above: list[Any] = []
-    if whole is not None and error.parameter == whole and isinstance(sent, dict):
-        sent = sent.get(whole)
+    if body_parameter is not None and error.parameter == body_parameter and isinstance(sent, dict):
+        sent = sent.get(body_parameter)
     elif names is not None and error.parameter is not None:
         if isinstance(sent, dict):
             above = [error.parameter]
         elif isinstance(sent, list) and error.parameter in names:
             above = [names.index(error.parameter)]
-    found = error.__cause__
-    if not isinstance(found, ValidationError):
+    cause = error.__cause__
+    if not isinstance(cause, ValidationError):
         return [{"detail": error.reason, "pointer": _pointer(above)}]
-    return [
-        {
-            "detail": each["msg"],
-            "pointer": _pointer(_within(sent, [*above, *each["loc"]], each["type"])),
-        }
-        for each in found.errors(include_url=False, include_input=False)[:_MISFITS_MAX]
-    ]
+    misfits = []
+    for detail in cause.errors(include_url=False, include_input=False)[:_MISFITS_MAX]:
+        path = _within(sent, [*above, *detail["loc"]], detail["type"])
+        misfits.append({"detail": detail["msg"], "pointer": _pointer(path)})
+    return misfits
 
 
 def _within(value: Any, steps: list[Any], kind: str) -> list[Any]:

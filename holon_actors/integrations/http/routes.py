@@ -37,7 +37,7 @@ _NO_FIELDS: Fields = {}
 class Endpoint:
     """A flow at a path, with all that is known before a request comes."""
 
-    path: str  # with its fields in braces
+    path: str  # a pattern, with any fields in braces
     methods: tuple[str, ...]
     segments: tuple[Segment, ...]
     served: ServedFlow
@@ -50,18 +50,30 @@ class Endpoint:
     timeout_s: float | None  # None means the server's timeout.
 
     @classmethod
-    def of(cls, served: ServedFlow, at: Route | str) -> Endpoint:
+    def of(cls, served: ServedFlow, place: Route | str) -> Endpoint:
         """Return the endpoint at a route or at a plain path, where a pure flow also takes GET."""
-        if isinstance(at, Route):
-            path, segments, route = at.path, at.segments, at
-            methods: tuple[str, ...] = ("GET", "HEAD") if at.method == "GET" else (at.method,)
+        if isinstance(place, Route):
+            path = place.path
+            segments = place.segments
+            route = place
+            methods: tuple[str, ...] = ("GET", "HEAD") if place.method == "GET" else (place.method,)
         else:
-            path, segments, route = at, tuple(map(Segment, at.split("/")[1:])), None
+            path = place
+            segments = tuple(map(Segment, place.split("/")[1:]))
+            route = None
             methods = ("POST", "GET", "HEAD") if served.flow.meta.pure else ("POST",)
-        own = served.flow.meta.http
-        options = route or (own if isinstance(own, Route) else Route("/"))
+        # At a plain path, the options of the flow's own route still apply.
+        declared = served.flow.meta.http
+        if route is not None:
+            options = route
+        elif isinstance(declared, Route):
+            options = declared
+        else:
+            options = Route("/")
         if served.streams and options.status == 204:
             raise ConfigError(f"route {options.pattern!r}: a stream cannot have the status 204")
+        limits = None if options.max_body is None else BodyLimits(parse_size(options.max_body))
+        timeout_s = None if options.timeout is None else parse_duration(options.timeout)
         return cls(
             path=path,
             methods=methods,
@@ -72,8 +84,8 @@ class Endpoint:
             sends_files=not served.streams and mentions(result_hint(served.flow), FileResponse),
             status=int(options.status),
             responses=options.responses or {},
-            limits=None if options.max_body is None else BodyLimits(parse_size(options.max_body)),
-            timeout_s=None if options.timeout is None else parse_duration(options.timeout),
+            limits=limits,
+            timeout_s=timeout_s,
         )
 
     def fields_in(self, parts: list[str]) -> Fields | None:
@@ -83,7 +95,7 @@ class Endpoint:
             parts = [*parts[: count - 1], "/".join(parts[count - 1 :])]
         if len(parts) != count:
             return None
-        found = {}
+        fields = {}
         for (before, field, after, _), part in zip(self.segments, parts, strict=True):
             if not field:
                 if part != before:
@@ -91,10 +103,10 @@ class Endpoint:
             elif (
                 part.startswith(before) and part.endswith(after) and len(part) > len(before + after)
             ):
-                found[field] = part[len(before) : len(part) - len(after)]
+                fields[field] = part[len(before) : len(part) - len(after)]
             else:
                 return None
-        return found
+        return fields
 
 
 class RouteTable:
@@ -106,9 +118,10 @@ class RouteTable:
         self._plain: dict[str, dict[str, Endpoint]] = {}  # by path and method
         self._with_fields: list[Endpoint] = []  # the more specific ones first
         self._all: list[Endpoint] = []
-        keyed = flows.items() if isinstance(flows, Mapping) else ((None, each) for each in flows)
-        for key, each in keyed:
-            self._add(key, each if isinstance(each, Flow) else flow(each))
+        keyed = flows.items() if isinstance(flows, Mapping) else [(None, value) for value in flows]
+        for key, value in keyed:
+            as_flow = value if isinstance(value, Flow) else flow(value)
+            self._add(key, as_flow)
         self._with_fields.sort(key=_specificity)
 
     def __iter__(self) -> Iterator[Endpoint]:
@@ -123,12 +136,16 @@ class RouteTable:
         so an encoded slash stays in its field. Raises `ContentError`.
         """
         endpoint = self._plain.get(path, _NO_ENDPOINTS).get(method)
-        if endpoint is not None and (not self._with_fields or "%2f" not in raw_path.lower()):
+        # With an encoded slash, the decoded path may only look like a plain one.
+        may_hide_field = self._with_fields and "%2f" in raw_path.lower()
+        if endpoint is not None and not may_hide_field:
             return endpoint, _NO_FIELDS
         parts = _parts_of(raw_path)
-        for each in self._with_fields:
-            if method in each.methods and (fields := each.fields_in(parts)) is not None:
-                return each, fields
+        for candidate in self._with_fields:
+            if method in candidate.methods:
+                fields = candidate.fields_in(parts)
+                if fields is not None:
+                    return candidate, fields
         return None if endpoint is None else (endpoint, _NO_FIELDS)
 
     @cached_property
@@ -136,14 +153,14 @@ class RouteTable:
         def has_secret(binding: Binding) -> bool:
             return any(has_secrets(binding.hints.get(name, Any)) for name in binding.in_path)
 
-        return [each for each in self if has_secret(each.binding)]
+        return [endpoint for endpoint in self if has_secret(endpoint.binding)]
 
     def shown_path(self, path: str, raw_path: str) -> str:
         """Return a path for the log: the pattern of its route, if a field of that is a secret."""
         for endpoint in self._with_secret_path:
             with suppress(ContentError):
-                found = self.find(endpoint.methods[0], path, raw_path)
-                if found is None or found[0] is not endpoint:
+                match = self.find(endpoint.methods[0], path, raw_path)
+                if match is None or match[0] is not endpoint:
                     continue
             return endpoint.path
         return path
@@ -151,66 +168,68 @@ class RouteTable:
     def methods_at(self, path: str, raw_path: str) -> list[str]:
         """Return the methods that some flow takes at a path."""
         parts = _parts_of(raw_path)
-        matching = (each for each in self._with_fields if each.fields_in(parts) is not None)
-        found = [*self._plain.get(path, ()), *(name for each in matching for name in each.methods)]
-        return list(dict.fromkeys(found))
+        methods = list(self._plain.get(path, ()))
+        for endpoint in self._with_fields:
+            if endpoint.fields_in(parts) is not None:
+                methods += endpoint.methods
+        return list(dict.fromkeys(methods))
 
-    def _add(self, key: Route | str | None, made: Flow[Any, Any]) -> None:
+    def _add(self, key: Route | str | None, new_flow: Flow[Any, Any]) -> None:
         """Add the endpoints of a flow. `key` is its key if the server was given a mapping."""
-        own = made.meta.http
-        if own is False:
-            if is_durable(made):
-                with suppress(NameNeeded, ConfigError):  # it has no name, or is listed twice
-                    self.unrouted_jobs.add(
-                        key if isinstance(key, str) and key.isidentifier() else None, made
-                    )
+        declared = new_flow.meta.http
+        if declared is False:
+            if is_durable(new_flow):
+                name = key if isinstance(key, str) and key.isidentifier() else None
+                # The flow may have no name, or be listed twice.
+                with suppress(NameNeeded, ConfigError):
+                    self.unrouted_jobs.add(name, new_flow)
             return
         if isinstance(key, Route) or (key is not None and _is_pattern(key)):
-            route = key if isinstance(key, Route) else _with_options(key, own)
-            self._insert(Endpoint.of(self._served_at(route, made), route))
-        elif own is not None and not (key or "").startswith("/"):
-            route = own if isinstance(own, Route) else Route(own)
-            served = self.catalog.add(key, made) if key else self._served_at(route, made)
+            route = key if isinstance(key, Route) else _with_options(key, declared)
+            self._insert(Endpoint.of(self._served_at(route, new_flow), route))
+        elif declared is not None and not (key or "").startswith("/"):
+            route = declared if isinstance(declared, Route) else Route(declared)
+            served = self.catalog.add(key, new_flow) if key else self._served_at(route, new_flow)
             self._insert(Endpoint.of(served, route))
         else:
-            self._add_at_name(key, made)
+            self._add_at_name(key, new_flow)
 
-    def _served_at(self, route: Route, made: Flow[Any, Any]) -> ServedFlow:
+    def _served_at(self, route: Route, new_flow: Flow[Any, Any]) -> ServedFlow:
         """Add a flow to the catalog: under its name if that is free, else under its route."""
-        name = made.meta.name
-        namesakes = [each for each in self.catalog if each.name == name]
-        for each in namesakes:
-            if each.flow is made:
-                return each
-        if all(each.version != made.meta.version for each in namesakes):
+        name = new_flow.meta.name
+        namesakes = [served for served in self.catalog if served.name == name]
+        for served in namesakes:
+            if served.flow is new_flow:
+                return served
+        if all(served.version != new_flow.meta.version for served in namesakes):
             try:
-                return self.catalog.add(None, made)
+                return self.catalog.add(None, new_flow)
             except NameNeeded:
                 pass
         if route.pattern in self.catalog.names:
             raise ConfigError(f"two flows are at the route {route.pattern}")
-        return self.catalog.add(route.pattern, made)
+        return self.catalog.add(route.pattern, new_flow)
 
-    def _add_at_name(self, path: str | None, made: Flow[Any, Any]) -> None:
+    def _add_at_name(self, path: str | None, new_flow: Flow[Any, Any]) -> None:
         # A flow at the root keeps its own name.
         name = None if path is None else path.strip("/") or None
-        served = self.catalog.add(name, made)
-        at = f"/{served.name}" if path is None else "/" + path.lstrip("/")
-        before = self._plain.get(at, _NO_ENDPOINTS).get("POST")
+        served = self.catalog.add(name, new_flow)
+        plain_path = f"/{served.name}" if path is None else "/" + path.lstrip("/")
+        before = self._plain.get(plain_path, _NO_ENDPOINTS).get("POST")
         if before is not None and not before.binding.is_declared:
             if path is not None or before.served.version is None or served.version is None:
-                raise ConfigError(f"two flows at {at}: give each a path, or a version")
+                raise ConfigError(f"two flows at {plain_path}: give each a path, or a version")
             self._all.remove(before)  # Of several versions, the one added last gets the plain path.
             for method in before.methods:
-                del self._plain[at][method]
-        self._insert(Endpoint.of(served, at))
+                del self._plain[plain_path][method]
+        self._insert(Endpoint.of(served, plain_path))
         if served.version is not None:
-            self._insert(Endpoint.of(served, f"{at}@{served.version}"))
+            self._insert(Endpoint.of(served, f"{plain_path}@{served.version}"))
 
     def _insert(self, new: Endpoint) -> None:
         has_fields = any(segment.field for segment in new.segments)
-        others = self._with_fields if has_fields else self._plain.get(new.path, {}).values()
-        for other in others:
+        rivals = self._with_fields if has_fields else self._plain.get(new.path, {}).values()
+        for other in rivals:
             shared = [method for method in new.methods if method in other.methods]
             if shared and _shape(other) == _shape(new):
                 raise ConfigError(
@@ -229,12 +248,13 @@ _NO_ENDPOINTS: Mapping[str, Endpoint] = {}
 
 def _is_pattern(key: str) -> bool:
     method, _, path = key.partition(" ")
-    return "{" in key or path.startswith("/") or (method in METHODS and bool(path))
+    has_method = method in METHODS and bool(path)
+    return "{" in key or path.startswith("/") or has_method
 
 
-def _with_options(pattern: str, own: Route | str | None) -> Route:
+def _with_options(pattern: str, declared: Route | str | None) -> Route:
     """Return a route that has the options which a flow has declared."""
-    return replace(own, pattern=pattern) if isinstance(own, Route) else Route(pattern)
+    return replace(declared, pattern=pattern) if isinstance(declared, Route) else Route(pattern)
 
 
 def _parts_of(raw_path: str) -> list[str]:
@@ -246,12 +266,12 @@ def _parts_of(raw_path: str) -> list[str]:
 
 def _shape(endpoint: Endpoint) -> list[Segment]:
     """Return the segments without the names of their fields. Routes of one shape collide."""
-    return [each._replace(field=each.field and "*") for each in endpoint.segments]
+    return [segment._replace(field=segment.field and "*") for segment in endpoint.segments]
 
 
 def _specificity(endpoint: Endpoint) -> list[tuple[bool, bool, int]]:
     """Sort text before a field with text around it, before a field, before the rest of a path."""
     return [
-        (each.takes_rest, bool(each.field), -len(each.before + each.after))
-        for each in endpoint.segments
+        (segment.takes_rest, bool(segment.field), -len(segment.before + segment.after))
+        for segment in endpoint.segments
     ]

@@ -72,7 +72,7 @@ _EXPOSED = f"Content-Disposition, ETag, Location, Retry-After, {TRACE_ID}"
 
 # This allows only a path on this host: "//other" would lead to another.
 _PREFIX = re.compile(r"(/[^/\\?#\s]+)*/?")
-_FOR = re.compile(r'(?:^|;)\s*for\s*=\s*"?([^";]*)', re.IGNORECASE)
+_FOR = re.compile(r'(?:^|;)\s*for\s*=\s*"?(?P<address>[^";]*)', re.IGNORECASE)
 _WITH_PORT = re.compile(r"\[(.*)\](?::\d+)?|([\d.]+):\d+")
 
 # the time that a connection may be idle between requests, or within the headers of one
@@ -95,32 +95,34 @@ def with_cors(
     """Let pages from other origins call the flows, with `credentials` also with their cookies.
     `"*"` is any origin. Raises `ConfigError` if credentials are not limited to named origins.
     """
-    known = frozenset([origins] if origins and isinstance(origins, str) else origins or ())
+    if origins and isinstance(origins, str):
+        origins = [origins]
+    allowed = frozenset(origins or ())
     if credentials:
-        _check_named(known)
-    if not known:
+        _check_named(allowed)
+    if not allowed:
         return answer
 
     async def shared(request: Request) -> Response:
         origin = request.headers.get("origin")
-        if origin is None or known.isdisjoint((origin, "*")):
+        if origin is None or allowed.isdisjoint((origin, "*")):
             # `Vary` keeps a cache from giving this response to an allowed origin.
             return _varied(await answer(request))
         is_preflight = (
             request.method == "OPTIONS" and "access-control-request-method" in request.headers
         )
-        response = _varied(Response(status=204) if is_preflight else await answer(request))
-        response.headers |= {
-            "Access-Control-Allow-Origin": origin,
-            "Access-Control-Expose-Headers": _exposed(response) if response.exposed else _EXPOSED,
-        }
+        response = Response(status=204) if is_preflight else await answer(request)
+        _varied(response)
+        exposed = _exposed(response) if response.exposed else _EXPOSED
+        response.headers["Access-Control-Allow-Origin"] = origin
+        response.headers["Access-Control-Expose-Headers"] = exposed
         if credentials:
             response.headers["Access-Control-Allow-Credentials"] = "true"
         if is_preflight:
-            wanted = request.headers.get("access-control-request-headers", "")
+            requested_headers = request.headers.get("access-control-request-headers", "")
             response.headers |= {
                 "Access-Control-Allow-Methods": ", ".join(METHODS),
-                "Access-Control-Allow-Headers": wanted,
+                "Access-Control-Allow-Headers": requested_headers,
                 "Access-Control-Max-Age": "600",
             }
         return response
@@ -158,19 +160,27 @@ def with_access_log(answer: RequestHandler, routes: RouteTable) -> RequestHandle
 
     async def logged(request: Request) -> Response:
         clock = asyncio.get_running_loop().time
-        started, status, instance = clock(), 499, ""
+        started = clock()
+        status = 499  # This is logged if the caller leaves before the response.
+        instance = ""
         try:
             response = await answer(request)
-            status, instance = response.status, response.instance
+            status = response.status
+            instance = response.instance
         finally:
             took_ms = 1000 * (clock() - started)
-            what = (
+            path = routes.shown_path(request.path, request.raw_path)
+            instance_text = f" {instance}" if instance else ""
+            _log.info(
+                "%s %s %r %d %.1f ms trace=%s%s",  # `%r` keeps control characters out of the log.
                 request.peer or "-",
                 request.method,
-                routes.shown_path(request.path, request.raw_path),
+                path,
+                status,
+                took_ms,
+                request.trace_id(),
+                instance_text,
             )
-            ids = request.trace_id(), instance and f" {instance}"
-            _log.info("%s %s %r %d %.1f ms trace=%s%s", *what, status, took_ms, *ids)
         return response
 
     return logged
@@ -186,7 +196,7 @@ class TrustedProxies:
         texts = [addresses] if isinstance(addresses, str) else addresses
         self._trusts_all = "*" in texts
         try:
-            self._networks = [ip_network(each, strict=False) for each in texts if each != "*"]
+            self._networks = [ip_network(text, strict=False) for text in texts if text != "*"]
         except ValueError as error:
             expected = 'expected IP addresses, networks such as "10.0.0.0/8", or "*"'
             raise ConfigError(f"trusted_proxies: {error}; {expected}") from None
@@ -207,8 +217,12 @@ class TrustedProxies:
         """Return the last address that is no proxy's. A client can make up those before it."""
         for hop in reversed(hops):
             with_port = _WITH_PORT.fullmatch(hop)
+            address = hop
+            if with_port is not None:
+                ipv6, ipv4 = with_port.groups()
+                address = ipv6 or ipv4
             try:
-                peer = str(ip_address(hop if with_port is None else with_port[1] or with_port[2]))
+                peer = str(ip_address(address))
             except ValueError:
                 break
             if self._trusts_all or not self.trusts(peer):
@@ -224,7 +238,8 @@ def with_proxies(
     """
     if not _PREFIX.fullmatch(root_path):
         raise ConfigError(f'root_path={root_path!r}: expected a path such as "/api"')
-    root, proxies = root_path.rstrip("/"), TrustedProxies(trusted)
+    root = root_path.rstrip("/")
+    proxies = TrustedProxies(trusted)
 
     async def forwarded(request: Request) -> Response:
         prefix = root
@@ -234,7 +249,8 @@ def with_proxies(
             headers = joined(request.headers.items())
             request.peer = proxies.client_of(request.peer, _hops(headers))
             sent = headers.get("x-forwarded-prefix", "")
-            prefix = root or (sent.rstrip("/") if _PREFIX.fullmatch(sent) else "")
+            if not root and _PREFIX.fullmatch(sent):
+                prefix = sent.rstrip("/")
         if not request.prefix.startswith(prefix):
             request.prefix = prefix + request.prefix
         return await answer(request)
@@ -245,9 +261,12 @@ def with_proxies(
 def _hops(headers: dict[str, str]) -> list[str]:
     """Return the addresses through which a request was forwarded, the client's first."""
     if "x-forwarded-for" in headers:
-        return [each.strip() for each in headers["x-forwarded-for"].split(",")]
-    found = (_FOR.search(each) for each in headers.get("forwarded", "").split(","))
-    return ["" if each is None else each[1].strip() for each in found]
+        return [hop.strip() for hop in headers["x-forwarded-for"].split(",")]
+    hops = []
+    for element in headers.get("forwarded", "").split(","):
+        match = _FOR.search(element)
+        hops.append("" if match is None else match["address"].strip())
+    return hops
 
 
 class HttpServer(FlowServing):
@@ -349,16 +368,15 @@ class HttpServer(FlowServing):
         self._loop: asyncio.AbstractEventLoop | None = None
         self._starting = asyncio.Lock()  # held while the engine starts
         self._changing = asyncio.Lock()  # held by `start` and `stop`
-        self._keeper: AsyncGenerator[None, None] | None = None
+        self._keeper: AsyncGenerator[None, None] | None = None  # see `_ending_with_loop`
         self._runner: web.BaseRunner | None = None
         self._shell: Shell | None = None
         self._closes_connections = False
         self._pages = Pages(title, version, self._routes, self._is_guarded, self)
         answer = with_cors(self._respond, cors, credentials=cors_credentials)
-        self.answer = _wrapped(
-            answer, self._routes if access_log else None, root_path, trusted_proxies
-        )
-        self.asgi = asgi_app(self.answer, self._limits, self._rest, self._start_jobs)
+        logged_routes = self._routes if access_log else None
+        self.answer = _wrapped(answer, logged_routes, root_path, trusted_proxies)
+        self.asgi = asgi_app(self.answer, self._limits, self._stop_for_now, self._start_jobs)
 
     # --- requests ---
 
@@ -371,10 +389,12 @@ class HttpServer(FlowServing):
             app = await steps_in(self._context.copy(), self._prepare())
         is_page = request.path in PAGES and not self._routes.has(request.method, request.path)
         response = None
-        if self._is_guarded and not (is_page and request.path in OPEN_PAGES):
+        is_open = is_page and request.path in OPEN_PAGES
+        if self._is_guarded and not is_open:
             response = await self._rejection(request, app)
         if response is None:
-            response = await (self._pages.answer(request) if is_page else app.answer(request))
+            handler = self._pages if is_page else app
+            response = await handler.answer(request)
         response.headers[TRACE_ID] = request.trace_id()
         if self._closes_connections or not self._is_serving:
             # The client should send its next request to another server.
@@ -391,17 +411,17 @@ class HttpServer(FlowServing):
             return None
         certificate = None if request.certificate is None else request.certificate()
         limit_s = self._timeout_s
-        found = await self._authenticator.identify(
+        identity = await self._authenticator.identify(
             self._engine, request.origin(), certificate, limit_s
         )
-        if isinstance(found, str):
-            request.caller = found
+        if isinstance(identity, str):
+            request.caller = identity
             return None
         instance = new_instance()
-        log_failure("authenticate", found, request.trace_id(), instance)
-        rejection = problem_of(found, "authenticate", instance=instance)
-        app.counted(request, rejection, found.code)
-        return reconnection(found, request) or rejection
+        log_failure("authenticate", identity, request.trace_id(), instance)
+        rejection = problem_of(identity, "authenticate", instance=instance)
+        app.counted(request, rejection, identity.code)
+        return reconnection(identity, request) or rejection
 
     async def _metrics_page(self) -> str:
         return self.metrics()
@@ -423,13 +443,14 @@ class HttpServer(FlowServing):
     async def _start_jobs(self, _application: object = None) -> None:
         """Start with the application, so that unfinished jobs do not wait for a request."""
         self._context = copy_context()
-        if self._jobs is not None or any(is_durable(each.flow) for each in self._catalog):
+        if self._jobs is not None or any(is_durable(served.flow) for served in self._catalog):
             await self._prepare()
 
     def _open(self) -> FlowApp:
         """Serve calls from now on."""
         self._memory = self._memory or MemoryStore(_loop_time)
-        loop, store = asyncio.get_running_loop(), self._store or self._memory
+        loop = asyncio.get_running_loop()
+        store = self._store or self._memory
         server = flow_server(
             self._catalog,
             self._engine,
@@ -439,7 +460,8 @@ class HttpServer(FlowServing):
             external=True,
             max_streams=self._max_streams,
         )
-        server.logs_failures, server.new_failure_id = True, new_instance
+        server.logs_failures = True
+        server.new_failure_id = new_instance
         self._begin(server)
         if self._jobs is not None:
             is_asgi = self._shell is None
@@ -460,7 +482,9 @@ class HttpServer(FlowServing):
         Some test clients run each request in an event loop of its own.
         """
         loop = asyncio.get_running_loop()
-        if self._loop is not None and (self._loop is loop or not self._loop.is_closed()):
+        if self._loop is loop:
+            return
+        if self._loop is not None and not self._loop.is_closed():
             return
         if self._given_engine is None and self._engine.state != "new":
             self._engine = default_engine()
@@ -545,13 +569,14 @@ class HttpServer(FlowServing):
         from aiohttp import web  # noqa: PLC0415  # an extra
 
         await whole(web.TCPSite(runner, self.host, self.port, ssl_context=self._tls).start())
-        self.port = runner.addresses[0][1]
+        _, self.port, *_ = runner.addresses[0]
 
     @property
     def address(self) -> str:
         """The URL of the server, such as "http://127.0.0.1:3000"."""
         host = f"[{self.host}]" if ":" in self.host else self.host
-        return f"{'http' if self._tls is None else 'https'}://{host}:{self.port}"
+        scheme = "http" if self._tls is None else "https"
+        return f"{scheme}://{host}:{self.port}"
 
     async def drain(self, timeout: Duration = DRAIN_S) -> int:
         """Stop accepting calls after `drain_delay` seconds, and wait up to `timeout` seconds for
@@ -598,7 +623,7 @@ class HttpServer(FlowServing):
                 if self._keeper is not None:
                     await self._keeper.aclose()
 
-    async def _rest(self) -> None:
+    async def _stop_for_now(self) -> None:
         """Stop at the end of an ASGI application. It may be started again, as tests do."""
         await self.stop()
         self._loop = None

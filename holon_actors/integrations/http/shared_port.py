@@ -54,8 +54,10 @@ class SharedPortHttpServer(HttpServer):
         """Close each connection after its next response. Returns when all are closed or idle."""
         assert self._runner is not None
         assert self._shell is not None
-        server, clock = self._runner.server, asyncio.get_running_loop().time
-        self._closes_connections, self._drain_delay_s = True, 0.0
+        server = self._runner.server
+        clock = asyncio.get_running_loop().time
+        self._closes_connections = True
+        self._drain_delay_s = 0.0
         self._close_job_streams()
         started = clock()
         while server is not None and server.connections and clock() < started + timeout:
