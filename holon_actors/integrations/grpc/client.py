@@ -64,7 +64,9 @@ class GrpcClient(ClosedByBlock):
         # gRPC requires the keys of metadata in lower case.
         pairs = [(key.lower(), value) for key, value in (metadata or {}).items()]
         self._connect = partial(Service, address, service, credentials, pairs)
-        self._services: LoopStates[Service] = LoopStates(lambda each: each.channel.close())
+        self._services: LoopStates[Service] = LoopStates(
+            lambda connected: connected.channel.close()
+        )
 
     @property
     def _service(self) -> Service:
@@ -76,8 +78,8 @@ class GrpcClient(ClosedByBlock):
             if flow not in self._service.methods:
                 await self._service.learn()
         if flow not in self._service.methods:
-            there = ", ".join(sorted(self._service.methods)) or "none"
-            text = f"no flow {flow!r} is served here; available: {there}"
+            available = ", ".join(sorted(self._service.methods)) or "none"
+            text = f"no flow {flow!r} is served here; available: {available}"
             raise GrpcCallError(text, Code.NOT_FOUND)
         return self._service.methods[flow]
 
@@ -95,24 +97,30 @@ class GrpcClient(ClosedByBlock):
         Raises `GrpcCallError`, or its subclasses `GrpcCallTimeout` and `GrpcServerUnreachable`.
         """
         timeout = to_seconds("timeout", timeout)
-        ends = asyncio.get_running_loop().time() + timeout
+        deadline = asyncio.get_running_loop().time() + timeout
         try:
-            return await self._call(flow, data, idempotency_key, timeout, ends)
+            return await self._call(flow, data, idempotency_key, timeout, deadline)
         except GrpcCallError as error:
             may_match = error.code is Code.KEY_REUSED and type(data) is not Args
-            if not may_match or may_be_used(data) or (earlier := _as_earlier(data)) is None:
+            if not may_match or may_be_used(data):
+                raise
+            earlier = _as_earlier(data)
+            if earlier is None:
                 raise
         with earlier_form(idempotency_key):
-            return await self._call(flow, earlier, idempotency_key, timeout, ends)
+            return await self._call(flow, earlier, idempotency_key, timeout, deadline)
 
-    async def _call(self, flow: str, data: Any, key: str | None, limit: float, ends: float) -> Any:
+    async def _call(
+        self, flow: str, data: Any, key: str | None, limit: float, deadline: float
+    ) -> Any:
         with self._service.errors_of(flow):
             for attempt in range(1, _ATTEMPTS + 1):
-                method = await self._learned_in_time(flow, limit, ends)
+                method = await self._learned_in_time(flow, limit, deadline)
                 if method.streams:
                     raise GrpcCallError(str(StreamNeeded(flow)), Code.INVALID_INPUT)
                 with self._service.relearning(flow, method, attempt, _ATTEMPTS):
-                    request, left_s = method.encoded(data), ends - asyncio.get_running_loop().time()
+                    request = method.encoded(data)
+                    left_s = deadline - asyncio.get_running_loop().time()
                     with hop(f"rpc {flow}"):
                         metadata = self._metadata(method, key)
                         reply = await method.invoke(request, timeout=left_s, metadata=metadata)
@@ -124,12 +132,13 @@ class GrpcClient(ClosedByBlock):
     ) -> AsyncGenerator[Any, None]:
         """Yield the items of a generator flow. Raises the same errors as `call`."""
         timeout = to_seconds("timeout", timeout)
-        ends = asyncio.get_running_loop().time() + timeout
+        deadline = asyncio.get_running_loop().time() + timeout
         with self._service.errors_of(flow):
             for attempt in range(1, _ATTEMPTS + 1):
-                method = await self._learned_in_time(flow, timeout, ends)
+                method = await self._learned_in_time(flow, timeout, deadline)
                 with self._service.relearning(flow, method, attempt, _ATTEMPTS):
-                    request, left_s = method.encoded(data), ends - asyncio.get_running_loop().time()
+                    request = method.encoded(data)
+                    left_s = deadline - asyncio.get_running_loop().time()
                     metadata = self._metadata(method, None)
                     call = method.invoke_stream(request, timeout=left_s, metadata=metadata)
                     try:
@@ -139,9 +148,9 @@ class GrpcClient(ClosedByBlock):
                         call.cancel()  # This stops the flow if the caller has stopped reading.
                     return
 
-    async def _learned_in_time(self, flow: str, timeout: float, ends: float) -> Method:
+    async def _learned_in_time(self, flow: str, timeout: float, deadline: float) -> Method:
         try:
-            async with asyncio.timeout_at(ends):
+            async with asyncio.timeout_at(deadline):
                 return await self._method(flow)
         except TimeoutError:
             text = f"{flow}: no response within {timeout:g} s"
@@ -180,7 +189,7 @@ def _as_earlier(data: Any) -> Any:
 
 def _with_text(sent: Any) -> Any:
     if isinstance(sent, dict):
-        return {name: _with_text(each) for name, each in sent.items()}
+        return {name: _with_text(value) for name, value in sent.items()}
     if isinstance(sent, list):
         return [*map(_with_text, sent)]
     # Bytes that are not UTF-8 stay bytes, as only a field of that type takes them.

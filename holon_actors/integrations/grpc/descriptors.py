@@ -54,7 +54,7 @@ def methods_of(catalog: Catalog) -> dict[str, ServedFlow]:
     """Return the flows by the names of their methods. Of several versions, the one added last has
     the name of the flow, and the others also their version: `add_1_2`.
     """
-    found: dict[str, ServedFlow] = {}
+    methods: dict[str, ServedFlow] = {}
     for served in catalog:
         name = served.name
         if catalog.find(name) is not served:
@@ -64,10 +64,10 @@ def methods_of(catalog: Catalog) -> dict[str, ServedFlow]:
                 f"flow {served.name!r}: a gRPC method name may contain only letters, digits and _:"
                 " rename the flow"
             )
-        if name in found:
+        if name in methods:
             raise ConfigError(f"two flows map to the gRPC method {name!r}: rename one")
-        found[name] = served
-    return found
+        methods[name] = served
+    return methods
 
 
 class ServiceFile(NamedTuple):
@@ -87,29 +87,28 @@ def file_of(
     Raises `ConfigError` for a name that cannot be one, and for what the lock does not allow.
     """
     package, service_name = split_name(service)
-    made = descriptor_pb2.FileDescriptorProto(
+    file = descriptor_pb2.FileDescriptorProto(
         name=f"{package}.proto", package=package, syntax="proto3"
     )
-    made.dependency.append(struct_pb2.DESCRIPTOR.name)
-    described = made.service.add(name=service_name)
+    file.dependency.append(struct_pb2.DESCRIPTOR.name)
+    described = file.service.add(name=service_name)
     nullable: set[str] = set()
     optional: set[str] = set()
     computed: list[str] = []
     for name, served in methods.items():
         fields = RequestFields.of(served)
         _check_names(served.name, fields.schemas)
-        request = made.message_type.add(name=f"{name}Request")
+        request = file.message_type.add(name=f"{name}Request")
         types = FieldTypes(package, request)
         types.add(fields.schemas, fields.required)
         nullable |= types.nullable
         optional |= types.optional
         request.reserved_name.extend(fields.unsettable)
-        result = (
-            item_schema(served.flow)
-            if served.streams
-            else output_schema(served.flow, numbered=True)
-        )
-        reply = made.message_type.add(name=f"{name}Reply")
+        if served.streams:
+            result = item_schema(served.flow)
+        else:
+            result = output_schema(served.flow, numbered=True)
+        reply = file.message_type.add(name=f"{name}Reply")
         types = FieldTypes(package, reply, is_reply=True)
         types.add({"result": result or {}}, {"result"})
         computed += types.with_computed_fields
@@ -123,24 +122,26 @@ def file_of(
         _add_option(method, _MODELS, models_in([input_schema(served.flow)]))
     if lock is not None:
         locked = ProtoLock(lock)
-        locked.number(made)
+        locked.number(file)
         locked.save()
-    return ServiceFile(made, nullable, optional, sorted(set(computed)))
+    return ServiceFile(file, nullable, optional, sorted(set(computed)))
 
 
 def _describe_parameters(method: Any, parameters: Parameters | None) -> None:
-    _add_option(method, _PARAMETERS, parameters and parameters_as_list(parameters))
+    listed = None if parameters is None else parameters_as_list(parameters)
+    _add_option(method, _PARAMETERS, listed)
 
 
 def _add_option(method: Any, number: int, value: Any) -> None:
     """Add an option that no `.proto` file declares, by appending its encoded field."""
     text = json.dumps(value).encode()
-    method.options.MergeFromString(varint(number << 3 | 2) + varint(len(text)) + text)
+    tag = number << 3 | 2  # Wire type 2 is a value with a length.
+    method.options.MergeFromString(varint(tag) + varint(len(text)) + text)
 
 
 def _options(method: Any, number: int) -> list[Any]:
-    found = UnknownFieldSet(method.GetOptions())
-    return [json.loads(each.data) for each in found if each.field_number == number]
+    fields = UnknownFieldSet(method.GetOptions())
+    return [json.loads(field.data) for field in fields if field.field_number == number]
 
 
 def described_models(method: Any) -> Models:
@@ -164,30 +165,34 @@ def described_parameters(method: Any) -> tuple[bool, Parameters | None]:
 
 def schema_digest(method: Any) -> str:
     """Return a digest of the names, numbers and types in the messages of a `MethodDescriptor`."""
-    found: dict[str, Any] = {}
+    messages: dict[str, Any] = {}
     pending = [method.input_type, method.output_type]
     while pending:
         message = pending.pop()
-        if message.full_name not in found and not message.full_name.startswith("google."):
-            found[message.full_name] = [
-                [f.name, f.number, f.type, is_repeated(f), f.message_type and f.message_type.name]
-                for f in message.fields
+        if message.full_name not in messages and not message.full_name.startswith("google."):
+            messages[message.full_name] = [_digested(field) for field in message.fields]
+            pending += [
+                field.message_type for field in message.fields if field.message_type is not None
             ]
-            pending += [f.message_type for f in message.fields if f.message_type is not None]
-    text = json.dumps([found, bool(method.server_streaming)], sort_keys=True)
+    text = json.dumps([messages, bool(method.server_streaming)], sort_keys=True)
     return hashlib.blake2b(text.encode(), digest_size=8).hexdigest()
+
+
+def _digested(field: Any) -> list[Any]:
+    type_name = None if field.message_type is None else field.message_type.name
+    return [field.name, field.number, field.type, is_repeated(field), type_name]
 
 
 def _check_names(flow: str, names: Iterable[str]) -> None:
     """Reject parameters that cannot be fields beside each other."""
-    seen: dict[str, str] = {}
+    by_json_name: dict[str, str] = {}
     for name in names:
         if not names_fit([name]):
             raise ConfigError(
                 f"flow {flow!r}, parameter {name!r}: a gRPC field name may contain only letters,"
                 " digits and _"
             )
-        other = seen.setdefault(json_name(name), name)
+        other = by_json_name.setdefault(json_name(name), name)
         if other != name:
             raise ConfigError(
                 f"flow {flow!r}: gRPC cannot distinguish the parameters {other!r} and {name!r}"

@@ -34,7 +34,7 @@ _UNKNOWN = object()
 
 def json_name(name: str) -> str:
     """Return the name that a field has in JSON. It must be the only one in its message."""
-    return re.sub(r"_+(.?)", lambda found: found[1].upper(), name)
+    return re.sub(r"_+(.?)", lambda match: match[1].upper(), name)
 
 
 def names_fit(names: Collection[str]) -> bool:
@@ -82,13 +82,14 @@ class FieldTypes:
         # Messages with computed fields, whose numbers a new field would change.
         self.with_computed_fields: list[str] = []
         self._definitions: Mapping[str, Any] = {}  # the latest definition of each name
-        self._made: dict[str, str] = {}  # paths of messages, by the text of their schemas
+        self._message_paths: dict[str, str] = {}  # paths of messages, by the text of their schemas
         # The names that are taken. A message named "google" would hide that package.
         self._names = {"google"}
 
     def add(self, schemas: Mapping[str, Any], required: Collection[str]) -> None:
         """Add fields by name, numbered in their order."""
-        self._names |= {name for each in schemas for name in (each, _entry_name(each))}
+        for name in schemas:
+            self._names |= {name, _entry_name(name)}
         self._fill(self._root, self._path, schemas, required)
 
     def _fill(
@@ -99,31 +100,31 @@ class FieldTypes:
         oneofs = set(names)
         if any(schema.get(COMPUTED) for schema in schemas.values()):
             self.with_computed_fields.append(message.name)
-        for number, (name, (sent_as, schema)) in enumerate(
-            zip(names, schemas.items(), strict=True), 1
-        ):
+        for number, (name, sent_as) in enumerate(zip(names, schemas, strict=True), 1):
+            schema = schemas[sent_as]
             if RESERVED in schema:
                 message.reserved_range.add(start=number, end=number + 1)
                 continue
-            found = self._type(schema, name, is_required=self._is_reply or name in required)
-            if found.many == "map" and _entry_name(name) in schemas:
+            field_type = self._type(schema, name, is_required=self._is_reply or name in required)
+            if field_type.many == "map" and _entry_name(name) in schemas:
                 # The message for the map's entries would collide with the name of a field.
-                found = _VALUE
+                field_type = _VALUE
             field = message.field.add(name=name, number=number, label=Field.LABEL_OPTIONAL)
-            field.type = found.number
+            field.type = field_type.number
             if sent_as != name:
                 field.json_name = sent_as
-            if found.name:
-                field.type_name = found.name
-            if self._resolved(schema)[1]:
+            if field_type.name:
+                field.type_name = field_type.name
+            _, is_nullable = self._resolved(schema)
+            if is_nullable:
                 self.nullable.add(f"{path[1:]}.{name}")
             if sent_as not in required:
                 self.optional.add(f"{path[1:]}.{name}")
-            if found.many:
+            if field_type.many:
                 field.label = Field.LABEL_REPEATED
-            if found.many == "map":
+            if field_type.many == "map":
                 _add_entry(message, path, field)
-            elif not found.many and found.number != Field.TYPE_MESSAGE:
+            elif not field_type.many and field_type.number != Field.TYPE_MESSAGE:
                 # An optional field tells a zero that was sent from a parameter that was left out.
                 field.proto3_optional = True
                 field.oneof_index = len(message.oneof_decl)
@@ -132,16 +133,16 @@ class FieldTypes:
     def _type(self, schema: Any, name: str, *, is_required: bool) -> _Type:
         """Return the type of a field."""
         kind, is_nullable = self._resolved(schema)
-        found = self._single(kind, name) or self._many(kind, name)
-        if found is None:
+        field_type = self._single(kind, name) or self._many(kind, name)
+        if field_type is None:
             return _VALUE
         default = _UNKNOWN if is_required else schema.get("default", _UNKNOWN)
-        if found.many:
+        if field_type.many:
             # An unknown default comes from a factory, which is most often `list`.
-            is_clear = not is_nullable and (default is _UNKNOWN or _is_empty(default))
+            is_unambiguous = not is_nullable and (default is _UNKNOWN or _is_empty(default))
         else:
-            is_clear = not is_nullable or default is _UNKNOWN or default is None
-        return found if is_clear else _VALUE
+            is_unambiguous = not is_nullable or default is _UNKNOWN or default is None
+        return field_type if is_unambiguous else _VALUE
 
     def _single(self, kind: Mapping[str, Any], name: str) -> _Type | None:
         """Return the type of a scalar or an object with known fields."""
@@ -159,46 +160,50 @@ class FieldTypes:
 
     def _many(self, kind: Mapping[str, Any], name: str) -> _Type | None:
         """Return the type of a list or a dict, or None if its items may be null or have no type."""
-        many, items = {
-            "array": ("list", kind.get("items")),
-            "object": ("map", kind.get("additionalProperties")),
-        }.get(str(kind.get("type")), ("", None))
+        if kind.get("type") == "array":
+            many = "list"
+            items = kind.get("items")
+        elif kind.get("type") == "object":
+            many = "map"
+            items = kind.get("additionalProperties")
+        else:
+            return None
         if not isinstance(items, dict) or "prefixItems" in kind or kind.get("properties"):
             return None
         item, is_nullable = self._resolved(items)
-        found = None if is_nullable else self._single(item, name)
-        return None if found is None else _Type(found.number, found.name, many)
+        item_type = None if is_nullable else self._single(item, name)
+        return None if item_type is None else _Type(item_type.number, item_type.name, many)
 
     def _message(self, schema: Mapping[str, Any], field: str) -> str:
         """Return the path of the message for a type."""
         text = json.dumps([schema, self._reached(schema, {})], sort_keys=True, default=str)
-        if text not in self._made:
+        if text not in self._message_paths:
             title = str(schema.get("title", ""))
             title = re.sub(r"\W+", "_", title, flags=re.ASCII) or field
             name = _unused(title if _IDENTIFIER.fullmatch(title) else field, self._names, "{}_")
             nested = self._root.nested_type.add(name=name)
-            path = self._made[text] = f"{self._path}.{name}"
+            path = self._message_paths[text] = f"{self._path}.{name}"
             self._fill(nested, path, schema["properties"], schema.get("required", ()))
-        return self._made[text]
+        return self._message_paths[text]
 
-    def _reached(self, schema: Any, found: dict[str, Any]) -> dict[str, Any]:
+    def _reached(self, schema: Any, reached: dict[str, Any]) -> dict[str, Any]:
         """Add the definitions that a schema refers to, directly or not, to `reached`.
 
         They are part of a type's identity, because a name may mean something else in the next
         parameter.
         """
         if isinstance(schema, dict):
-            name = str(schema.get("$ref", "")).rpartition("/")[2]
-            if name in self._definitions and name not in found:
-                found[name] = self._definitions[name]
-                self._reached(found[name], found)
+            _, _, name = str(schema.get("$ref", "")).rpartition("/")
+            if name in self._definitions and name not in reached:
+                reached[name] = self._definitions[name]
+                self._reached(reached[name], reached)
             for key, part in schema.items():
                 if key != "$defs":
-                    self._reached(part, found)
+                    self._reached(part, reached)
         elif isinstance(schema, list):
             for part in schema:
-                self._reached(part, found)
-        return found
+                self._reached(part, reached)
+        return reached
 
     def _resolved(self, schema: Any) -> tuple[Mapping[str, Any], bool]:
         """Return what a schema refers to, without null, and whether null is allowed."""
@@ -207,14 +212,15 @@ class FieldTypes:
             if "$defs" in schema:
                 self._definitions = {**self._definitions, **schema["$defs"]}
             if "$ref" in schema:
-                schema = self._definitions.get(schema["$ref"].rpartition("/")[2], {})
+                _, _, name = schema["$ref"].rpartition("/")
+                schema = self._definitions.get(name, {})
                 continue
             choices = schema.get("anyOf", ())
-            others = [each for each in choices if each.get("type") != "null"]
-            is_nullable |= len(others) < len(choices)
-            if len(others) != 1:
+            not_null = [choice for choice in choices if choice.get("type") != "null"]
+            is_nullable |= len(not_null) < len(choices)
+            if len(not_null) != 1:
                 return schema, is_nullable
-            schema = others[0]
+            schema = not_null[0]
 
 
 def _add_entry(message: Any, path: str, field: Any) -> None:
@@ -225,7 +231,8 @@ def _add_entry(message: Any, path: str, field: Any) -> None:
     value = entry.field.add(name="value", number=2, label=Field.LABEL_OPTIONAL, type=field.type)
     if field.type_name:
         value.type_name = field.type_name
-    field.type, field.type_name = Field.TYPE_MESSAGE, f"{path}.{entry.name}"
+    field.type = Field.TYPE_MESSAGE
+    field.type_name = f"{path}.{entry.name}"
 
 
 def _entry_name(field: str) -> str:

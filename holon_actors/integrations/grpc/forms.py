@@ -38,7 +38,9 @@ _DURATION = SchemaValidator({"type": "timedelta"})
 _BOOLEAN = SchemaValidator({"type": "bool"})
 
 _VALUE = "google.protobuf.Value"
-_EMPTY_FIELDS, _IS_BYTES, _IS_FLOAT = 18_999, 18_998, 18_997
+_EMPTY_FIELDS = 18_999
+_IS_BYTES = 18_998
+_IS_FLOAT = 18_997
 
 
 # --- any JSON value as a `google.protobuf.Value` ---
@@ -64,13 +66,14 @@ def read_value(message: Any) -> Any:
             return [read_value(item) for item in message.list_value.values]
         case "struct_value":
             fields = message.struct_value.fields
+            # The order of a protobuf map differs from one process to the next.
             return {key: read_value(fields[key]) for key in sorted(fields)}
     return None
 
 
 def _has_mark(message: Any, number: int) -> bool:
     fields = UnknownFieldSet(message)
-    return len(fields) > 0 and any(each.field_number == number for each in fields)
+    return len(fields) > 0 and any(field.field_number == number for field in fields)
 
 
 def has_float_marks(data: bytes) -> bool:
@@ -85,7 +88,7 @@ def write_value(message: Any, value: Any, is_request: bool = False) -> None:
             message.null_value = 0
         case bool():
             message.bool_value = value
-        case int() if abs(value) > _EXACT and (abs(value) >= 2**64 or int(float(value)) != value):
+        case int() if abs(value) > _EXACT and not _survives_as_float(value):
             raise Misfit(f"{value} is too large to be represented exactly; send it as a string")
         case int() | float():
             message.number_value = value
@@ -95,7 +98,8 @@ def write_value(message: Any, value: Any, is_request: bool = False) -> None:
             message.string_value = value
         case list():
             message.list_value.SetInParent()
-            if are_floats := is_request and {*map(type, value)} == {float}:
+            are_floats = is_request and {*map(type, value)} == {float}
+            if are_floats:
                 message.MergeFromString(varint(_IS_FLOAT << 3) + varint(1))
             for item in value:
                 write_value(message.list_value.values.add(), item, is_request and not are_floats)
@@ -106,6 +110,10 @@ def write_value(message: Any, value: Any, is_request: bool = False) -> None:
             message.struct_value.SetInParent()
             for key, item in value.items():
                 write_value(message.struct_value.fields[key], item, is_request)
+
+
+def _survives_as_float(number: int) -> bool:
+    return abs(number) < 2**64 and int(float(number)) == number
 
 
 def _text_of(data: bytes) -> str:
@@ -183,8 +191,8 @@ def _boolean(value: Any) -> bool:
         raise _rejected("true or false", value) from None
 
 
-def _rejected(wanted: str, value: Any) -> Misfit:
-    return Misfit(f"expected {wanted}, got {type(value).__name__}")
+def _rejected(expected: str, value: Any) -> Misfit:
+    return Misfit(f"expected {expected}, got {type(value).__name__}")
 
 
 # By the type of the field: the Python type that needs no change, and the conversion of others.
@@ -206,8 +214,8 @@ class _Field:
     is_nullable: bool  # whether the value is None if the field is left out
     read: Callable[[Any], Any] | None  # None for a scalar, which needs no conversion
     exact: type | None  # values of this type need no conversion
-    convert: Callable[[Any], Any]  # for a scalar
-    fill: Callable[[Any, Any], None] | None  # for a message
+    convert: Callable[[Any], Any]  # converts any other value for a scalar field
+    fill: Callable[[Any, Any], None] | None  # writes a value into a field that is a message
 
 
 class Form:
@@ -228,27 +236,27 @@ class Form:
         *,
         optional: Container[str] | None = None,
         is_strict: bool = False,
-        known: dict[str, Form] | None = None,
+        forms: dict[str, Form] | None = None,
     ) -> None:
         self.message: Any = message_factory.GetMessageClass(described)
         self._is_strict = is_strict
-        known = {} if known is None else known
+        forms = {} if forms is None else forms
         # Register before building the fields, because a type may refer to itself.
-        known[described.full_name] = self
+        forms[described.full_name] = self
 
         def form_of(part: Descriptor) -> Form:
-            form = known.get(part.full_name)
-            return form or Form(part, nullable, optional=optional, is_strict=is_strict, known=known)
+            form = forms.get(part.full_name)
+            return form or Form(part, nullable, optional=optional, is_strict=is_strict, forms=forms)
 
         self._fields = {
             _key_of(field): _field(field, nullable, form_of, is_strict)
             for field in described.fields
         }
-        self._optional = (
-            None
-            if optional is None
-            else {field.number for field in described.fields if field.full_name in optional}
-        )
+        self._optional: set[int] | None = None
+        if optional is not None:
+            self._optional = {
+                field.number for field in described.fields if field.full_name in optional
+            }
 
     # --- reading ---
 
@@ -256,19 +264,25 @@ class Form:
         """Return the values in a message. A field that was left out is there only if it is not
         `optional`, and is nullable or has many values.
         """
-        values, optional, empty = {}, self._optional, None
+        values = {}
+        optional = self._optional
+        empty = None  # the numbers of the fields that are marked as empty, read only if needed
         for key, field in self._fields.items():
             name = field.name
             if field.many:
                 value = _read_many(field, getattr(message, name))
                 has_value = bool(value)
-            elif has_value := message.HasField(name):
+            elif message.HasField(name):
+                has_value = True
                 value = getattr(message, name)
-                value = value if field.read is None else field.read(value)
+                if field.read is not None:
+                    value = field.read(value)
             else:
+                has_value = False
                 value = None
             if not has_value and optional is not None:
-                empty = _sent_as_empty(message) if empty is None else empty
+                if empty is None:
+                    empty = _sent_as_empty(message)
                 has_value = field.number in empty
                 if not has_value and field.number in optional:
                     continue
@@ -287,11 +301,8 @@ class Form:
     def fill(self, message: Any, value: Any) -> None:
         """Put an object in a message. Raises `Misfit`."""
         values = _values_of(value)
-        if (
-            self._is_strict
-            and type(values) is not ObjectFields
-            and not self._fields.keys() >= values.keys()
-        ):
+        checks_keys = self._is_strict and type(values) is not ObjectFields
+        if checks_keys and not self._fields.keys() >= values.keys():
             name = next(name for name in values if name not in self._fields)
             raise Misfit(f"no such field; available: {', '.join(self._fields)}", (name,))
         for name, field in self._fields.items():
@@ -340,7 +351,8 @@ class Form:
 
 def varint(number: int) -> bytes:
     """Return a number of at least 0 as protocol buffers encode it."""
-    low, high = number & 0x7F, number >> 7
+    low = number & 0x7F
+    high = number >> 7
     return bytes([low | 0x80]) + varint(high) if high else bytes([low])
 
 
@@ -349,7 +361,7 @@ def _has_value(message: Any, field: _Field) -> bool:
 
 
 def _sent_as_empty(message: Any) -> list[Any]:
-    return [each.data for each in UnknownFieldSet(message) if each.field_number == _EMPTY_FIELDS]
+    return [field.data for field in UnknownFieldSet(message) if field.field_number == _EMPTY_FIELDS]
 
 
 def _key_of(field: FieldDescriptor) -> str:
@@ -376,13 +388,17 @@ def _field(
     is_strict: bool,
 ) -> _Field:
     """Return how to read and write a field."""
-    name, many, inner = field.name, "list" if is_repeated(field) else "", field
+    name = field.name
+    many = "list" if is_repeated(field) else ""
+    inner = field
     is_nullable = nullable is None or field.full_name in nullable
     if field.message_type is not None and field.message_type.GetOptions().map_entry:
-        many, inner = "map", field.message_type.fields_by_name["value"]
+        many = "map"
+        inner = field.message_type.fields_by_name["value"]
     described = inner.message_type
     if described is None:
-        exact, convert = (REQUEST_SCALARS if is_strict else SCALARS)[inner.type]
+        scalars = REQUEST_SCALARS if is_strict else SCALARS
+        exact, convert = scalars[inner.type]
         return _Field(name, field.number, many, is_nullable, None, exact, convert, None)
     if described.full_name == _VALUE:
         # A `Value` can hold null itself, so in a request a missing one does not mean None.
@@ -393,16 +409,20 @@ def _field(
     return _Field(name, field.number, many, is_nullable, form.read, None, plain, form.fill)
 
 
-def _read_many(field: _Field, found: Any) -> Any:
+def _read_many(field: _Field, container: Any) -> Any:
     read = field.read
-    if field.many == "map":  # its own order differs from one process to the next
-        return {key: found[key] if read is None else read(found[key]) for key in sorted(found)}
-    return list(found) if read is None else [read(item) for item in found]
+    if field.many == "map":
+        # The order of a protobuf map differs from one process to the next.
+        if read is None:
+            return {key: container[key] for key in sorted(container)}
+        return {key: read(container[key]) for key in sorted(container)}
+    return list(container) if read is None else [read(item) for item in container]
 
 
 def _fill_value(is_request: bool, message: Any, value: Any) -> None:
     try:
-        write_value(message, with_bytes(value) if is_request else served_plain(value), is_request)
+        json_value = with_bytes(value) if is_request else served_plain(value)
+        write_value(message, json_value, is_request)
     except UnicodeEncodeError:
         raise Misfit("a string contains an unpaired surrogate") from None
 
@@ -417,15 +437,15 @@ def _add_items(field: _Field, target: Any, value: Any) -> None:
             return
         except (TypeError, ValueError):
             del target[:]  # Some items need a conversion, so start again.
-    at = 0
+    index = 0
     try:
-        for at, item in enumerate(items):  # noqa: B007  # The `except` block reads the index.
+        for index, item in enumerate(items):  # noqa: B007  # The `except` block reads the index.
             if field.fill is None:
                 target.append(field.convert(item))
             else:
                 field.fill(target.add(), item)
     except Misfit as error:
-        raise error.within(at) from None
+        raise error.within(index) from None
 
 
 def _add_entries(field: _Field, target: Any, value: Any) -> None:
@@ -447,7 +467,7 @@ def _values_of(value: Any) -> Mapping[str, Any]:
     """Return the fields of an object by name."""
     if isinstance(value, Mapping):
         return value
-    found = served_plain(value)
-    if not isinstance(found, dict):
+    fields = served_plain(value)
+    if not isinstance(fields, dict):
         raise Misfit(f"expected an object, got {type(value).__name__}")
-    return found
+    return fields

@@ -54,7 +54,7 @@ _ALTERNATIVE_NAMES = {
 
 _KEY_MAX = 255  # characters of an idempotency key
 _BUILT_IN = (struct_pb2, health_pb2, reflection_pb2)
-_TRACE_ID = "x-trace-id"  # in the trailing metadata
+_TRACE_ID = "x-trace-id"  # a key of the trailing metadata
 
 Context: TypeAlias = grpc.aio.ServicerContext
 
@@ -68,13 +68,17 @@ def origin_of(context: grpc.aio.ServicerContext) -> Origin:
     """Return the metadata and the address of a caller."""
     pairs = context.invocation_metadata() or ()
     metadata = dict(pairs)
-    return Origin(metadata if len(metadata) == len(pairs) else joined(pairs), _host(context.peer()))
+    if len(metadata) < len(pairs):  # A key is repeated.
+        metadata = joined(pairs)
+    return Origin(metadata, _host(context.peer()))
 
 
 @lru_cache(maxsize=1024)
 def _host(peer: str) -> str:
     """Return the address in a string such as "ipv4:127.0.0.1:5000"."""
-    return unquote(peer).partition(":")[2].rpartition(":")[0].strip("[]")
+    _, _, address = unquote(peer).partition(":")
+    host, _, _ = address.rpartition(":")
+    return host.strip("[]")
 
 
 def certificate_of(context: grpc.aio.ServicerContext) -> dict[str, Any] | None:
@@ -82,11 +86,11 @@ def certificate_of(context: grpc.aio.ServicerContext) -> dict[str, Any] | None:
     facts = {name: [*map(_text, values)] for name, values in context.auth_context().items()}
     if "x509_pem_cert" not in facts:
         return None
-    names = ((kind, facts.get(fact, ())) for fact, kind in _ALTERNATIVE_NAMES.items())
-    return {
-        "subject": tuple((("commonName", each),) for each in facts.get("x509_common_name", ())),
-        "subjectAltName": tuple((kind, each) for kind, found in names for each in found),
-    }
+    subject = tuple((("commonName", name),) for name in facts.get("x509_common_name", ()))
+    alternative_names = []
+    for fact, kind in _ALTERNATIVE_NAMES.items():
+        alternative_names += [(kind, name) for name in facts.get(fact, ())]
+    return {"subject": subject, "subjectAltName": tuple(alternative_names)}
 
 
 def _text(value: bytes) -> str:
@@ -148,21 +152,26 @@ class Serving:
     def timeout_of(self, context: Context) -> float | None:
         """Return the seconds that a call has, or None for the default."""
         left_s: float | None = context.time_remaining()
-        if left_s is None or self.timeout_s is None:
-            return self.timeout_s if left_s is None else left_s
+        if left_s is None:
+            return self.timeout_s
+        if self.timeout_s is None:
+            return left_s
         return min(left_s, self.timeout_s)
 
     async def caller_of(self, context: Context, origin: Origin, flow: str | None) -> str | None:
         """Return the identity of a caller, or end the call of one that is not admitted."""
         if self.authenticator is None:
             return None
-        certificate, limit_s = certificate_of(context), self.timeout_of(context)
-        found = await self.authenticator.identify(self.flows.engine, origin, certificate, limit_s)
-        if isinstance(found, Answer):
-            self.flows.count_error(flow, found.code)
+        certificate = certificate_of(context)
+        limit_s = self.timeout_of(context)
+        identity = await self.authenticator.identify(
+            self.flows.engine, origin, certificate, limit_s
+        )
+        if isinstance(identity, Answer):
+            self.flows.count_error(flow, identity.code)
             trace = TraceContext.from_headers(origin.headers)
-            await _abort(found, "authenticate", context, trace, logs=True)
-        return found
+            await _abort(identity, "authenticate", context, trace, logs=True)
+        return identity
 
 
 class Methods:
@@ -170,10 +179,11 @@ class Methods:
 
     def __init__(self, service: str, catalog: Catalog, lock: str | os.PathLike[str] | None) -> None:
         self.service = service
-        self._package = descriptors.split_name(service)[0]
+        descriptors.split_name(service)  # This rejects an invalid name.
         self._flows = descriptors.methods_of(catalog)
         self._file = descriptors.file_of(service, self._flows, lock)
-        file, computed = self._file.file, self._file.with_computed_fields
+        file = self._file.file
+        computed = self._file.with_computed_fields
         if computed and lock is None:
             _log.warning(
                 "gRPC: a new field in %s would take the number of a computed field, and existing"
@@ -191,35 +201,36 @@ class Methods:
         self, serving: Serving, tokens: BearerTokens, options: list[tuple[str, int]]
     ) -> grpc.aio.Server:
         """Return a server that does not listen yet."""
-        by_path = {f"/{self.service}/{name}": each.name for name, each in self._flows.items()}
+        by_path = {f"/{self.service}/{name}": served.name for name, served in self._flows.items()}
 
         def count_rejection(path: str) -> None:
             serving.flows.count_error(by_path.get(path), Code.REJECTED)
 
-        made = grpc.aio.server(
-            interceptors=[TokenCheck(tokens, count_rejection)] if tokens else None, options=options
-        )
+        interceptors = [TokenCheck(tokens, count_rejection)] if tokens else None
+        server = grpc.aio.server(interceptors=interceptors, options=options)
         handlers = {
-            name: self._handler(name, served, serving, made) for name, served in self._flows.items()
+            name: self._handler(name, served, serving, server)
+            for name, served in self._flows.items()
         }
         generic = grpc.method_handlers_generic_handler(self.service, handlers)
-        made.add_generic_rpc_handlers((generic,))
-        health_pb2_grpc.add_HealthServicer_to_server(self._health, made)
+        server.add_generic_rpc_handlers((generic,))
+        health_pb2_grpc.add_HealthServicer_to_server(self._health, server)
 
         async def admit(context: Context) -> None:
             await serving.caller_of(context, origin_of(context), None)
 
         names = (self.service, reflection.SERVICE_NAME, health.SERVICE_NAME)
         described = GuardedReflection(names, self._pool, admit)
-        reflection_pb2_grpc.add_ServerReflectionServicer_to_server(described, made)
-        made.add_generic_rpc_handlers((_UnknownMethods(serving.flows),))
-        return made
+        reflection_pb2_grpc.add_ServerReflectionServicer_to_server(described, server)
+        server.add_generic_rpc_handlers((_UnknownMethods(serving.flows),))
+        return server
 
     async def set_ready(self, *, is_ready: bool) -> None:
         """Report to health checks whether the server and its service are ready."""
         statuses = health_pb2.HealthCheckResponse
+        status = statuses.SERVING if is_ready else statuses.NOT_SERVING
         for name in ("", self.service):
-            await self._health.set(name, statuses.SERVING if is_ready else statuses.NOT_SERVING)
+            await self._health.set(name, status)
 
     async def become_unready(self) -> None:
         """Report to health checks, once and for all, that no new calls are taken."""
@@ -336,10 +347,12 @@ class _Method:
 
     async def _call_of(self, data: bytes, context: Context) -> Call:
         """Return the call in a request, or end one that cannot be made."""
-        served, origin = self._served, origin_of(context)
+        served = self._served
+        origin = origin_of(context)
         metadata = origin.headers
         call = Call(flow=served.name, version=served.version, origin=origin)
-        call.trace, call.baggage = TraceContext.from_headers(metadata), metadata.get("baggage", "")
+        call.trace = TraceContext.from_headers(metadata)
+        call.baggage = metadata.get("baggage", "")
         if self._serving.authenticator is not None:
             call.caller = await self._serving.caller_of(context, origin, served.name)
         if metadata.get(descriptors.SCHEMA_KEY, self._schema) != self._schema:
@@ -394,7 +407,8 @@ class _Method:
 
 
 def _trace_metadata(trace: TraceContext | None) -> tuple[tuple[str, str], ...]:
-    return ((_TRACE_ID, os.urandom(16).hex() if trace is None else trace.trace_id),)
+    trace_id = os.urandom(16).hex() if trace is None else trace.trace_id
+    return ((_TRACE_ID, trace_id),)
 
 
 async def _abort(
@@ -405,8 +419,9 @@ async def _abort(
     `logs` is for a failure before or after the run of the flow, which `FlowServer` has not logged.
     """
     metadata = _trace_metadata(trace)
-    if logs:  # a failure before or after the part of `FlowServer`
-        log_failure(flow, answer, metadata[0][1])
+    if logs:
+        ((_, trace_id),) = metadata
+        log_failure(flow, answer, trace_id)
     status = rpc_status.to_status(status_of(answer, flow))
     await context.abort(status.code, status.details, (*status.trailing_metadata, *metadata))
     raise AssertionError  # `abort` has raised

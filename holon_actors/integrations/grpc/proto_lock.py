@@ -81,7 +81,7 @@ class ProtoLock:
 
     def _read(self) -> _Content:
         try:
-            value = json.loads(self._path.read_bytes())  # in any encoding of Unicode
+            value = json.loads(self._path.read_bytes())  # This detects UTF-8, UTF-16 and UTF-32.
         except FileNotFoundError:
             return _Content(format=FORMAT, methods={}, messages={})
         except OSError as error:
@@ -127,31 +127,34 @@ class ProtoLock:
         if name in self._former:
             self._note_merge(name, former)
             return
-        former = self._former[name] = former or (name if name in self._before.messages else None)
+        if not former:
+            former = name if name in self._before.messages else None
+        self._former[name] = former
         message = messages[name]
-        known = (
-            [] if former is None else [each.model_copy() for each in self._before.messages[former]]
-        )
+        entries = []
+        if former is not None:
+            entries = [entry.model_copy() for entry in self._before.messages[former]]
         inner: list[tuple[str, str | None]] = []
         current = []
         for field in message.field:
             kind, target = field_type(message, field, _MESSAGE)
-            entry = self._entry_of(known, name, field.name, kind)
+            entry = self._entry_of(entries, name, field.name, kind)
             if target:
                 inner.append((target.removeprefix(prefix), entry.message or None))
-            entry.message, field.number = target.removeprefix(prefix), entry.number
+            entry.message = target.removeprefix(prefix)
+            field.number = entry.number
             current.append(entry.number)
-        for entry in known:
+        for entry in entries:
             entry.removed = entry.number not in current
-        self._after.messages[name] = known
+        self._after.messages[name] = entries
         # Number the messages of old fields first, because a new field may have the same class as an
         # old one.
-        for each, was in sorted(inner, key=lambda pair: pair[1] is None):
-            self._number(each, was, messages, prefix)
+        for inner_name, inner_former in sorted(inner, key=lambda pair: pair[1] is None):
+            self._number(inner_name, inner_former, messages, prefix)
 
-    def _entry_of(self, known: list[_Field], message: str, name: str, kind: str) -> _Field:
+    def _entry_of(self, entries: list[_Field], message: str, name: str, kind: str) -> _Field:
         """Return the entry of a field, which is added to `entries` if the field is new."""
-        for entry in sorted(known, key=lambda each: each.removed):
+        for entry in sorted(entries, key=lambda entry: entry.removed):
             if entry.name == name and entry.type == kind:
                 return entry
             if entry.name == name and not entry.removed:
@@ -159,10 +162,11 @@ class ProtoLock:
                     f"field {message}.{name} has changed its type from {entry.type} to {kind},"
                     " which existing clients would misread: restore the type, or rename the field"
                 )
-        number = max((each.number for each in known), default=0) + 1
-        number = _OF_PROTOBUF.stop if number in _OF_PROTOBUF else number
-        known.append(_Field(name=name, number=number, type=kind))
-        return known[-1]
+        number = max((entry.number for entry in entries), default=0) + 1
+        if number in _OF_PROTOBUF:
+            number = _OF_PROTOBUF.stop
+        entries.append(_Field(name=name, number=number, type=kind))
+        return entries[-1]
 
     def _note_merge(self, name: str, second: str | None) -> None:
         if second and second != self._former[name] and (name, second) not in self._merged:
@@ -174,21 +178,22 @@ class ProtoLock:
         Their numbers have to agree, also in the messages within them. `name` takes over the numbers
         that `second` has reserved.
         """
-        known = self._after.messages[name]
-        by_number = {each.number: each for each in known}
+        entries = self._after.messages[name]
+        by_number = {entry.number: entry for entry in entries}
         for old in self._before.messages[second]:
-            now = by_number.get(old.number)
-            if now is not None and (now.name, now.type) == (old.name, old.type):
-                if now.message and not now.removed:
-                    self._note_merge(now.message, old.message)
-            elif not old.removed or (now is not None and not now.removed):
+            current = by_number.get(old.number)
+            is_number_in_use = current is not None and not current.removed
+            if current is not None and (current.name, current.type) == (old.name, old.type):
+                if current.message and not current.removed:
+                    self._note_merge(current.message, old.message)
+            elif not old.removed or is_number_in_use:
                 way_out = "" if old.removed else ", or give the field a new name"
                 raise self._error(
                     f"{name} has replaced {second}, in which {old.name} has the number"
                     f" {old.number}: keep the two classes apart{way_out}"
                 )
-            elif now is None:
-                known.append(old.model_copy())
+            elif current is None:
+                entries.append(old.model_copy())
 
     def _keep_displaced(self) -> None:
         """Keep the messages whose names other classes have taken, as a removed field may return."""
@@ -229,7 +234,9 @@ def _text_of(content: _Content) -> str:
     """Return JSON with a line for each field, so that a change is easy to review."""
 
     def message(name: str, fields: list[_Field]) -> str:
-        lines = [f"\n      {json.dumps(each.model_dump(exclude_defaults=True))}" for each in fields]
+        lines = [
+            f"\n      {json.dumps(field.model_dump(exclude_defaults=True))}" for field in fields
+        ]
         return f'    "{name}": [{",".join(lines)}\n    ]'
 
     methods = ",\n".join(

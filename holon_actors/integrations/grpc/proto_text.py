@@ -39,10 +39,13 @@ def proto_text(file: Any) -> str:
 
 def _method(method: Any, package: str, methods: Container[str]) -> str:
     """Return the line of a method. A message needs its full name if a method has its name."""
-    request, reply = (
-        name if (short := name.removeprefix(f".{package}.")) in methods else short
-        for name in (method.input_type, method.output_type)
-    )
+
+    def type_name(full_name: str) -> str:
+        short = full_name.removeprefix(f".{package}.")
+        return full_name if short in methods else short
+
+    request = type_name(method.input_type)
+    reply = type_name(method.output_type)
     stream = "stream " if method.server_streaming else ""
     return f"rpc {method.name}({request}) returns ({stream}{reply});"
 
@@ -57,8 +60,8 @@ def _message(message: Any, package: str, indent: str) -> Iterator[str]:
         renamed = f" [json_name = {json.dumps(field.json_name)}]" if field.json_name else ""
         kind, _ = field_type(message, field)
         yield f"{indent}  {label}{kind} {field.name} = {field.number}{renamed};"
-    for each in message.reserved_range:
-        yield f"{indent}  reserved {each.start};"
+    for reserved in message.reserved_range:
+        yield f"{indent}  reserved {reserved.start};"
     for name in message.reserved_name:
         yield f'{indent}  reserved "{name}";'
     yield f"{indent}}}"
@@ -71,13 +74,16 @@ def field_type(message: Any, field: Any, anonymous: str = "") -> tuple[str, str]
     message's name.
     """
     entries = {nested.name: nested for nested in message.nested_type if nested.options.map_entry}
-    entry = entries.get(field.type_name.rpartition(".")[2])
+    _, _, short_name = field.type_name.rpartition(".")
+    entry = entries.get(short_name)
     inner = field if entry is None else entry.field[1]
-    own = "" if inner.type_name.startswith(".google.protobuf.") else inner.type_name
-    kind = (own and anonymous) or _type(inner)
+    message_name = "" if inner.type_name.startswith(".google.protobuf.") else inner.type_name
+    kind = anonymous if message_name and anonymous else _type(inner)
     if entry is not None:
-        return f"map<string, {kind}>", own
-    return f"repeated {kind}" if field.label == Field.LABEL_REPEATED else kind, own
+        return f"map<string, {kind}>", message_name
+    if field.label == Field.LABEL_REPEATED:
+        return f"repeated {kind}", message_name
+    return kind, message_name
 
 
 def _type(field: Any) -> str:
@@ -85,6 +91,8 @@ def _type(field: Any) -> str:
     name = str(field.type_name)
     if name.startswith(".google.protobuf."):
         return name[1:]
-    short = name.rpartition(".")[2]
+    if field.type in _SCALARS:
+        return _SCALARS[field.type]
+    _, _, short = name.rpartition(".")
     # A name in lower case may be a word of the language, such as `message` or `string`.
-    return _SCALARS.get(field.type) or (name if short.islower() else short)
+    return name if short.islower() else short

@@ -81,17 +81,21 @@ class Method:
     def _fields_of(self, data: Any) -> dict[str, Any]:
         """Return the fields of a request as JSON values."""
         if type(data) is Args:
-            return self._fields_of_call(Args(*map(self._sent, data.args), **self._all(data.kwargs)))
+            return self._fields_of_call(
+                Args(*map(self._sent, data.args), **self._all_sent(data.kwargs))
+            )
         names = self._by_field.positional
-        for name in self._unsettable if isinstance(data, dict) else ():
-            if name in data:
-                raise Misfit(UNSETTABLE, (name,))
+        if isinstance(data, dict):
+            for name in self._unsettable:
+                if name in data:
+                    raise Misfit(UNSETTABLE, (name,))
         # If no field takes an object, a dict with exactly the names of the fields is no value of
         # one.
-        if not self._takes_objects and isinstance(data, dict) and names and tuple(data) == names:
-            return self._all(data)
+        has_all_names = isinstance(data, dict) and bool(names) and tuple(data) == names
+        if not self._takes_objects and has_all_names:
+            return self._all_sent(data)
         named, _ = by_parameter(self._by_field, bind_input(self._flow, self._by_field, data))
-        return self._all(named)
+        return self._all_sent(named)
 
     def _fields_of_call(self, call: Args) -> dict[str, Any]:
         parameters = self._parameters
@@ -105,12 +109,13 @@ class Method:
             fields = {WHOLE: fields} if takes_whole_input(parameters) else fields
             for name in fields.keys() - self._by_field.names:
                 raise FlowInputError(self._flow, name, unlisted(parameters, name))
-        for name, value in () if self._is_described else fields.items():
-            if value is None and name not in self._with_null:
-                raise Misfit("this server cannot tell None from no value; upgrade it", (name,))
+        if not self._is_described:
+            for name, value in fields.items():
+                if value is None and name not in self._with_null:
+                    raise Misfit("this server cannot tell None from no value; upgrade it", (name,))
         return dict(fields)
 
-    def _all(self, values: dict[str, Any]) -> dict[str, Any]:
+    def _all_sent(self, values: dict[str, Any]) -> dict[str, Any]:
         return {name: self._sent(value, name) for name, value in values.items()}
 
     def _sent(self, value: Any, name: str | None = None) -> Any:
@@ -141,11 +146,10 @@ class Service:
     ) -> None:
         self.name = name
         self.metadata = metadata  # sent with each call
-        self.channel = (
-            grpc.aio.insecure_channel(address, _OPTIONS)
-            if credentials is None
-            else grpc.aio.secure_channel(address, credentials, _OPTIONS)
-        )
+        if credentials is None:
+            self.channel = grpc.aio.insecure_channel(address, _OPTIONS)
+        else:
+            self.channel = grpc.aio.secure_channel(address, credentials, _OPTIONS)
         self.methods: dict[str, Method] = {}
         self.learning = asyncio.Lock()
 
@@ -162,16 +166,16 @@ class Service:
         asked = reflection_pb2.ServerReflectionRequest(file_containing_symbol=self.name)
         files = descriptor_database.DescriptorDatabase()
         async for answer in ask(asked, metadata=self.metadata):
-            for each in answer.file_descriptor_response.file_descriptor_proto:
-                files.Add(descriptor_pb2.FileDescriptorProto.FromString(each))
+            for encoded_file in answer.file_descriptor_response.file_descriptor_proto:
+                files.Add(descriptor_pb2.FileDescriptorProto.FromString(encoded_file))
         try:
-            found = descriptor_pool.DescriptorPool(files).FindServiceByName(self.name)
+            service = descriptor_pool.DescriptorPool(files).FindServiceByName(self.name)
         except KeyError:
             text = f"the server's reflection lists no service {self.name!r}"
             raise GrpcCallError(text, Code.NOT_FOUND) from None
         self.methods = {
             method.name: Method(self.channel, f"/{self.name}/{method.name}", method)
-            for method in found.methods
+            for method in service.methods
         }
 
     @contextmanager

@@ -38,15 +38,15 @@ class RequestFields:
         schema = input_schema(served.flow, batch_items=False) or {}
         if not isinstance(body, FunctionBody):
             return cls({WHOLE: schema}, frozenset({WHOLE}), None, is_named=False)
-        parameters, defaults = body.contract.parameters, body.contract.defaults
+        parameters = body.contract.parameters
+        defaults = body.contract.defaults
         if takes_whole_input(parameters):
             return cls({WHOLE: {}}, frozenset({WHOLE}), parameters, is_named=False)
         is_named = parameters.shape != "one"
         schemas = schema.get("properties", {}) if is_named else {parameters.inputs[0]: schema}
-        with_defaults = {
-            name: {**each, "default": defaults[name]} if name in defaults else each
-            for name, each in schemas.items()
-        }
+        with_defaults = dict(schemas)
+        for name in schemas.keys() & defaults.keys():
+            with_defaults[name] = {**schemas[name], "default": defaults[name]}
         return cls(with_defaults, parameters.required, parameters, is_named)
 
     @property

@@ -75,15 +75,16 @@ class KeepAlive:
             "grpc.http2.min_ping_interval_without_data_ms": "min_client_interval",
             "grpc.max_connection_age_ms": "max_connection_age",
         }
-        found = [
+        options = [
             ("grpc.keepalive_permit_without_calls", 1),
             ("grpc.http2.max_pings_without_data", 0),
         ]
         for option, name in names.items():
-            if (value := getattr(self, name)) is not None:
+            value = getattr(self, name)
+            if value is not None:
                 seconds = parse_duration(value, f"KeepAlive({name})")
-                found.append((option, int(min(max(1000 * seconds, 1), _INT_MAX))))
-        return found
+                options.append((option, int(min(max(1000 * seconds, 1), _INT_MAX))))
+        return options
 
 
 class GrpcServer(lifecycle.FlowServing):
@@ -254,9 +255,9 @@ def _check_free(host: str, port: int) -> None:
         family, kind, *_, address = socket.getaddrinfo(
             host.strip("[]"), port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
         )[0]
-        with socket.socket(family, kind) as one:
-            one.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            one.bind(address)
+        with socket.socket(family, kind) as probe:
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            probe.bind(address)
     except OSError as error:
         raise EndpointInUse(f"{host}:{port}", str(error.strerror)) from error
 

@@ -50,5 +50,10 @@ class SharedPortGrpcServer(GrpcServer):
     def _sockets(self, status: str) -> list[int]:
         """Return the descriptors of this process's sockets on the server's port in a TCP state."""
         process: Any = psutil.Process()
-        found = (getattr(process, "net_connections", None) or process.connections)("tcp")
-        return [each.fd for each in found if each.status == status and each.laddr.port == self.port]
+        # Older versions of psutil have this method under another name.
+        list_connections = getattr(process, "net_connections", None) or process.connections
+        return [
+            connection.fd
+            for connection in list_connections("tcp")
+            if connection.status == status and connection.laddr.port == self.port
+        ]

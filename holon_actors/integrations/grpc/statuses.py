@@ -83,18 +83,22 @@ def status_of(answer: Answer, flow: str) -> Any:
         text = str(error or answer.code.value)
     is_rejected = answer.code is Code.REJECTED
     number = _REJECTIONS[rejection_class(error)] if is_rejected else _CODES[answer.code]
-    if answer.code is Code.FAILED and (failure := entity_failure(error)) is not None:
-        number, text = _OF_ENTITIES[failure.kind], f"{text}: {failure.detail}"
+    failure = entity_failure(error) if answer.code is Code.FAILED else None
+    if failure is not None:
+        number = _OF_ENTITIES[failure.kind]
+        text = f"{text}: {failure.detail}"
     status = status_pb2.Status(code=number, message=_short(text))
     _add(status, error_details_pb2.ErrorInfo(reason=answer.code.value, domain=_DOMAIN))
-    if (is_rejected or answer.code is Code.INVALID_INPUT) and isinstance(error, FlowInputError):
+    is_about_input = is_rejected or answer.code is Code.INVALID_INPUT
+    if is_about_input and isinstance(error, FlowInputError):
         errors = (error, *error.others)[:_VIOLATIONS_MAX]
         space = _TEXT_MAX // len(errors)
         violations = [
             error_details_pb2.BadRequest.FieldViolation(
-                field=_short(each.parameter or "", space), description=_short(each.reason, space)
+                field=_short(misfit.parameter or "", space),
+                description=_short(misfit.reason, space),
             )
-            for each in errors
+            for misfit in errors
         ]
         _add(status, error_details_pb2.BadRequest(field_violations=violations))
     if answer.retry_after is not None:
@@ -114,20 +118,26 @@ def schema_changed(flow: str) -> Any:
 
 def is_schema_changed(error: Any) -> bool:
     """Return whether the error of a channel has the status of `schema_changed`."""
-    status, info = rpc_status.from_call(error), error_details_pb2.ErrorInfo()
+    status = rpc_status.from_call(error)
+    info = error_details_pb2.ErrorInfo()
     details = () if status is None else status.details
-    return any(each.Unpack(info) and info.reason == _SCHEMA_CHANGED for each in details)
+    return any(detail.Unpack(info) and info.reason == _SCHEMA_CHANGED for detail in details)
 
 
 def error_of(flow: str, error: Any) -> GrpcCallError:
     """Return the error for the caller, from that of a channel."""
     status = rpc_status.from_call(error)
     number = error.code().value[0]
-    code, retry_after, is_ours = _FOREIGN.get(number, Code.FAILED), None, False
-    info, pause = error_details_pb2.ErrorInfo(), error_details_pb2.RetryInfo()
-    for detail in () if status is None else status.details:
+    code = _FOREIGN.get(number, Code.FAILED)
+    retry_after = None
+    is_ours = False
+    info = error_details_pb2.ErrorInfo()
+    pause = error_details_pb2.RetryInfo()
+    details = () if status is None else status.details
+    for detail in details:
         if detail.Unpack(info) and info.domain == _DOMAIN and info.reason in set(Code):
-            code, is_ours = Code(info.reason), True
+            code = Code(info.reason)
+            is_ours = True
         if detail.Unpack(pause):
             retry_after = pause.retry_delay.ToMilliseconds() / 1000
     kind = GrpcCallTimeout if code is Code.TIMED_OUT else GrpcCallError
