@@ -45,19 +45,23 @@ class JobAdmin(admin.ModelAdmin):
 
         may_change = self.has_change_permission(request)
         if request.method == "POST" and may_change:
-            self._act(request, [pk] if pk else request.POST.getlist("_selected_action"))
+            pks = [pk] if pk else request.POST.getlist("_selected_action")
+            self._act(request, pks)
             return HttpResponseRedirect(request.get_full_path())
         if request.method == "POST" or not self.has_view_or_change_permission(request):
             raise PermissionDenied
         request.current_app = self.admin_site.name
         context = self.admin_site.each_context(request) | (extra_context or {})
         context |= {"opts": self.opts, "pk": pk, "may_change": may_change, "query": request.GET}
-        context |= {"title": f"Job {pk}" if pk else "Jobs", "subtitle": None}
-        page, status = "job" if pk else "list", 200
+        title = f"Job {pk}" if pk else "Jobs"
+        context |= {"title": title, "subtitle": None}
+        page = "job" if pk else "list"
+        status = 200
         try:
             context |= admin_jobs.read_page(pk, request.GET, with_values=may_change)
         except HolonError as error:
-            page, status = "base", 404 if isinstance(error, JobNotFound) else 503
+            page = "base"
+            status = 404 if isinstance(error, JobNotFound) else 503
             context["problem"] = str(error)
         html = render_to_string(f"admin/holon/job/{page}.html", context, request)
         return HttpResponse(html.encode(errors="backslashreplace"), status=status)
@@ -66,7 +70,8 @@ class JobAdmin(admin.ModelAdmin):
         from holon_actors.durable import StoreUnavailable  # noqa: PLC0415
         from holon_actors.integrations.django import admin_jobs  # noqa: PLC0415
 
-        action, count = request.POST.get("action"), 0
+        action = request.POST.get("action")
+        count = 0
         if action not in _DONE or not pks:
             self.message_user(request, "Select jobs and an action.", messages.WARNING)
             return

@@ -60,8 +60,12 @@ def act(action: str, pk: str) -> None:
 
 
 def _actions_for(job: Mapping[str, Any]) -> list[str]:
-    can_resume = job["status"] in ("failed", "paused") or job["paused_child"]
-    return (["resume"] if can_resume else []) + ([] if job["status"] in FINISHED else ["cancel"])
+    actions = []
+    if job["status"] in ("failed", "paused") or job["paused_child"]:
+        actions.append("resume")
+    if job["status"] not in FINISHED:
+        actions.append("cancel")
+    return actions
 
 
 def _run(work: Callable[[JobStore], Awaitable[Any]]) -> Any:
@@ -83,7 +87,8 @@ def _plain_flows() -> set[str]:
 
     This also allows the codec to decode the classes in the type hints of all flows.
     """
-    names, typed = set(), set()
+    names = set()
+    typed = set()
     # Workers report a project that cannot be loaded. Here its values just stay hidden.
     with suppress(HolonError):
         project = load_project()
@@ -91,7 +96,7 @@ def _plain_flows() -> set[str]:
             allow_hinted_classes(flow, owners=True)
             names.add(flow.label)
             parts = schemas_in(InputTypes(flow).schema)
-            if takes_secrets(flow) or any("cls" in each for each in parts):
+            if takes_secrets(flow) or any("cls" in part for part in parts):
                 typed.add(flow.label)
     return names - typed
 
@@ -102,27 +107,32 @@ async def _list(store: JobStore, query: Mapping[str, str]) -> dict[str, Any]:
     search = Search(query.get("q", ""), status, flow, after, key=key, tag=tag)
     # No index has both a key and a tag.
     indexed = replace(search, tag=None, limit=_TESTED_MAX) if key and tag else search
-    found = await find_jobs(store, indexed)
-    rows = [_shown(job_views.summary_of(each)) for each in found.heads if search.matches(each)]
-    page = {"jobs": rows, "next": found.next and found.next.hex(), "statuses": STATUSES}
+    listing = await find_jobs(store, indexed)
+    rows = [_shown(job_views.summary_of(head)) for head in listing.heads if search.matches(head)]
+    next_page = listing.next.hex() if listing.next else listing.next
+    page = {"jobs": rows, "next": next_page, "statuses": STATUSES}
     return page | await job_views.flows(store)
 
 
 async def _job(store: JobStore, job_id: str, query: Mapping[str, str], with_values: bool) -> Any:
     job = await job_views.details(store, job_id, with_values=False)
-    window = Window(end=int(query["end"]) if query.get("end") else None)
+    end = int(query["end"]) if query.get("end") else None
+    window = Window(end=end)
     timeline = await read_timeline(store.connection, job_id, window)
-    values = with_values and await job_views.value_reprs(store, job_id, job["flow"], _plain_flows())
+    values: Any = False
+    if with_values:
+        values = await job_views.value_reprs(store, job_id, job["flow"], _plain_flows())
     steps = {"steps": [*map(_shown, timeline["entries"])], "earlier": timeline["earlier"]}
     return steps | {"job": _shown(job), "actions": _actions_for(job), "values": values}
 
 
 def _shown(row: dict[str, Any]) -> dict[str, Any]:
     """Convert the times and the ids of a job or a step."""
+    zone = UTC if settings.USE_TZ else None
     for name, value in row.items():
         if value and name.endswith("_at"):
             with suppress(ValueError, OverflowError):  # A time after the year 9999 stays a number.
-                row[name] = datetime.fromtimestamp(value, UTC if settings.USE_TZ else None)
+                row[name] = datetime.fromtimestamp(value, zone)
         elif value and name in ("id", "parent", "child"):
             row[name] = _ESCAPED.sub(_escape, value)
     return row

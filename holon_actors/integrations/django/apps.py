@@ -49,11 +49,19 @@ def _check_sqlite(**_: Any) -> list[checks.Warning]:
             hint=f'Add "transaction_mode": "IMMEDIATE" to DATABASES["{alias}"]["OPTIONS"].',
             id="holon.W001",
         )
-        for alias, each in connections.settings.items()
-        if each["ENGINE"].endswith(("sqlite3", "spatialite"))
-        and not re.search(":memory:|mode=(memory|ro)", str(each["NAME"]))
-        and str(each["OPTIONS"].get("transaction_mode")).upper() not in ("IMMEDIATE", "EXCLUSIVE")
+        for alias, database in connections.settings.items()
+        if _defers_write_lock(database)
     ]
+
+
+def _defers_write_lock(database: dict[str, Any]) -> bool:
+    """Return whether a database is a SQLite file whose transactions lock at their first write."""
+    if not database["ENGINE"].endswith(("sqlite3", "spatialite")):
+        return False
+    if re.search(":memory:|mode=(memory|ro)", str(database["NAME"])):
+        return False
+    mode = str(database["OPTIONS"].get("transaction_mode")).upper()
+    return mode not in ("IMMEDIATE", "EXCLUSIVE")
 
 
 def _create_store(using: str, **_: Any) -> None:

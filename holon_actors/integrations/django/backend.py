@@ -76,8 +76,12 @@ class Backend(BaseTaskBackend):
             details, outcome = jobs._read(lambda: _read_job(str(result_id)))
         except JobNotFound:
             raise exceptions.TaskResultDoesNotExist(result_id) from None
-        info, call = details.info, details.input
-        task = task_flows.is_call(call) and task_flows.find_task(info.flow.partition("@")[0])
+        info = details.info
+        call = details.input
+        task = None
+        if task_flows.is_call(call):
+            task_path, _, _ = info.flow.partition("@")
+            task = task_flows.find_task(task_path)
         if not task:
             raise exceptions.TaskResultDoesNotExist(
                 f"the job {result_id!r} of {info.flow!r} is not from a @task of this project"
@@ -111,7 +115,8 @@ async def _read_job(job_id: str) -> tuple[DurableJobDetails, Any]:
         details = await client.describe(job_id)
         if details.info.status not in (*FINISHED, "paused"):
             return details, None
-        if (state := await client._jobs.outcomes.read_final(job_id)) is not None:
+        state = await client._jobs.outcomes.read_final(job_id)
+        if state is not None:
             try:
                 return details, client.job(job_id)._result_in(state)
             except Exception as error:  # noqa: BLE001  # The error is the job's outcome.
@@ -123,12 +128,12 @@ async def _last_start(job_id: str) -> float | None:
     connection = jobs._engine._jobs.connection
     async with connection.time_limit(job_id):
         records = await read_records(connection, job_id)
-    starts = (each.rerun_at or each.started_at for each in records if each.kind == "step")
+    starts = (record.rerun_at or record.started_at for record in records if record.kind == "step")
     return max(starts, default=None)
 
 
 def _backends() -> list[Backend]:
-    return [each for each in task_flows.task_backends.all() if isinstance(each, Backend)]
+    return [backend for backend in task_flows.task_backends.all() if isinstance(backend, Backend)]
 
 
 def _all_queues() -> set[str]:
@@ -140,12 +145,14 @@ def _all_queues() -> set[str]:
 def check_options() -> None:
     """Raise `ConfigError` if `HOLON["TASKS"]` is invalid, or has a key that matches no task."""
     patterns = task_flows.options_by_pattern()
-    if urls := getattr(settings, "ROOT_URLCONF", None):
+    urls = getattr(settings, "ROOT_URLCONF", None)
+    if urls:
         import_module(urls)  # Views may define tasks.
-    for pattern in patterns if _backends() else ():
-        if not any(fnmatchcase(path, pattern) for path in task_flows.defined_tasks()):
-            raise ConfigError(f'HOLON["TASKS"]["{pattern}"] matches no @task of the project')
-    flows_of_tasks(None)
+    if _backends():
+        for pattern in patterns:
+            if not any(fnmatchcase(path, pattern) for path in task_flows.defined_tasks()):
+                raise ConfigError(f'HOLON["TASKS"]["{pattern}"] matches no @task of the project')
+    flows_of_tasks(None)  # Building the flows checks their combined options.
 
 
 def fakes_of(task: Any, function: Any) -> dict[str, Any]:
@@ -158,9 +165,12 @@ def flows_of_tasks(queues: Collection[str] | None) -> list[Flow[Any, Any]]:
     """Return the flows of all tasks in these queues, or with None in all queues. Raises
     `ConfigError` for a queue that no backend accepts.
     """
-    backends, known = _backends(), sorted(_all_queues())
+    backends = _backends()
+    all_queues = sorted(_all_queues())
     for queue in queues or ():
-        if queue not in known and all(backend.queues for backend in backends):
-            raise ConfigError(f"--queue {queue}: the setting TASKS has only {', '.join(known)}")
+        if queue not in all_queues and all(backend.queues for backend in backends):
+            raise ConfigError(
+                f"--queue {queue}: the setting TASKS has only {', '.join(all_queues)}"
+            )
     tasks = task_flows.defined_tasks().values() if backends else ()
-    return [task_flows.flow_of(task, queue) for task in tasks for queue in queues or known]
+    return [task_flows.flow_of(task, queue) for task in tasks for queue in queues or all_queues]

@@ -37,12 +37,23 @@ def _or_current(connection: Any) -> Any:
     if connection is not None:
         return connection
     store = project_store()
-    own = connections[store.alias]
-    if store.is_in_database and own.connection is not None and not own.autocommit:
-        return own
-    databases = [each for each in (own, connections[DEFAULT_DB_ALIAS]) if each.in_atomic_block][:1]
-    databases += filter(_is_in_transaction, connections.all(initialized_only=True))
-    return AfterCommit(partial(_after_all_commits, set(databases))) if databases else None
+    store_database = connections[store.alias]
+    if (
+        store.is_in_database
+        and store_database.connection is not None
+        and not store_database.autocommit
+    ):
+        return store_database
+    default = connections[DEFAULT_DB_ALIAS]
+    databases = set(filter(_is_in_transaction, connections.all(initialized_only=True)))
+    # The store's database, or else the default one, counts even in the block of a `TestCase`.
+    if store_database.in_atomic_block:
+        databases.add(store_database)
+    elif default.in_atomic_block:
+        databases.add(default)
+    if not databases:
+        return None
+    return AfterCommit(partial(_after_all_commits, databases))
 
 
 def _is_in_transaction(database: Any) -> bool:
@@ -50,7 +61,7 @@ def _is_in_transaction(database: Any) -> bool:
 
     The block of a `TestCase` never commits.
     """
-    return not all(getattr(each, "_from_testcase", False) for each in database.atomic_blocks)
+    return not all(getattr(block, "_from_testcase", False) for block in database.atomic_blocks)
 
 
 def _after_all_commits(databases: set[Any], callback: Callable[[], None]) -> None:

@@ -41,12 +41,18 @@ def load_project(
     for module in modules:
         with suppress(NoFlows):
             flows += flows_of_packages([module])
-    flows = [*{(each.meta.name, each.meta.version, each.body): each for each in flows}.values()]
+    by_identity = {(flow.meta.name, flow.meta.version, flow.body): flow for flow in flows}
+    flows = list(by_identity.values())
     file = replace(DurableFile.of(None, flows, modules), concurrency=default_concurrency())
     tasks = _flows_of_tasks(queues)
-    found = (each for each in public_values(None, modules) if issubclass(type(each), Schedule))
-    own = (each for each in found if queues is None or (each._queue or DEFAULT_QUEUE) in queues)
-    file = replace(file, schedules=list(dict.fromkeys(own)))
+    schedules = [
+        value for value in public_values(None, modules) if issubclass(type(value), Schedule)
+    ]
+    if queues is not None:
+        schedules = [
+            schedule for schedule in schedules if (schedule._queue or DEFAULT_QUEUE) in queues
+        ]
+    file = replace(file, schedules=list(dict.fromkeys(schedules)))
     if queues is not None and DEFAULT_QUEUE not in queues:
         return replace(file, flows=tasks, entities=[])
     warn_of_skipped_modules(modules)

@@ -62,9 +62,12 @@ def project_store() -> ProjectStore:
 
 def with_options(address: str, **options: str | None) -> str:
     """Add options to the URL of a PostgreSQL store. Other stores have none."""
-    url = re.match(r"postgres(?:ql)?://(?:[^@/]*@)?[^?]*(\?)?", address)
-    given = "&".join(f"{key}={quote(text)}" for key, text in options.items() if text is not None)
-    return f"{address}{'&' if url[1] else '?'}{given}" if url and given else address
+    url = re.match(r"postgres(?:ql)?://(?:[^@/]*@)?[^?]*(?P<query>\?)?", address)
+    query = "&".join(f"{key}={quote(text)}" for key, text in options.items() if text is not None)
+    if not url or not query:
+        return address
+    separator = "&" if url["query"] else "?"
+    return f"{address}{separator}{query}"
 
 
 def _forget_store(setting: str, **_: Any) -> None:
@@ -77,19 +80,17 @@ setting_changed.connect(_forget_store)
 
 @cache
 def _store(*, is_test: bool) -> ProjectStore:
-    chosen = _checked(getattr(settings, "HOLON", {}))
-    alias = chosen.get("DATABASE", DEFAULT_DB_ALIAS)
+    holon_settings = _checked(getattr(settings, "HOLON", {}))
+    alias = holon_settings.get("DATABASE", DEFAULT_DB_ALIAS)
     if is_test:
         return ProjectStore(":memory:", alias)
-    own = {
-        "schema": chosen.get("SCHEMA"),
-        "create": None if chosen.get("CREATE", True) else "false",
-    }
-    if "STORE" in chosen:
-        return _store_at(with_options(os.fspath(chosen["STORE"]), **own))
+    create = None if holon_settings.get("CREATE", True) else "false"
+    options = {"schema": holon_settings.get("SCHEMA"), "create": create}
+    if "STORE" in holon_settings:
+        return _store_at(with_options(os.fspath(holon_settings["STORE"]), **options))
     database = connections[alias]
     if database.vendor == "postgresql":
-        url = with_options(_url_of(database.settings_dict), **own)
+        url = with_options(_url_of(database.settings_dict), **options)
         return ProjectStore(url, alias, is_in_database=True)
     if database.vendor != "sqlite" or database.is_in_memory_db():
         raise InvalidSettings(
@@ -97,37 +98,38 @@ def _store(*, is_test: bool) -> ProjectStore:
             f" another store: set {_CHOICES}"
         )
     name = os.fspath(database.settings_dict["NAME"])
-    file = Path(unquote(urlsplit(name).path) if name.startswith("file:") else name)
+    if name.startswith("file:"):
+        name = unquote(urlsplit(name).path)
+    file = Path(name)
     return ProjectStore(str(file.absolute().with_name("holon.db")), alias)
 
 
-def _checked(chosen: object) -> Mapping[str, Any]:
-    if not isinstance(chosen, Mapping):
-        raise InvalidSettings(f"HOLON is a {type(chosen).__name__}: expected {_CHOICES}")
-    if [key for key in chosen if key not in ("SCHEMA", "CREATE", "TASKS")] not in (
-        [],
-        ["DATABASE"],
-        ["STORE"],
-    ):
-        raise InvalidSettings(f"HOLON has the keys {list(chosen)}: expected {_CHOICES}")
+def _checked(holon_settings: object) -> Mapping[str, Any]:
+    if not isinstance(holon_settings, Mapping):
+        raise InvalidSettings(f"HOLON is a {type(holon_settings).__name__}: expected {_CHOICES}")
+    location_keys = [key for key in holon_settings if key not in ("SCHEMA", "CREATE", "TASKS")]
+    if location_keys not in ([], ["DATABASE"], ["STORE"]):
+        raise InvalidSettings(f"HOLON has the keys {list(holon_settings)}: expected {_CHOICES}")
     for key, kind in (("SCHEMA", str), ("CREATE", bool)):
-        if key in chosen and not isinstance(chosen[key], kind):
+        if key in holon_settings and not isinstance(holon_settings[key], kind):
             raise InvalidSettings(f'HOLON["{key}"]: expected a {kind.__name__}')
-    if not isinstance(chosen.get("STORE", ""), str | os.PathLike):
+    if not isinstance(holon_settings.get("STORE", ""), str | os.PathLike):
         raise InvalidSettings('HOLON["STORE"]: expected a path or "postgresql://..."')
-    if chosen.get("DATABASE", DEFAULT_DB_ALIAS) not in (aliases := list(connections)):
+    aliases = list(connections)
+    if holon_settings.get("DATABASE", DEFAULT_DB_ALIAS) not in aliases:
         raise InvalidSettings(
-            f'HOLON["DATABASE"] is {chosen["DATABASE"]!r}, but DATABASES has only {aliases}'
+            f'HOLON["DATABASE"] is {holon_settings["DATABASE"]!r}, but DATABASES has only {aliases}'
         )
-    return chosen
+    return holon_settings
 
 
 def _store_at(address: str) -> ProjectStore:
     """Return the store at an address, which may be in one of the project's databases."""
+    place = _place_of(address)
     for database in connections.all():
-        if database.vendor == "postgresql" and (place := _place_of(address)) is not None:
-            own = database.settings_dict
-            if place == (own["HOST"], str(own["PORT"] or 5432), own["NAME"]):
+        if database.vendor == "postgresql":
+            login = database.settings_dict
+            if place == (login["HOST"], str(login["PORT"] or 5432), login["NAME"]):
                 return ProjectStore(address, database.alias, is_in_database=True)
     return ProjectStore(address)
 
@@ -147,22 +149,28 @@ def _url_of(database: Mapping[str, Any]) -> str:
     place = f"{quote(options.pop('user'), safe='')}@" if "user" in options else ""
     # A socket, an IPv6 address or a list of hosts stays in the query.
     if re.fullmatch(r"[\w.-]+", options.get("host", "")):
-        place += options.pop("host") + (f":{options.pop('port')}" if "port" in options else "")
+        place += options.pop("host")
+        if "port" in options:
+            place += f":{options.pop('port')}"
     name = quote(options.pop("dbname", ""), safe="")
     return f"postgresql://{place}/{name}?{urlencode(options, quote_via=quote)}".removesuffix("?")
 
 
-def _libpq_options(given: Mapping[str, Any]) -> dict[str, str]:
+def _libpq_options(database_options: Mapping[str, Any]) -> dict[str, str]:
     """Return `OPTIONS` without those of Django and of its driver, such as "pool"."""
     if find_spec("psycopg") is None:
         raise MissingExtra("postgres", "a store in PostgreSQL")
     from psycopg.pq import Conninfo  # noqa: PLC0415  # an extra
 
-    known = {each.keyword.decode() for each in Conninfo.get_defaults()}
+    keywords = {option.keyword.decode() for option in Conninfo.get_defaults()}
     options = {
-        key: str(value) for key, value in given.items() if key in known and value is not None
+        key: str(value)
+        for key, value in database_options.items()
+        if key in keywords and value is not None
     }
-    if role := given.get("assume_role"):  # the application has to be able to write to the tables
+    role = database_options.get("assume_role")
+    # The store uses the same role, so that the application can write to its tables.
+    if role:
         escaped = re.sub(r"[\\\s]", r"\\\g<0>", role)
         options["options"] = f"{options.get('options', '')} -c role={escaped}".lstrip()
     return options

@@ -94,8 +94,8 @@ def calling_package() -> str:
 
 def note_task(task: Any) -> None:
     """Remember a task as it was defined. `using` makes copies of it."""
-    known = _tasks.get(task.module_path)
-    if known is None or known.func is not task.func:
+    earlier = _tasks.get(task.module_path)
+    if earlier is None or earlier.func is not task.func:
         _tasks[task.module_path] = task
 
 
@@ -105,9 +105,11 @@ def defined_tasks() -> dict[str, Any]:
     """
     autodiscover_modules("tasks")
     for name, module in tuple(sys.modules.items()):
-        for each in tuple(getattr(module, "__dict__", {}).values()) if ".tasks" in name else ():
-            if package_of_task(each):
-                note_task(each)
+        if ".tasks" not in name:
+            continue
+        for value in tuple(getattr(module, "__dict__", {}).values()):
+            if package_of_task(value):
+                note_task(value)
     return _tasks
 
 
@@ -118,16 +120,19 @@ def find_task(path: str) -> Any:
 
 def options_by_pattern() -> dict[str, dict[str, Any]]:
     """Return `HOLON["TASKS"]`. Raises `ConfigError` with the path of what is invalid."""
-    given = _mapping('HOLON["TASKS"]', getattr(settings, "HOLON", {}).get("TASKS", {}))
-    return {key: _checked(f'HOLON["TASKS"]["{key}"]', each) for key, each in given.items()}
+    by_pattern = _mapping('HOLON["TASKS"]', getattr(settings, "HOLON", {}).get("TASKS", {}))
+    return {
+        key: _checked(f'HOLON["TASKS"]["{key}"]', options) for key, options in by_pattern.items()
+    }
 
 
 def options_of(path: str) -> dict[str, Any]:
     """Return a task's options. Longer patterns override shorter ones, and its exact path all."""
-    given, options = options_by_pattern(), dict[str, Any]()
-    for pattern in sorted(given, key=lambda each: (each == path, len(each))):
+    by_pattern = options_by_pattern()
+    options: dict[str, Any] = {}
+    for pattern in sorted(by_pattern, key=lambda pattern: (pattern == path, len(pattern))):
         if fnmatchcase(path, pattern):
-            options |= given[pattern]
+            options |= by_pattern[pattern]
     if options.get("retry_on") and options.get("retries") is None:
         raise InvalidSettings(f'HOLON["TASKS"] gives {path} "retry_on", but no "retries"')
     return {name: value for name, value in options.items() if value is not None}
@@ -139,8 +144,8 @@ def _mapping(where: str, value: object) -> dict[str, Any]:
     return dict(value)
 
 
-def _checked(where: str, given: object) -> dict[str, Any]:
-    options = _mapping(where, given)
+def _checked(where: str, setting: object) -> dict[str, Any]:
+    options = _mapping(where, setting)
     for name, value in options.items():
         if name not in _OPTIONS:
             raise InvalidSettings(f'{where}["{name}"]: expected one of {", ".join(_OPTIONS)}')
@@ -169,8 +174,8 @@ def flow_name(task: Any, queue: str) -> str:
 def flow_of(task: Any, queue: str) -> Flow[Any, Any]:
     """Return the flow that runs the jobs of a task in a queue."""
     options = options_of(task.module_path)
-    made: Flow[Any, Any] = flow(function_of(task), name=flow_name(task, queue), **options)
-    return made
+    task_flow: Flow[Any, Any] = flow(function_of(task), name=flow_name(task, queue), **options)
+    return task_flow
 
 
 def function_of(task: Any, fake: Any = None) -> partial[Any]:
@@ -220,7 +225,8 @@ def datetime_of(timestamp: float | None) -> datetime | None:
     try:
         return datetime.fromtimestamp(timestamp, zone)
     except (ValueError, OverflowError):  # As a float, `datetime.max` rounds up to the year 10000.
-        return (datetime.max if timestamp > 0 else datetime.min).replace(tzinfo=zone)
+        nearest = datetime.max if timestamp > 0 else datetime.min
+        return nearest.replace(tzinfo=zone)
 
 
 def result_of(
@@ -313,7 +319,9 @@ class _Attempt:
     def _is_abandoned(self) -> bool:
         """Return whether this thread has outlived a timeout or a cancellation of its attempt."""
         execution = self._execution
-        return execution is not None and (execution.withdrawn or execution.is_abandoned)
+        if execution is None:
+            return False
+        return execution.withdrawn or execution.is_abandoned
 
     def _is_retried(self, error: BaseException) -> bool:
         body = flow_of(self._result.task, self._result.task.queue_name).body
@@ -330,12 +338,16 @@ class _Attempt:
 def _writes_errors(logger: Any) -> bool:
     """Return whether errors reach a log. Without DEBUG, Django's own handlers only send mail."""
     record = logging.makeLogRecord({"name": logger.name, "levelno": logging.ERROR})
-    is_enabled, handlers = logger.isEnabledFor(logging.ERROR), []
+    is_enabled = logger.isEnabledFor(logging.ERROR)
+    handlers = []
     while logger is not None:
         handlers += logger.handlers
         logger = logger.parent if logger.propagate and logger is not logging.root else None
-    writing = (h for h in handlers if not isinstance(h, AdminEmailHandler | logging.NullHandler))
-    is_written = any(each.level <= record.levelno and each.filter(record) for each in writing)
+    silent_kinds = (AdminEmailHandler, logging.NullHandler)
+    writing = (handler for handler in handlers if not isinstance(handler, silent_kinds))
+    is_written = any(
+        handler.level <= record.levelno and handler.filter(record) for handler in writing
+    )
     return bool(is_enabled) and (is_written or not handlers)
 
 
@@ -358,7 +370,8 @@ async def _run_async(module: str, path: str, fake: Any, call: Any) -> Any:
         value = _as_json(await attempt.call(fake))
     except (Exception, SystemExit, asyncio.CancelledError) as error:
         task = asyncio.current_task()
-        if not (isinstance(error, asyncio.CancelledError) and task and task.cancelling()):
+        is_cancelled = isinstance(error, asyncio.CancelledError) and task and task.cancelling()
+        if not is_cancelled:
             await sync_to_async(attempt.fail)(error)
         raise
     await sync_to_async(attempt.succeed)(value)

@@ -27,8 +27,8 @@ class PassingCommand(BaseCommand):
         )
 
         def parse_args(args: Sequence[str]) -> Namespace:
-            known, others = parser.parse_known_args(args)
-            return Namespace(**vars(known), args=others)
+            django_options, holon_arguments = parser.parse_known_args(args)
+            return Namespace(**vars(django_options), args=holon_arguments)
 
         parser.parse_args = parse_args
         return parser
@@ -57,7 +57,7 @@ class PassingCommand(BaseCommand):
 def _project_path() -> str:
     """Return what `manage.py`, `--pythonpath` and the like have added to `sys.path`."""
     installed = tuple(f"{prefix}{os.sep}lib" for prefix in (sys.prefix, sys.base_prefix))
-    return os.pathsep.join(each for each in map(str, sys.path) if not each.startswith(installed))
+    return os.pathsep.join(path for path in map(str, sys.path) if not path.startswith(installed))
 
 
 @contextmanager
@@ -66,7 +66,8 @@ def _as_process(arguments: Sequence[str], variables: Mapping[str, str]) -> Itera
 
     `--processes` and `--reload` start further processes with the same arguments and variables.
     """
-    argv, earlier = sys.argv, {name: os.environ[name] for name in variables if name in os.environ}
+    argv = sys.argv
+    earlier = {name: os.environ[name] for name in variables if name in os.environ}
     sys.argv = [argv[0], *arguments]
     os.environ.update(variables)
     try:

@@ -35,5 +35,5 @@ def _with_project(arguments: tuple[str, ...]) -> tuple[str, ...]:
         case ["check"]:
             return (*arguments, _PROJECT)
         case ["check", file] if Path(file).resolve() in files:
-            return tuple(_PROJECT if each == file else each for each in arguments)
+            return tuple(_PROJECT if argument == file else argument for argument in arguments)
     return arguments
