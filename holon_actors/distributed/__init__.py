@@ -41,7 +41,8 @@ if TYPE_CHECKING:  # After a change of these imports, run `make names`.
 
 
 def __getattr__(name: str) -> object:
-    from holon_actors.util.lazy_names import load  # noqa: PLC0415  # programs with Raft need none
+    # The import is here because a program that uses only Raft never gets this far.
+    from holon_actors.util.lazy_names import load  # noqa: PLC0415
 
     return load(__name__, name)
 

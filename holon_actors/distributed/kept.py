@@ -1,7 +1,8 @@
 """Large results that stay at their worker until a client reads them.
 
-So they pass neither through the job table nor through its Raft group. If a worker has ended, or has
-dropped a result for want of memory, the tasks run again once a client asks for it.
+Such a *kept* result passes neither through the coordinator's job table nor through its Raft group,
+which store only its key. If the worker has ended, or has dropped the result to free memory, the
+tasks run again once a client asks for the result.
 """
 
 from __future__ import annotations
@@ -22,13 +23,14 @@ class ReadKept:
     """
 
     job: str
+    # Both ends are named, as tasks that have run again may have been cut into other slices.
     start: int
-    stop: int  # tasks that run again may be cut into other slices
+    stop: int
 
 
 @message(name="holon.work.SendKept")
 class SendKept:
-    """The coordinator asks the worker. The reply is `KeptSent`."""
+    """The coordinator asks a worker for a result that it keeps. The reply is `KeptSent`."""
 
     key: str
 
@@ -49,7 +51,7 @@ class DropKept:
 
 
 class KeptResults:
-    """The results that a worker keeps. The oldest give way if there are too many."""
+    """The results that a worker keeps. The oldest are dropped beyond `bytes_max`."""
 
     def __init__(self, bytes_max: int = KEPT_BYTES_MAX) -> None:
         self._bytes_max = bytes_max
@@ -61,7 +63,8 @@ class KeptResults:
         self._results[key] = results
         self._bytes += size_of(results)
         while self._bytes > self._bytes_max and len(self._results) > 1:
-            self.drop([next(iter(self._results))])
+            oldest_key = next(iter(self._results))
+            self.drop([oldest_key])
 
     def get(self, key: str) -> Packed | None:
         """Return a result, or None if it is not here."""

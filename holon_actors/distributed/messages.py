@@ -1,5 +1,10 @@
 """What workers, coordinators and clients send each other. Fields may be added, with defaults.
 
+A *job* runs one flow on many inputs, its *tasks*, which are numbered from 0. The coordinator sends
+consecutive tasks to a worker as a *batch*, and the *lease* is the number by which both refer to
+that batch. A `start` and a `stop` are task numbers, and `stop` is exclusive. The *epoch* grows with
+each new leader among the coordinators. An error is sent *described*, see `error_codec.describe`.
+
 Inputs and results are sent as `Packed`: coordinators do not read them.
 """
 
@@ -12,11 +17,12 @@ from holon_actors.distributed.packed import Packed
 from holon_actors.distributed.plain_message import plain_message
 from holon_actors.distributed.reports import LogLine
 
-# What a peer understands; 0 is 0.1.0. With 1 came `RecallBatch`, `BatchLogged`, `SlotsChanged`,
-# `JobWarning`, `HoldJob`, tasks that are returned, labels and compositions.
+# The version of these messages. Release 0.1.0 has version 0. Version 1 adds `RecallBatch`,
+# `BatchLogged`, `SlotsChanged`, `JobWarning`, `HoldJob`, returned tasks, labels and compositions.
 PROTOCOL = 1
 
-# The `reduce` of a submitted job with `each`. An older member of a Raft group keeps only this.
+# A submitted job with `each` also has this as its `reduce`, because an older member of a Raft group
+# stores `reduce` but not `each`.
 EACH = "each"
 
 # --- between a coordinator and its workers ---
@@ -47,14 +53,14 @@ class WorkerReady:
     """A worker takes tasks from now on, or has other flows or slots than before."""
 
     name: str
-    slots: int  # batches at a time
-    flows: list[list[Any]]  # name, version, and whether a task may run twice
-    release: str = ""  # of Holon
+    slots: int  # how many batches it runs at a time
+    flows: list[list[Any]]  # for each: name, version, and whether a task may run twice
+    release: str = ""  # the worker's version of Holon
     protocol: int = 0  # see `PROTOCOL`
     labels: list[str] | None = None
-    code: list[FlowFacts] | None = None  # also of the flows whose labels the worker lacks
-    ahead: int = 0  # batches that may wait for each slot; 0 for one
-    attachable: bool = False  # its system has `/system/admin`
+    code: list[FlowFacts] | None = None  # This includes flows whose labels the worker lacks.
+    ahead: int = 0  # how many batches may wait for each slot; 0 means one
+    attachable: bool = False  # The worker's system has the actor `/system/admin`.
 
 
 @plain_message(name="holon.work.WorkerLeaving")
@@ -64,8 +70,8 @@ class WorkerLeaving:
 
 @plain_message(name="holon.work.InputPiece")
 class InputPiece:
-    """Input of tasks in a row: a list with an item for each, or a slice with an element for each.
-    Of the decoded value only the part from `first` to `last` is meant.
+    """The input of consecutive tasks: a list or a slice, with one element for each task. Only
+    the part of the decoded value from `first` to `last` is meant.
     """
 
     value: Packed
@@ -88,28 +94,30 @@ class RunBatch:
     input: list[InputPiece]
     slice_of: str | None = None  # the parameter that gets the slice
     others: Packed | None = None  # the values of the other parameters, for a slice
-    timeout_s: float | None = None  # for the whole job
+    timeout_s: float | None = None  # the time that the whole job has left
     trace: str = ""
     trace_state: str = ""
     context: dict[str, Any] | None = None
-    keep_above: int | None = None  # larger results stay at the worker, in bytes
-    plain: bool = False  # results without the classes of the flow
-    code: Any = None  # a `FlowCode`, for a backend
+    keep_above: int | None = None  # Results of more bytes than this stay at the worker.
+    plain: bool = False  # Results are sent as plain data, without the classes of the flow.
+    code: Any = None  # a `FlowCode`, if the batch goes to Dask or Ray
     baggage: str = ""
     caller: str | None = None
     protocol: int = 0
-    composition: Packed | None = None  # of the worker's flows, to run in place of `flow`
+    composition: Packed | None = None  # The worker builds this, and runs it in place of `flow`.
     requires: list[str] | None = None
     depth: int = 0
     hash_key: str | None = None
     priority: int = 0
-    job: str | None = None  # its id
+    job: str | None = None  # the id of the job
     no_input: bool = False  # see `OpenJob`
 
 
 @plain_message(name="holon.work.RecallBatch")
 class RecallBatch:
-    """Another worker could start a batch now. The reply is `BatchRefused` unless it has started."""
+    """Asks for a batch back, as another worker could start it now. The reply is `BatchRefused`, or
+    nothing if the batch has started.
+    """
 
     lease: int
 
@@ -150,15 +158,15 @@ class CancelBatch:
 
 @plain_message(name="holon.work.BatchDone")
 class BatchDone:
-    """Results of tasks in a row. The last ones of a batch come with the time that it took."""
+    """Results of consecutive tasks. The last ones of a batch come with the time that it took."""
 
     lease: int
     start: int
     stop: int
     results: Packed | None  # a list with a result for each task, or that of the slice
-    error: list[Any] | None = None  # of task `stop`, described; later ones have not run
+    error: list[Any] | None = None  # the error of task `stop`; later tasks have not run
     took_s: float | None = None
-    log: list[LogLine] | None = None  # of the tasks since the last message
+    log: list[LogLine] | None = None  # what the tasks have logged since the last message
     kept: str = ""  # the key of results that stay at the worker
     waited_s: float = 0.0  # the part of `took_s` in which nothing was done for the batch
     returned: bool = False  # the tasks from `stop` have not started, and are given back
@@ -199,9 +207,10 @@ class OpenJob:
     version: str | None = None
     slice_of: str | None = None
     others: Packed | None = None
-    durable: bool = False  # it survives its client and coordinators, else it ends with its client
-    repeatable: bool = True  # its tasks may run twice
-    task_bytes: int = 0  # of input, about
+    # A durable job survives its client and coordinators. Any other job ends with its client.
+    durable: bool = False
+    repeatable: bool = True  # Its tasks may run twice.
+    task_bytes: int = 0  # the estimated size of the input of one task
     priority: int = 0
     timeout_s: float | None = None
     hash_key: str | None = None
@@ -209,25 +218,27 @@ class OpenJob:
     trace: str = ""
     trace_state: str = ""
     context: dict[str, Any] | None = None
-    plain: bool = False  # for clients that lack the classes of the results
-    # A `FlowCode`, for a backend. It is no message, so no other node can send code.
+    plain: bool = False  # Results are sent as plain data, as the client lacks their classes.
+    # A `FlowCode`, for Dask or Ray. That class is no message, so no other node can send code.
     code: Any = None
-    # A coordinator that is gone had the job: its tasks may have run.
+    # A coordinator that is gone had the job, so its tasks may have run.
     seen: bool = False
     baggage: str = ""
-    caller: str | None = None  # the identity; nodes trust their link peers
+    caller: str | None = None  # who has started the job; nodes trust their peers on this
     protocol: int = 0
-    composition: Packed | None = None  # then `flow` only describes it
-    leaves: list[tuple[str, str | None]] | None = None  # the flows that it is made of
-    requires: list[str] | None = None  # labels
-    own_code: str = ""  # the client's, as in `FlowFacts`, for each flow and joined by commas
-    ordered: bool = False  # the tasks before a failed one are finished
-    each: bool = False  # the result is a list, with one for each task
+    composition: Packed | None = None  # If this is set, `flow` is only a description of it.
+    leaves: list[tuple[str, str | None]] | None = None  # the flows that the composition is made of
+    requires: list[str] | None = None  # the labels that a worker must have
+    own_code: str = ""  # the client's `FlowFacts.code` of each flow, joined by commas
+    ordered: bool = False  # After a task has failed, the tasks before it are still finished.
+    each: bool = False  # The result is a list, with one value for each task.
     wait_for_workers_s: float | None = None
-    depth: int = 0  # of jobs whose tasks wait for this one
-    holds_slot: bool = False  # its client is a task that keeps its slot while it waits
-    input_digests: dict[str, str] | None = None  # of a job whose id the caller has chosen
-    no_input: bool = False  # the caller has passed none: the only item is for older workers
+    depth: int = 0  # how many jobs are above this one, each with a task that waits for the next
+    holds_slot: bool = False  # The client is a task that keeps its slot while it waits.
+    # For a job whose id the caller has chosen: these show whether a repeat has the same input.
+    input_digests: dict[str, str] | None = None
+    # The caller has passed no input. The job has one item all the same, for older workers.
+    no_input: bool = False
 
     @property
     def gives_list(self) -> bool:
@@ -260,7 +271,7 @@ class JobOpened(DeadLetterSuppression):
     job: str
     opened: OpenJob | None = None
     total: int | None = None
-    slots: int = 0  # of the workers that can run it
+    slots: int = 0  # the slots of all workers that can run the job
     is_followed: bool = False  # the results follow without a `FollowJob`
 
 
@@ -309,7 +320,7 @@ class CancelJob:
     """End a job without a result."""
 
     job: str
-    withdrawn: bool = False  # only if it is this client's and was not accepted
+    withdrawn: bool = False  # Cancel only if the job is this client's and was not accepted yet.
 
 
 @plain_message(name="holon.work.HoldJob")
@@ -333,7 +344,7 @@ class Results(DeadLetterSuppression):
     results: Packed | None  # as in `BatchDone`
     # How many tasks the coordinator would like to have at hand, so that no worker waits for input.
     wanted: int = 0
-    is_kept: bool = False  # at the worker, see `ReadKept`
+    is_kept: bool = False  # The results are still at the worker, see `ReadKept`.
     slots: int = 0  # as in `JobOpened`
 
 
@@ -344,6 +355,6 @@ class JobEnded(DeadLetterSuppression):
     job: str
     status: str  # "done", "failed" or "cancelled"
     total: int = 0
-    error: list[Any] | None = None  # described
-    task: int | None = None  # whose error it is
+    error: list[Any] | None = None
+    task: int | None = None  # the task that has raised the error
     worker: str = ""

@@ -1,7 +1,7 @@
-"""Tasks that wait for jobs of their own.
+"""Lets a task start a job of its own and wait for it, without a deadlock.
 
-Such a task holds no slot while it waits, neither in its engine nor at the coordinator. Else as many
-of them as there are slots would wait for ever.
+Such a task gives up its slot while it waits, both in its engine and at the coordinator. Otherwise
+waiting tasks could fill all slots, and the jobs that they wait for would never run.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ T = TypeVar("T")
 
 @dataclass(slots=True)
 class Nesting:
-    """Of a batch that runs on a worker."""
+    """What the jobs that the tasks of a batch start need to know about that batch."""
 
-    depth: int  # of its job
+    depth: int  # how deeply the job of the batch is nested itself
     priority: int = 0
-    waits: int = 0  # for other jobs, at the moment
+    waits: int = 0  # how many tasks of the batch wait for a job at the moment
 
 
 current_nesting: ContextVar[Nesting | None] = ContextVar("holon_job_nesting", default=None)
@@ -34,19 +34,25 @@ current_nesting: ContextVar[Nesting | None] = ContextVar("holon_job_nesting", de
 
 async def waiting_for_job(waiting: Awaitable[T]) -> T:
     """Return the result of `waiting`. A task that runs in this context has no slot until then."""
-    nesting, execution = current_nesting.get(), current_execution.get()
+    nesting = current_nesting.get()
+    execution = current_execution.get()
     if nesting is None or execution is None:
         return await waiting
     if execution.host.loop is asyncio.get_running_loop():
         return await _counted(nesting, waiting)
-    over: Future[None] = Future()  # the task runs in a thread, and its client on another loop
-    held = asyncio.run_coroutine_threadsafe(_counted(nesting, _until(over)), execution.host.loop)
+
+    # The task runs in a thread, and its client on another loop. So a coroutine on the engine's loop
+    # gives up the slot, until `over` is resolved.
+    over: Future[None] = Future()
+    slot_regained = asyncio.run_coroutine_threadsafe(
+        _counted(nesting, _until(over)), execution.host.loop
+    )
     try:
         result = await waiting
     finally:
         if not over.cancelled():
             over.set_result(None)
-    await asyncio.wrap_future(held)  # until it has a slot again, or raises if it was cancelled
+    await asyncio.wrap_future(slot_regained)  # This raises if the task was cancelled meanwhile.
     return result
 
 

@@ -20,8 +20,8 @@ from holon_actors.distributed.slices import sliced
 
 PART_BYTES = 16 * 2**20
 
-# Nodes of older releases take few buffers with a message. A value that is small enough for them
-# has the others in its content.
+# Nodes of older releases accept only a few buffers in one message. If a value is otherwise small
+# enough for them, it is encoded with these limits, which copy further buffers into its content.
 FEW_BUFFERS = replace(VALUE_LIMITS, buffers_max=UNSPLIT_LIMITS.buffers_max - 100)
 _FEW_BUFFERS_BYTES = 128 * 2**20
 
@@ -42,8 +42,8 @@ class Packed:
         # The object stores of clusters pickle values, and take such buffers without copying them.
         buffers = self.buffers
         if buffers is not None:
-            carried: Any = PickleBuffer if protocol >= 5 else bytes
-            buffers = [carried(buffer) for buffer in buffers]
+            buffer_class: Any = PickleBuffer if protocol >= 5 else bytes
+            buffers = [buffer_class(buffer) for buffer in buffers]
         return Packed, (self.content, buffers)
 
 
@@ -61,7 +61,8 @@ def pack(value: Any, *, any_class: bool = False) -> Packed:
     if not encoder.classes:
         _encoders.append(encoder)
     packed = Packed(content, buffers)
-    if buffers and len(buffers) > FEW_BUFFERS.buffers_max and size_of(packed) < _FEW_BUFFERS_BYTES:
+    has_many_buffers = buffers is not None and len(buffers) > FEW_BUFFERS.buffers_max
+    if has_many_buffers and size_of(packed) < _FEW_BUFFERS_BYTES:
         encoder = Encoder(FEW_BUFFERS)
         encoder.role = "input" if any_class else "value"
         return Packed(encoder.pack((), value), encoder.buffers)
@@ -73,9 +74,8 @@ def detached(packed: Packed) -> Packed:
     buffers = packed.buffers
     if not buffers:
         return packed
-    return Packed(
-        packed.content, [each if type(each) is bytes else bytes(each) for each in buffers]
-    )
+    # `bytes` returns an object of that very class as it is, so only the arrays are copied.
+    return Packed(packed.content, [bytes(buffer) for buffer in buffers])
 
 
 def owned(packed: Packed) -> Packed:
@@ -89,22 +89,28 @@ def owned(packed: Packed) -> Packed:
 def _writable(buffer: Any) -> Any:
     if type(buffer) is not memoryview:
         return buffer
-    whole = memoryview(buffer.obj)
-    return whole.cast("B") if whole.nbytes == buffer.nbytes and not whole.readonly else buffer
+    underlying = memoryview(buffer.obj)
+    if underlying.readonly or underlying.nbytes != buffer.nbytes:
+        return buffer
+    return underlying.cast("B")
 
 
 def pack_parts(items: Any, *, any_class: bool = False) -> Iterator[tuple[Packed, int]]:
-    """Yield items of a list or a slice in a row, encoded, with their number. A part has at most
-    `PART_BYTES`, unless it is a single item. Raises `CodecError` for the item after those that were
-    yielded.
+    """Encode a list or a slice in parts, and yield each part with the number of its items.
+
+    A part has at most `PART_BYTES`, unless it is a single item. If an item cannot be encoded, the
+    items before it are yielded, and then `CodecError` is raised.
     """
-    count = len(items)  # it may be an array
+    count = len(items)  # An array has no truth value, so its length is tested.
     if count <= 1:
         if count:
             yield pack(items, any_class=any_class), 1
         return
-    # Encoding copies strings, so large ones are not first encoded all together.
-    size = len(items[0]) * count if type(items) is list and type(items[0]) is str else 0
+
+    # A size of 0 stands for unknown. Encoding copies strings, so their size is estimated first.
+    size = 0
+    if type(items) is list and type(items[0]) is str:
+        size = len(items[0]) * count
     if size <= PART_BYTES:
         try:
             packed = pack(items, any_class=any_class)
@@ -116,15 +122,20 @@ def pack_parts(items: Any, *, any_class: bool = False) -> Iterator[tuple[Packed,
                 yield packed, count
                 return
             del packed
-    step = max(1, count * PART_BYTES // size * 15 // 16 if size else count // 2)
-    step = min(step, (count + 1) // 2)  # few rounds also if one item has most of the size
+
+    # The items are cut into at least two pieces, so that few rounds are needed even if one item has
+    # most of the size, or cannot be encoded. The margin of 1/16 allows for items of unequal size.
+    step = count * PART_BYTES // size * 15 // 16 if size else count // 2
+    step = min(max(1, step), (count + 1) // 2)
     for first in range(0, count, step):
         yield from pack_parts(sliced(items, first, min(first + step, count)), any_class=any_class)
 
 
 def unpack(packed: Packed, *, at_worker: bool = False) -> Any:
-    """Return the value. Raises `CodecError`. It may have the classes of the inputs that this
-    process has sent, except `at_worker`, where it is not the reply to one.
+    """Decode a value. Raises `CodecError`.
+
+    A result may contain the classes of inputs that this process has sent. With `at_worker` the
+    value is an input, not a result, so those classes are not allowed.
     """
     try:
         decoder = _decoders.pop()
@@ -132,7 +143,8 @@ def unpack(packed: Packed, *, at_worker: bool = False) -> Any:
         decoder = Decoder(VALUE_LIMITS)
     decoder.role = "value" if at_worker else "result"
     (item,) = decoder.items(packed.content)
-    value = decoder.value(item[0], item[1], packed.buffers or ())
+    class_id, payload, *_ = item
+    value = decoder.value(class_id, payload, packed.buffers or ())
     if not decoder.classes:
         _decoders.append(decoder)
     return value

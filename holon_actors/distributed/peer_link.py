@@ -1,4 +1,8 @@
-"""Keeps up the link to an actor at a known address."""
+"""Keeps a worker or a client connected to a coordinator, or a coordinator to a worker.
+
+`PeerLink` is a child actor that dials one address until it succeeds, and again whenever the link is
+lost. It reports each change to its parent as `Linked` or `NotLinked`.
+"""
 
 from __future__ import annotations
 
@@ -44,8 +48,10 @@ class Linked:
 
 @dataclass(frozen=True, slots=True)
 class NotLinked:
-    """The actor at `url` cannot be reached, and is retried. `busy`: its process runs, but has
-    not responded yet. `Linked`, or a `NotLinked` without `busy`, follows within `busy_s`.
+    """The actor at `url` cannot be reached, and is retried.
+
+    `busy` means that its process runs, but has not responded yet. Then `Linked`, or a `NotLinked`
+    without `busy`, follows within `LinkSettings.busy_s`.
     """
 
     url: str
@@ -70,7 +76,8 @@ def is_protected(system: ActorSystem | None, security: Curve | None, insecure: b
     settings.
     """
     if system is not None:
-        security, insecure = system.security, system.insecure
+        security = system.security
+        insecure = system.insecure
     return security is not None or insecure
 
 
@@ -109,7 +116,7 @@ class PeerLink(Actor):
                 self.parent.tell(Linked(self._url, self._peer), self.ref)
             case Terminated(ref=ref, reason=reason) if ref == self._peer:
                 if reason != NOT_FOUND:
-                    self._failures = 0  # it was there
+                    self._failures = 0  # The actor was there, so the backoff starts anew.
                 else:
                     self.system._remote.address_checks.doubt(endpoint_text(self._url))
                 gone = "runs there" if reason == NOT_FOUND else f"runs there any more: {reason}"

@@ -1,7 +1,8 @@
 """Idempotency keys in a Raft group, so that all servers of a service know them.
 
-A key has a record, and while its call runs a second entry with a lease. Only the server that runs
-the call renews the lease. A record of a running call without this entry is that of a lost server.
+Each key has a *record* with the fingerprint of its call, the state, and the answer. While the call
+runs, the key also has a *held* entry with a lease, which only the server of that call renews. So a
+record that says "running" without a held entry shows that its server was lost.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ class _Hold(NamedTuple):
 
     lease: int
     fingerprint: str
-    revision: int  # of the record; it has another one once another server has taken the key
+    revision: int  # The revision of the record changes if another server takes the key.
 
 
 class RaftStore:
@@ -45,27 +46,28 @@ class RaftStore:
         """See `IdempotencyStore`."""
         record, held = self._names(key)
         lease: int = await self._store.propose(GrantLease(hold))
-        taking = [Put(record, [fingerprint, "running", b""]), Put(held, True, lease)]
-        revision = 0  # of the record that may be replaced
+        writes = [Put(record, [fingerprint, "running", b""]), Put(held, True, lease)]
+        revision = 0  # the revision of the record that may be replaced; 0 means that none exists
         while True:
             conditions = [CompareRevision(record, revision), CompareRevision(held, 0)]
-            taken = await self._store.transaction(conditions, taking)
-            if taken.done:
-                self._holds[key] = _Hold(lease, fingerprint, taken.revision)
+            outcome = await self._store.transaction(conditions, writes)
+            if outcome.done:
+                self._holds[key] = _Hold(lease, fingerprint, outcome.revision)
                 return None
+
             page = await self._store.page(record.removesuffix("record"))
             items = {item.key: item for item in page.items}
             revision = 0
             if record not in items:
-                continue  # it was free again
-            known, state, result = items[record].value
+                continue  # The key has become free since the transaction.
+            stored_fingerprint, state, result = items[record].value
             if state == "running" and held not in items:
-                if again and known == fingerprint:
+                if again and stored_fingerprint == fingerprint:
                     revision = items[record].revision
                     continue
                 state = "lost"
             await self._store.propose(RevokeLease(lease))
-            return Record(known, state, result)
+            return Record(stored_fingerprint, state, result)
 
     async def renew(self, key: str, hold: float) -> None:
         """See `IdempotencyStore`. `hold` is that of `begin`, or 0 to release the key."""
@@ -88,8 +90,11 @@ class RaftStore:
         """See `IdempotencyStore`. Does nothing if another server has taken the key."""
         record, held = self._names(key)
         hold = self._holds.get(key)
-        ours = CompareRevision(held, 0) if hold is None else CompareRevision(record, hold.revision)
-        await self._store.transaction([ours], [Delete(record), Delete(held)])
+        if hold is None:
+            no_other_server_has_it = CompareRevision(held, 0)
+        else:
+            no_other_server_has_it = CompareRevision(record, hold.revision)
+        await self._store.transaction([no_other_server_has_it], [Delete(record), Delete(held)])
         await self._release(key)
 
     async def _release(self, key: str) -> None:

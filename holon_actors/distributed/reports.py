@@ -22,9 +22,9 @@ class JobTrace:
     `running_s` and `transfer_s` are sums over all batches, which run concurrently.
     """
 
-    queued_s: float  # until the first worker had a batch
-    running_s: float  # at workers
-    transfer_s: float  # on the way to workers and back
+    queued_s: float  # the time until the first worker had a batch
+    running_s: float  # the time at workers
+    transfer_s: float  # the time on the way to workers and back
     retries: int
     workers: list[WorkerShare]  # the slowest first, by time for a task
 
@@ -78,11 +78,11 @@ class WorkerInfo:
 
     name: str
     state: str  # "ready", "draining" or "unresponsive"
-    release: str  # of Holon
+    release: str  # its version of Holon
     labels: list[str]
     slots: int
-    batches: int  # that it runs, or that wait there
-    tasks: int  # of these batches, without a result yet
+    batches: int  # how many batches it runs or has waiting
+    tasks: int  # how many tasks of these batches have no result yet
     flows: list[WorkerFlow]
     lacks_labels: dict[str, list[str]]  # flows that it has but cannot run, with what they require
     jobs: list[str]  # the ids of some jobs whose tasks it has
@@ -99,7 +99,7 @@ class DescribeJobs:
     most: int = 1_000
     offset: int | None = None
     text: str = ""  # a part of the id or of the flow's name, in any case
-    status: str = ""  # before 0.3.0, it counts only in a search
+    status: str = ""  # A coordinator before 0.3.0 applies this only in a search.
 
 
 @message(name="holon.work.DescribeWorkers")
@@ -115,7 +115,7 @@ class DescribeJob:
 
     job: str
     log_from: int = 0  # the number of the first line that is wanted
-    recent: bool = False  # also one of the last jobs that have ended and were not submitted
+    recent: bool = False  # Look also among the last ended jobs that were not submitted.
 
 
 @message(name="holon.work.NotLeading")

@@ -1,4 +1,8 @@
-"""Cuts data into slices, and joins slices and results."""
+"""Cuts data into slices, and joins slices and results.
+
+A job with `partition=` spreads one large value over the workers: each call of the flow gets a slice
+of it. Joining copies data, so it is done in steps between which the event loop can turn.
+"""
 
 from __future__ import annotations
 
@@ -15,8 +19,10 @@ from holon_actors.distributed.errors import NotPartitionable
 from holon_actors.flows import Flow
 from holon_actors.flows.inputs import Args, parameters_of
 
-COPY_BYTES = 4 * 2**20  # at a time: a few milliseconds, or 30 if the memory was never used
-JOIN_BYTES = 2**20  # slices this large are worth a call of their own, without a copy
+# The bytes that one step copies. That takes a few milliseconds, or 30 if the memory was never used.
+COPY_BYTES = 4 * 2**20
+# A slice of this size is not joined with its neighbours: a call of its own costs less than a copy.
+JOIN_BYTES = 2**20
 
 
 def check_partitionable(data: Any, name: str) -> int:
@@ -27,7 +33,7 @@ def check_partitionable(data: Any, name: str) -> int:
         )
     try:
         count = len(data)
-        sliced(data, 0, 0)  # a dict or a set has a length too
+        sliced(data, 0, 0)  # A dict or a set has a length too, but cannot be sliced.
     except (TypeError, KeyError, ValueError, AttributeError) as error:
         raise NotPartitionable(
             f"partition={name!r}: data of type {type(data).__name__} cannot be sliced; use"
@@ -47,7 +53,7 @@ def sliced(data: Any, start: int, stop: int) -> Any:
 
 
 def join(parts: Sequence[Any]) -> Any:
-    """Return slices in a row as one: lists, tuples, text, bytes, arrays and tables."""
+    """Return consecutive slices as one: lists, tuples, text, bytes, arrays and tables."""
     steps = joining(parts)
     while True:
         try:
@@ -60,7 +66,8 @@ def joining(parts: Sequence[Any]) -> Generator[None, None, Any]:
     """Join slices as `join` does, and yield after every few milliseconds of copying, so that an
     event loop can turn in between.
     """
-    if len(parts) > 1:  # an empty one often has another type, as there was nothing to infer it from
+    # Empty slices are left out. They often have another type, for lack of values to infer it from.
+    if len(parts) > 1:
         parts = [part for part in parts if len(part)] or parts[:1]
     first = parts[0]
     if len(parts) == 1:
@@ -86,27 +93,29 @@ def joining(parts: Sequence[Any]) -> Generator[None, None, Any]:
 
 
 def _joining_bytes(parts: Sequence[Any]) -> Generator[None, None, bytes]:
-    joined, copied = BytesIO(), 0
+    joined = BytesIO()
+    copied = 0
     for part in parts:
         copied += joined.write(part)
         if copied >= COPY_BYTES:
             copied = 0
             yield
-    return joined.getvalue()  # not copied
+    return joined.getvalue()  # `getvalue` hands over the buffer without a copy.
 
 
 def _joining_arrays(parts: Sequence[Any]) -> Generator[None, None, Any]:
-    import numpy as np  # noqa: PLC0415  # it is loaded, as there is an array
+    import numpy as np  # noqa: PLC0415  # numpy is optional, and loaded if there is an array.
 
     if sum(part.nbytes for part in parts) <= COPY_BYTES:
         return np.concatenate(parts)
-    # This one has no elements, but the type of the whole. It fails for slices that are invalid.
-    like = np.concatenate([part[:0] for part in parts])
-    joined = np.empty((sum(map(len, parts)), *like.shape[1:]), like.dtype)
-    at = copied = 0
+    # Joining no elements gives the dtype and shape of the result, or raises for unfit slices.
+    template = np.concatenate([part[:0] for part in parts])
+    joined = np.empty((sum(map(len, parts)), *template.shape[1:]), template.dtype)
+    offset = 0
+    copied = 0
     for part in parts:
-        joined[at : at + len(part)] = part
-        at += len(part)
+        joined[offset : offset + len(part)] = part
+        offset += len(part)
         copied += part.nbytes
         if copied >= COPY_BYTES:
             copied = 0
@@ -115,20 +124,20 @@ def _joining_arrays(parts: Sequence[Any]) -> Generator[None, None, Any]:
 
 
 def join_neighbours(parts: Sequence[Any]) -> list[Any]:
-    """Join small slices in a row, and leave large ones as they are. Lists become one, as their
+    """Join consecutive small slices, and leave large ones as they are. Lists become one, as their
     elements are not copied.
     """
     if len(parts) == 1:
         return [parts[0]]
     groups: list[list[Any]] = []
-    size = JOIN_BYTES
+    group_size = JOIN_BYTES
     for part in parts:
-        more = _copied_bytes(part)
-        if size + more > JOIN_BYTES or not groups:
+        part_size = _copied_bytes(part)
+        if group_size + part_size > JOIN_BYTES or not groups:
             groups.append([])
-            size = 0
+            group_size = 0
         groups[-1].append(part)
-        size += more
+        group_size += part_size
     return [join(group) for group in groups]
 
 

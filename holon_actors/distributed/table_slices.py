@@ -8,26 +8,27 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import Any
+from typing import Any, NamedTuple
 
 from holon_actors.jobs import JobError
 
 
 def library_of(data: Any) -> str | None:
     """Return the name of the library if `data` is a table or a column of one, else None."""
-    package = type(data).__module__.partition(".")[0]
+    package, _, _ = type(data).__module__.partition(".")
     return package if package in _JOINS else None
 
 
 def sliced_table(table: Any, start: int, stop: int) -> Any:
     """Return rows by position."""
-    if library_of(table) == "polars":  # its brackets drop rows that have no columns
+    if library_of(table) == "polars":  # Indexing in polars drops rows that have no columns.
         return table.slice(start, stop - start)
     if not hasattr(type(table), "iloc"):
         return table[start:stop]
     # Without the shallow copy, pandas 2 warns when a flow assigns a column.
     rows = table.iloc[start:stop].copy(deep=False)
-    if rows.index.nlevels > 1:  # each slice would be sent with the labels of all rows
+    # A slice of a MultiIndex keeps the labels of all rows, and they would be sent with each slice.
+    if rows.index.nlevels > 1:
         rows.index = rows.index.remove_unused_levels()
     return rows
 
@@ -38,11 +39,12 @@ def table_bytes(table: Any) -> int:
         return int(table.estimated_size())
     if hasattr(type(table), "nbytes"):
         return int(table.nbytes)
-    return 8 * int(table.size)  # a DataFrame of pandas, whose exact size takes long to find
+    # The exact size of a pandas DataFrame takes long to find, so each cell counts as 8 bytes.
+    return 8 * int(table.size)
 
 
 def joined_tables(parts: Sequence[Any]) -> Any:
-    """Return tables in a row as one. Raises `JobError` if they are incompatible."""
+    """Return consecutive tables as one. Raises `JobError` if they are incompatible."""
     library = library_of(parts[0])
     try:
         if library is None or any(library_of(part) != library for part in parts):
@@ -79,23 +81,35 @@ def _with_same_categories(pd: Any, indexes: Sequence[Any]) -> Sequence[Any]:
     return _with_same_dtype(pd, indexes) if are_categorical else indexes
 
 
+class _Place(NamedTuple):
+    """Where a column is in one of the frames, and its dtype there."""
+
+    frame: Any
+    position: int
+    dtype: Any
+
+
 def _align_dtypes(pd: Any, frames: Sequence[Any]) -> None:
     """Give each column the same dtype in the frames that have it, in place."""
-    by_position = all(frame.columns.equals(frames[0].columns) for frame in frames)  # names repeat
-    places: dict[Any, list[tuple[Any, int, Any]]] = {}
+    # Columns are matched by position if the frames have the same ones, as names may repeat.
+    by_position = all(frame.columns.equals(frames[0].columns) for frame in frames)
+    places_by_column: dict[Any, list[_Place]] = {}
     for frame in frames:
-        for at, (name, dtype) in enumerate(frame.dtypes.items()):
-            places.setdefault(at if by_position else name, []).append((frame, at, dtype))
-    for found in places.values():
-        if any(dtype != found[0][2] for _, _, dtype in found):
-            columns = _with_same_dtype(pd, [frame.iloc[:, at] for frame, at, _ in found])
-            for (frame, at, _), column in zip(found, columns, strict=True):
-                frame.isetitem(at, column.array if column.dtype != object else column)
+        for position, (name, dtype) in enumerate(frame.dtypes.items()):
+            key = position if by_position else name
+            places_by_column.setdefault(key, []).append(_Place(frame, position, dtype))
+
+    for places in places_by_column.values():
+        if any(place.dtype != places[0].dtype for place in places):
+            columns = [place.frame.iloc[:, place.position] for place in places]
+            for place, column in zip(places, _with_same_dtype(pd, columns), strict=True):
+                values = column.array if column.dtype != object else column
+                place.frame.isetitem(place.position, values)
 
 
 def _with_same_dtype(pd: Any, columns: Sequence[Any]) -> Sequence[Any]:
-    """Prevent that `concat` makes objects of a column because its slices have other categories, or
-    because one slice has only missing values.
+    """Return the slices of a column with one dtype, where `concat` would fall back to `object`. It
+    does so if the slices have different categories, or if one slice has only missing values.
     """
     if all(column.dtype == columns[0].dtype for column in columns):
         return columns
@@ -104,18 +118,28 @@ def _with_same_dtype(pd: Any, columns: Sequence[Any]) -> Sequence[Any]:
     if all(isinstance(column.dtype, pd.CategoricalDtype) for column in filled):
         if dtype.ordered and any(column.dtype != dtype for column in filled):
             return columns  # no order is known for all categories
-        known: list[Any] = [getattr(each.dtype, "categories", ()) for each in columns]
-        known = [each for each in known if len(each) and not dtype.ordered] or [dtype.categories]
-        categories = known[0].append(known[1:]).unique()
-        if all(each.is_monotonic_increasing for each in known):
-            with suppress(TypeError):  # numbers and strings have no order
-                categories = categories.sort_values()  # as if they had been inferred from all rows
-        dtype = pd.CategoricalDtype(categories, dtype.ordered)
+        dtype = pd.CategoricalDtype(_all_categories(columns, dtype), dtype.ordered)
     elif any(column.dtype != dtype for column in filled):
         return columns
     elif dtype.kind in "biu" and not isinstance(dtype, pd.api.extensions.ExtensionDtype):
-        return columns  # it has no missing value
+        return columns  # numpy's booleans and integers cannot hold a missing value.
     return [column.astype(dtype) for column in columns]
+
+
+def _all_categories(columns: Sequence[Any], first_dtype: Any) -> Any:
+    """Return the categories of all slices of a column. If they are ordered, all have the same."""
+    indexes: list[Any] = []
+    if not first_dtype.ordered:
+        indexes = [getattr(column.dtype, "categories", ()) for column in columns]
+        indexes = [index for index in indexes if len(index)]
+    first, *rest = indexes or [first_dtype.categories]
+    categories = first.append(rest).unique()
+
+    # pandas sorts the categories that it infers, so those of all rows together would be sorted too.
+    if all(index.is_monotonic_increasing for index in (first, *rest)):
+        with suppress(TypeError):  # A mix of numbers and strings cannot be sorted.
+            categories = categories.sort_values()
+    return categories
 
 
 def _join_polars(pl: Any, parts: Sequence[Any]) -> Any:
@@ -153,12 +177,19 @@ def _check_polars_types(pl: Any, name: str, dtypes: set[Any]) -> None:
 def _join_pyarrow(pa: Any, parts: Sequence[Any]) -> Any:
     first = parts[0]
     is_column = isinstance(first, pa.Array | pa.ChunkedArray)
-    tables = [pa.table({"values": part} if is_column else part) for part in parts]
-    if not any(each.num_columns for each in tables):  # `concat_tables` drops such rows
-        return type(first).from_pydict({"rows": pa.nulls(sum(map(len, parts)))}).select([])
-    are_alike = all(each.schema == tables[0].schema for each in tables)
-    # Promotion rejects repeated column names.
-    table = pa.concat_tables(tables, promote_options="none" if are_alike else "permissive")
+    if is_column:
+        tables = [pa.table({"values": part}) for part in parts]
+    else:
+        tables = [pa.table(part) for part in parts]
+    # `concat_tables` drops rows that have no columns, so such a table is made directly.
+    if not any(table.num_columns for table in tables):
+        row_count = sum(map(len, parts))
+        return type(first).from_pydict({"rows": pa.nulls(row_count)}).select([])
+
+    # Types are promoted only if they differ, as promotion rejects repeated column names.
+    are_alike = all(table.schema == tables[0].schema for table in tables)
+    promotion = "none" if are_alike else "permissive"
+    table = pa.concat_tables(tables, promote_options=promotion)
     if isinstance(first, pa.Table):
         return table
     if isinstance(first, pa.ChunkedArray):

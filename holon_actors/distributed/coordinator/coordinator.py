@@ -1,4 +1,9 @@
-"""A coordinator: takes jobs, and spreads their tasks over workers."""
+"""`Coordinator`, the class by which a program takes jobs and spreads their tasks over workers.
+
+It starts and stops the parts: `CoordinatorActor`, which speaks with workers and clients; a store
+for submitted jobs, in memory or in a Raft group; and a client of its own, for `map` and `submit`.
+Of several coordinators, only the leader of the Raft group runs jobs.
+"""
 
 from __future__ import annotations
 
@@ -57,7 +62,8 @@ def read_coordinator(runner: JobRunner | None, readings: Readings) -> None:
     if runner is None:
         return
     scheduler = runner.scheduler
-    workers, jobs = scheduler.workers.values(), scheduler.jobs.values()
+    workers = scheduler.workers.values()
+    jobs = scheduler.jobs.values()
     readings.add(WORKERS, len(workers))
     readings.add(SLOTS, sum(worker.slots for worker in workers))
     readings.add(JOBS, len(runner.jobs))
@@ -102,10 +108,12 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
     ) -> None:
         self._max_wait_s = check_wait(wait_for_workers)
         protected = is_protected(system, security, insecure)
-        self._workers = tuple(
-            url for urls in (workers, nodes) for url in checked_urls(urls, protected=protected)
+        self._workers = (
+            *checked_urls(workers, protected=protected),
+            *checked_urls(nodes, protected=protected),
         )
-        if backend is not None and (self._workers or consensus is not None or bind is not None):
+        has_own_cluster = bool(self._workers) or consensus is not None or bind is not None
+        if backend is not None and has_own_cluster:
             raise ConfigError(
                 "Coordinator(backend=...) cannot be combined with workers=, bind= or consensus="
             )
@@ -133,8 +141,9 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
         self._client: Component | None = None
         self._backend: Component | None = None
         self._contact = Contact(lambda: self.system.rng)
-        self._runner: JobRunner | None = None  # while this coordinator leads
-        self._lease_numbers = count(1)  # of all epochs
+        self._runner: JobRunner | None = None  # This is set only while the coordinator leads.
+        # The schedulers of all epochs share these numbers, so that no late reply fits a new lease.
+        self._lease_numbers = count(1)
         self._draining = False
         self._drained = asyncio.Event()
         self._failure: BaseException | None = None
@@ -183,9 +192,9 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
         """
         readings = Readings()
         self._read_metrics(readings)
-        found = read_system(self.system)
-        found.drop(*METRICS)
-        readings.take(found)
+        system_readings = read_system(self.system)
+        system_readings.drop(*METRICS)
+        readings.take(system_readings)
         read_application(readings)
         return readings.text()
 
@@ -236,28 +245,30 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
             await connect(self._cluster)
         self.system.add_metrics(self._read_metrics)
         members = () if self._consensus is None else tuple(self._consensus.members)
+        # A coordinator for Dask or Ray gets no fixed name, as other nodes must not send it jobs.
+        actor_name = ACTOR_NAME if self._cluster is None else None
         self._actor = Component(
             self.system,
             CoordinatorActor,
             self._make_runner,
             self._workers,
             members,
-            name=ACTOR_NAME if self._cluster is None else None,  # other nodes use no backend
+            name=actor_name,
             strategy=LIMITED_RESTARTS,
             replace=True,
             on_replace=self._on_replace,
             on_end=self._on_end,
         )
-        others: tuple[str, ...] = ()
+        other_coordinators: tuple[str, ...] = ()
         if self._consensus is not None:
-            store = self._store = self._replicated = ReplicatedStore(
-                self._consensus, self._own_url, self.system
-            )
-            others = store.others
+            store = ReplicatedStore(self._consensus, self._own_url, self.system)
+            self._store = store
+            self._replicated = store
+            other_coordinators = store.others
             await store.start()
         self._start_work()
         self._client = Component(
-            self.system, ClientActor, self._contact, others, self._actor, replace=True
+            self.system, ClientActor, self._contact, other_coordinators, self._actor, replace=True
         )
 
     def _start_work(self) -> None:
@@ -270,7 +281,8 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
                 self._cluster,
                 self._actor.ref,
                 self._demand,
-                supervision=NEVER_RESTART,  # it replaces them, and the coordinator retries
+                # The backend's actor replaces its failed children, and their tasks are retried.
+                supervision=NEVER_RESTART,
             )
         if self._replicated is None:
             self._lead(1)
@@ -278,8 +290,8 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
             self._following = self.system.loop.create_task(self._follow(self._replicated))
 
     def _on_replace(self) -> None:
-        """Continue as after a failover: with the jobs of the store, and those that clients open
-        again.
+        """Continue after the actor has failed and was replaced. As after a failover, the new actor
+        gets the jobs of the store, and those that clients open again.
         """
         self._runner = None
         if self._client is None or self._failure is not None or self._contact.is_stopped:
@@ -287,7 +299,8 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
         if self._backend is not None:
             self._backend.stop()
         if self._following is not None:
-            self._following.cancel()  # the next one first waits for the changes in flight
+            # The new task that follows the leadership first waits for the changes in flight.
+            self._following.cancel()
         self._start_work()
         self._client.tell(LocalReplaced())
         if self._draining and self._actor is not None:

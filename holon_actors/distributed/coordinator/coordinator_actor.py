@@ -1,4 +1,8 @@
-"""The actor `/user/coordinator`: takes jobs from clients and gives their tasks to workers."""
+"""The actor `/user/coordinator`: takes jobs from clients and gives their tasks to workers.
+
+The actor only keeps track of its peers and passes their messages on. `JobRunner` makes the
+decisions, and exists only while this coordinator leads.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +29,7 @@ ACTOR_NAME = "coordinator"
 WORKER = "worker"
 TICK_S = 0.2
 
-_OF_WORKERS = frozenset(
+_WORKER_MESSAGES = frozenset(
     {
         messages.BatchDone,
         messages.BatchRefused,
@@ -38,7 +42,7 @@ _OF_WORKERS = frozenset(
         messages.WorkerReady,
     }
 )
-_OF_CLIENTS = frozenset(
+_CLIENT_MESSAGES = frozenset(
     {messages.OpenJob, messages.AddInput, messages.FollowJob, messages.HoldJob, messages.CancelJob}
 )
 
@@ -48,16 +52,14 @@ MakeRunner = Callable[[int, Tell, Mapping[str, str]], JobRunner]
 
 @dataclass(frozen=True, slots=True)
 class Lead:
-    """This coordinator leads from now on, or no longer if there is no epoch. No message for the
-    wire.
-    """
+    """A local message: this coordinator leads from now on, or no longer if `epoch` is None."""
 
     epoch: int | None
 
 
 @dataclass(frozen=True, slots=True)
 class Drain:
-    """Take no new jobs, and set `done` once there are none. No message for the wire."""
+    """A local message: take no new jobs, and set `done` once there are none."""
 
     done: asyncio.Event
 
@@ -87,9 +89,11 @@ class CoordinatorActor(Actor):
         self._runner: JobRunner | None = None
         self._workers: dict[ActorRef[Any], messages.WorkerReady] = {}
         self._clients: dict[ActorRef[Any], None] = {}
-        self.unreachable: dict[str, str] = {}  # workers that are dialled, with the reason
-        self._busy: set[str] = set()  # those of them that run, but have not responded yet
-        self._drained: asyncio.Event | None = None  # during a drain
+        # The addresses of the workers that are being dialled, each with the reason of the failure.
+        self.unreachable: dict[str, str] = {}
+        # Those of these addresses at which a worker runs, but has not responded yet.
+        self._busy: set[str] = set()
+        self._drained: asyncio.Event | None = None  # This is not None during a drain.
 
     def started(self) -> None:
         """Dial the workers that are known."""
@@ -100,10 +104,11 @@ class CoordinatorActor(Actor):
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
         """Handle the messages of workers and clients."""
         kind = type(message)
-        if sender is not None and kind in _OF_WORKERS:
+        if sender is not None and kind in _WORKER_MESSAGES:
             self._on_worker(message, sender)
-        elif sender is not None and kind in _OF_CLIENTS:
-            if self._runner is not None:  # else the client repeats it to the next leader
+        elif sender is not None and kind in _CLIENT_MESSAGES:
+            # If this coordinator does not lead, the client repeats its message to the next leader.
+            if self._runner is not None:
                 self._on_client(self._runner, message, sender)
         else:
             self._on_other(message, sender)
@@ -143,7 +148,8 @@ class CoordinatorActor(Actor):
         """Send tasks to workers that have capacity, and end a drain once nothing is left to do."""
         if self._runner is not None:
             self._runner.assign()
-        if self._drained is not None and not (self._runner and self._runner.jobs):
+        has_jobs = self._runner is not None and self._runner.jobs
+        if self._drained is not None and not has_jobs:
             self._drained.set()
 
     def _drain(self, done: asyncio.Event) -> None:
@@ -171,7 +177,9 @@ class CoordinatorActor(Actor):
                 runner.kept.read(message, self.defer_reply().send)
 
     def _search(self, search: _Search) -> None:
-        if (page := next(search.steps)) is None:
+        """Take one step of a search. Other messages are handled between the steps."""
+        page = next(search.steps)
+        if page is None:
             self.schedule(0, search)
         else:
             search.reply.send(page)
@@ -185,7 +193,8 @@ class CoordinatorActor(Actor):
             return
         self.unreachable.pop(message.url, None)
         # Workers are known before this coordinator leads, so that it can go on at once.
-        message.ref.tell(messages.Enlist(0 if self._runner is None else self._epoch), self.ref)
+        epoch = 0 if self._runner is None else self._epoch
+        message.ref.tell(messages.Enlist(epoch), self.ref)
 
     def _on_worker(self, message: Any, sender: ActorRef[Any]) -> None:
         if isinstance(message, messages.WorkerReady):
@@ -234,7 +243,8 @@ class CoordinatorActor(Actor):
             case messages.HoldJob(job=job, start=start):
                 runner.hold(job, start, sender)
             case messages.CancelJob(job=job, withdrawn=withdrawn):
-                runner.cancel(job, sender if withdrawn else None)
+                only_for_client = sender if withdrawn else None
+                runner.cancel(job, only_for_client)
 
     def _on_end(self, ref: ActorRef[Any]) -> None:
         self._workers.pop(ref, None)
@@ -251,7 +261,8 @@ class CoordinatorActor(Actor):
             self._runner = None
             return
         self._epoch = epoch
-        self._runner = runner = self._make_runner(epoch, self._send, self.unreachable)
+        runner = self._make_runner(epoch, self._send, self.unreachable)
+        self._runner = runner
         for worker, ready in self._workers.items():
             self._send(worker, messages.Enlist(epoch))
             runner.add_worker(worker, ready)

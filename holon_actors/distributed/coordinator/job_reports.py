@@ -1,4 +1,10 @@
-"""Describes the jobs of a coordinator that leads."""
+"""Answers the questions of `holon jobs` and the dashboard about the jobs of a coordinator.
+
+A job is in one of three places. While it runs, it is a `RunningJob`. A submitted job is also in the
+store, and stays there after its end. Any other job is remembered here for a while after its end.
+
+Running jobs have times of the monotonic clock. Adding `shift_s` gives seconds since 1970.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +16,7 @@ from itertools import islice
 from operator import attrgetter, itemgetter
 from typing import Any, NamedTuple
 
-from holon_actors.actors.remote.error_codec import describe, rebuild, remote_traceback
+from holon_actors.actors.remote.error_codec import rebuild, remote_traceback
 from holon_actors.distributed.coordinator.job_store import JobStore
 from holon_actors.distributed.coordinator.running_job import (
     JobLog,
@@ -19,64 +25,12 @@ from holon_actors.distributed.coordinator.running_job import (
     lines_from,
 )
 from holon_actors.distributed.coordinator.stored_jobs import StoredJob
-from holon_actors.distributed.errors import PoisonTask
 from holon_actors.distributed.messages import JobEnded
 from holon_actors.distributed.reports import JobDetails, JobPage, JobTrace
-from holon_actors.distributed.scheduling import Lost, Needs
 from holon_actors.jobs import JobInfo
-from holon_actors.serving import OutcomeUnknown
 
-_SEARCHED_MAX = 5_000  # jobs at a time, which take about 2 ms
-
-
-# Describes how the code that runs a job differs from the code that was expected.
-#
-# A code is `MODULE:FINGERPRINT` for each flow of the job, joined by commas.
-
-
-def other_code(needs: Needs, own: str, theirs: str) -> str | None:
-    """Return a warning if the workers' code is not that of the client."""
-    if not own or not theirs or own == theirs:
-        return None
-    codes = zip(needs.flows, own.split(","), theirs.split(","), strict=False)
-    name, mine, other = next(((f[0], a, b) for f, a, b in codes if a != b), ("", "", ""))
-    (my_module, _, my_print), (module, _, fingerprint) = mine.rpartition(":"), other.rpartition(":")
-    if my_module and module and my_module != module:
-        return (
-            f"flow {name!r} is from module {my_module!r} here, but the workers run the flow of"
-            f" that name from module {module!r}"
-        )
-    return (
-        f"the workers run different code for flow {name!r} (fingerprint {fingerprint}, here"
-        f" {my_print}): restart them to load the current code, such as with `holon cluster restart`"
-    )
-
-
-def changed_code(job: str, before: str, now: str) -> str:
-    """Return the warning of a job whose remaining tasks run with other code."""
-    return (
-        f"job {job!r} continues with different code ({now or 'unknown'}, before"
-        f" {before or 'unknown'}), because no worker has the earlier code any more"
-    )
-
-
-# The errors with which a coordinator fails jobs, in the form in which they are sent.
-
-
-def described(error: BaseException) -> list[Any]:
-    """Return an error for the wire. One that was not raised has no traceback to show."""
-    *facts, trace = describe(error)
-    return [*facts, trace if error.__traceback__ is not None else ""]
-
-
-def error_of_lost(lost: Lost, flow: str) -> list[Any]:
-    """Return the error of a task that died with its worker and is not retried."""
-    if not lost.is_poison:
-        return described(OutcomeUnknown(flow))
-    text = (
-        f"task {lost.span[0]} of flow {flow!r} has ended several workers, the last: {lost.worker}"
-    )
-    return described(PoisonTask(text))
+# A search lets other work run after this many jobs, which take about 2 ms.
+_SEARCHED_MAX = 5_000
 
 
 class _Ended(NamedTuple):
@@ -121,58 +75,63 @@ class JobReports:
             times=job.times,
             log=job.log,
         )
-        kept = self._failed if end.status == "failed" else self._others
-        kept.append(ended)
+        history = self._failed if end.status == "failed" else self._others
+        history.append(ended)
 
     def search(self, text: str, status: str, offset: int, most: int) -> Iterator[JobPage | None]:
         """Find the jobs with `text` in their id or flow, and with `status` unless it is "". Yields
         None whenever the caller should let other work go first, and at last the page.
         """
-        text, found = text.casefold(), list[JobInfo]()
-        for number, (_, job_id, flow, its_status) in enumerate(self._summaries(status), 1):
-            if (not status or its_status == status) and (
-                text in job_id.casefold() or text in flow.casefold()
-            ):
+        text = text.casefold()
+        matches = list[JobInfo]()
+        for number, (_, job_id, flow, job_status) in enumerate(self._summaries(status), 1):
+            has_status = not status or job_status == status
+            is_match = has_status and (text in job_id.casefold() or text in flow.casefold())
+            if is_match and offset > 0:
                 offset -= 1
-                if offset < 0 and (info := self._info(job_id)) is not None:
-                    if len(found) >= most:
-                        yield JobPage(found, True)
-                        return
-                    found.append(info)
+            elif is_match:
+                info = self._info(job_id)  # The job may be gone since the search began.
+                if info is not None and len(matches) >= most:
+                    yield JobPage(matches, True)
+                    return
+                if info is not None:
+                    matches.append(info)
             if number % _SEARCHED_MAX == 0:
                 yield None
-        yield JobPage(found, False)
+        yield JobPage(matches, False)
 
     def _summaries(self, status: str) -> Iterator[tuple[float, str, str, str]]:
         """Yield the start, id, flow and status of each job, the newest first."""
-        shift_s, table, running = self._wall() - self._clock(), self._store.table.jobs, self._jobs
-        ended = {
-            each.end.job: (each.opened_at, each.flow, each.end.status)
-            for each in (*self._others, *self._failed)
-        }
-        latest = ended | {
-            key: (j.opened_at, j.opened.flow, "running") for key, j in running.items()
-        }
+        shift_s = self._wall() - self._clock()
+        table = self._store.table.jobs
+        # If several jobs had one id, the later entry replaces the earlier one.
+        latest = {}
+        for ended in (*self._others, *self._failed):
+            latest[ended.end.job] = (ended.opened_at, ended.flow, ended.end.status)
+        for job_id, job in self._jobs.items():
+            latest[job_id] = (job.opened_at, job.opened.flow, "running")
         unstored = [
-            (at + shift_s, key, flow, status)
-            for key, (at, flow, status) in latest.items()
-            if key not in table
+            (opened_at + shift_s, job_id, flow, job_status)
+            for job_id, (opened_at, flow, job_status) in latest.items()
+            if job_id not in table
         ]
         unstored.sort(reverse=True)
         return merge(unstored, table.summaries(status), key=itemgetter(0), reverse=True)
 
     def _info(self, job_id: str) -> JobInfo | None:
         shift_s = self._wall() - self._clock()
-        if (job := self._jobs.get(job_id)) is not None:
+        job = self._jobs.get(job_id)
+        if job is not None:
             return self._of_running(job, shift_s)
-        if (stored := self._store.table.jobs.get(job_id)) is not None:
+        stored = self._store.table.jobs.get(job_id)
+        if stored is not None:
             return _of_stored(stored)
         ended = self._recent(job_id)
         return None if ended is None else _of_ended(ended, shift_s)
 
     def _recent(self, job_id: str) -> _Ended | None:
-        kept = (*self._others, *self._failed)
-        return next((each for each in reversed(kept) if each.end.job == job_id), None)
+        history = (*self._others, *self._failed)
+        return next((ended for ended in reversed(history) if ended.end.job == job_id), None)
 
     def _recent_details(self, job_id: str, log_from: int) -> JobDetails | None:
         ended = self._recent(job_id)
@@ -181,8 +140,10 @@ class JobReports:
         trace = JobTrace(ended.ended_at - ended.opened_at, 0.0, 0.0, 0, [])
         if ended.times is not None:
             trace = ended.times.trace(ended.opened_at)
-        info, log = _of_ended(ended, self._wall() - self._clock()), ended.log or JobLog()
-        lines, end = lines_from(log_from, log.lines, log.count), ended.end
+        info = _of_ended(ended, self._wall() - self._clock())
+        log = ended.log or JobLog()
+        lines = lines_from(log_from, log.lines, log.count)
+        end = ended.end
         return JobDetails(
             info, trace, lines, _traceback(end.error), log.count, end.task, end.worker
         )
@@ -215,7 +176,8 @@ class JobReports:
         trace = stored.trace or JobTrace(0.0, 0.0, 0.0, 0, [])
         logged = max(stored.logged, len(stored.log))
         lines = lines_from(log_from, stored.log, logged)
-        info, traceback = _of_stored(stored), _traceback(stored.error)
+        info = _of_stored(stored)
+        traceback = _traceback(stored.error)
         return JobDetails(info, trace, lines, traceback, logged, stored.task, stored.worker)
 
     def trace(self, job: RunningJob) -> JobTrace:
@@ -227,6 +189,8 @@ class JobReports:
     def _of_running(self, job: RunningJob, shift_s: float) -> JobInfo:
         opened = job.opened
         stored = self._store.table.jobs.get(opened.id)
+        accepted_at = stored.accepted_at if stored else job.opened_at + shift_s
+        retries = 0 if job.times is None else job.times.retries
         return JobInfo(
             id=opened.id,
             flow=opened.flow,
@@ -235,14 +199,17 @@ class JobReports:
             total=job.input.total,
             priority=opened.priority,
             durable=opened.durable,
-            accepted_at=stored.accepted_at if stored else job.opened_at + shift_s,
-            retries=0 if job.times is None else job.times.retries,
+            accepted_at=accepted_at,
+            retries=retries,
         )
 
 
-def _text_of(described: list[Any]) -> str:
+def _text_of(described: list[Any] | None) -> str:
+    if described is None:
+        return ""
     _, type_name, text, *_ = described
-    return f"{type_name.rpartition('.')[2]}: {text}"
+    _, _, class_name = type_name.rpartition(".")
+    return f"{class_name}: {text}"
 
 
 def _traceback(described: list[Any] | None) -> str:
@@ -260,7 +227,7 @@ def _of_ended(job: _Ended, shift_s: float) -> JobInfo:
         accepted_at=job.opened_at + shift_s,
         finished_at=job.ended_at + shift_s,
         retries=0 if job.times is None else job.times.retries,
-        error="" if job.end.error is None else _text_of(job.end.error),
+        error=_text_of(job.end.error),
     )
 
 
@@ -276,5 +243,5 @@ def _of_stored(job: StoredJob) -> JobInfo:
         accepted_at=job.accepted_at,
         finished_at=job.finished_at,
         retries=0 if job.trace is None else job.trace.retries,
-        error="" if job.error is None else _text_of(job.error),
+        error=_text_of(job.error),
     )

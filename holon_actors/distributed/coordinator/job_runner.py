@@ -2,6 +2,11 @@
 
 It has no clock and no network of its own, and sends messages by calling `tell`. Whatever
 happens, `assign` afterwards sends new tasks to workers that have capacity.
+
+A *durable* job is one that was submitted. It is committed to the store before it starts, and so is
+each of its results, so that the next leader can go on with it. A commit takes a callback, which may
+run much later. Any other job exists only in memory, and ends with its client. The *followers* of a
+job are the clients that get its results.
 """
 
 from __future__ import annotations
@@ -16,13 +21,13 @@ from holon_transports import CodecError
 from holon_actors.actors import ActorRef
 from holon_actors.distributed import messages
 from holon_actors.distributed.coordinator import job_watch
-from holon_actors.distributed.coordinator.job_reports import (
-    JobReports,
+from holon_actors.distributed.coordinator.job_problems import (
     changed_code,
     described,
     error_of_lost,
     other_code,
 )
+from holon_actors.distributed.coordinator.job_reports import JobReports
 from holon_actors.distributed.coordinator.job_store import JobStore
 from holon_actors.distributed.coordinator.job_table import (
     JobAccepted,
@@ -38,14 +43,23 @@ from holon_actors.distributed.coordinator.worker_registry import WorkerRegistry
 from holon_actors.distributed.errors import JobNotKept
 from holon_actors.distributed.packed import size_of
 from holon_actors.distributed.reports import LogLine
-from holon_actors.distributed.scheduling import JobTasks, Lease, Lost, Scheduler, SchedulingSettings
+from holon_actors.distributed.scheduling import (
+    JobTasks,
+    Lease,
+    Lost,
+    Scheduler,
+    SchedulingSettings,
+    Span,
+)
 from holon_actors.jobs import JobError, JobNotFound, JobTimeout
 from holon_actors.serving import OutcomeUnknown, ServerDraining
 from holon_actors.util.retry_log import LOGGER, RetryLog, retry_text
 
 Ref = ActorRef[Any]
-REJECTED_BACKOFF_S = 0.1  # before a worker that has rejected a batch is sent another one
-KEEP_ABOVE = 256 * 2**10  # bytes of a result: larger ones stay at their worker
+# A worker that has rejected a batch gets no other for this long.
+REJECTED_BACKOFF_S = 0.1
+# A result of a durable job stays at its worker if it has more bytes than this. See `kept`.
+KEEP_ABOVE = 256 * 2**10
 
 
 class JobRunner:
@@ -75,10 +89,11 @@ class JobRunner:
         self._is_busy = is_busy
         self._has_capacity = has_capacity
         self._workers = WorkerRegistry(scheduler, clock, tell, unreachable, wait_for_workers_s)
-        self._streamed: dict[str, RunningJob] = {}  # whose clients wait for capacity to send input
+        # The jobs whose clients send input bit by bit, as much as the workers' slots call for.
+        self._streamed: dict[str, RunningJob] = {}
         self.is_draining = False  # new jobs are rejected
         self.jobs: dict[str, RunningJob] = {}
-        self._ending: dict[str, RunningJob] = {}  # whose end is not stored yet
+        self._ending: dict[str, RunningJob] = {}  # the jobs whose end is not stored yet
         self._watch = job_watch.JobWatch()
         self._deadlocks = job_watch.Deadlocks()
         self._retention = job_watch.Retention(settings, store.table.jobs)
@@ -89,12 +104,12 @@ class JobRunner:
 
     @property
     def scheduler(self) -> Scheduler:
-        """The tasks and the workers, to be looked at."""
+        """The scheduler, for metrics and reports."""
         return self._scheduler
 
     @property
     def workers(self) -> WorkerRegistry:
-        """The workers, to be looked at."""
+        """The workers, for reports."""
         return self._workers
 
     # --- workers ---
@@ -123,15 +138,15 @@ class JobRunner:
 
     def _recover(self, leases: list[Lease], lost: list[Lost], cause: str) -> None:
         """Log the retries of the tasks of dead leases, and fail the jobs that have `lost` ones."""
-        failed = {each.job for each in lost}
+        failed = {loss.job for loss in lost}
         for lease in leases:
             job = self.jobs.get(lease.job.plan.id)
             if job is not None and job.times is not None:
                 job.times.retries = lease.job.retried
                 if job.opened.id not in failed:
                     self._log_retry(job, lease, cause)
-        for each in lost:
-            self._on_lost(each)
+        for loss in lost:
+            self._on_lost(loss)
         for lease in leases:
             self._check_failed(lease)
 
@@ -143,13 +158,18 @@ class JobRunner:
 
     def _log_retry(self, job: RunningJob, lease: Lease, cause: str) -> None:
         opened = job.opened
-        spans = [each for span in lease.left for each in lease.job.done.missing(*span)]
-        if not spans:
-            return  # a copy of the batch has finished them
-        first, count = spans[0][0], sum(stop - start for start, stop in spans)
+        unfinished: list[Span] = []
+        for span in lease.left:
+            unfinished += lease.job.done.missing(*span)
+        if not unfinished:
+            return  # A copy of the batch has finished its tasks.
+
+        first, _ = unfinished[0]
+        count = sum(stop - start for start, stop in unfinished)
         tasks = f"task {first}" if count == 1 else f"{count} tasks from task {first}"
-        what = f"{tasks} of flow {opened.flow!r} (job {opened.id!r})"
-        text = retry_text(what, lease.job.deaths.at(first)[0], self._attempts_max, cause, 0.0)
+        subject = f"{tasks} of flow {opened.flow!r} (job {opened.id!r})"
+        deaths, _ = lease.job.deaths.at(first)
+        text = retry_text(subject, deaths, self._attempts_max, cause, 0.0)
         job.add_log(lease.worker.name, [LogLine(self._wall(), "WARNING", LOGGER, text)])
         self._retry_log.write(opened.flow, self._clock(), lambda: text)
 
@@ -157,7 +177,8 @@ class JobRunner:
         job = self.jobs.get(lost.job)
         if job is None:
             return
-        self._fail(job, error_of_lost(lost, job.opened.flow), lost.span[0], lost.worker)
+        first_task, _ = lost.span
+        self._fail(job, error_of_lost(lost, job.opened.flow), first_task, lost.worker)
 
     # --- jobs ---
 
@@ -166,7 +187,9 @@ class JobRunner:
         if opened.id in self._store.table.jobs:
             self._tell(client, messages.JobOpened(opened.id))
             return
-        if (ending := self._ending.get(opened.id)) is not None:  # cancelled before it was stored
+        # A job is ending without being in the store if it was cancelled before it was stored.
+        ending = self._ending.get(opened.id)
+        if ending is not None:
             if client not in ending.followers:
                 ending.followers.append(client)
             return
@@ -174,21 +197,19 @@ class JobRunner:
             error = described(ServerDraining(0.0))
             self._tell(client, messages.JobEnded(opened.id, "failed", error=error))
             return
-        known = self.jobs.get(opened.id)
-        if known is not None and known.submitter != client:
-            if opened.seen and known.client is None:  # the client's actor was replaced meanwhile
-                known.followers.append(client)
+
+        existing = self.jobs.get(opened.id)
+        if existing is not None:
+            is_being_stored = existing.client is None
+            if existing.submitter != client:
+                self._open_from_other_client(existing, opened, client)
                 return
-            error = described(
-                JobError(f"job {opened.id!r}: another client is submitting it right now")
-            )
-            self._tell(client, messages.JobEnded(opened.id, "failed", error=error))
-            return
-        if known is not None and known.client is None:
-            return  # it is being accepted, and the client will be notified
-        if known is not None:
-            self._unschedule(known)
-        job = self.jobs[opened.id] = RunningJob(opened, client, self._clock())
+            if is_being_stored:
+                return  # The client is notified when the job is stored.
+            self._unschedule(existing)
+
+        job = RunningJob(opened, client, self._clock())
+        self.jobs[opened.id] = job
         if not opened.durable:
             tasks = self._schedule(job)
             job.slots = tasks.work.slots
@@ -196,14 +217,26 @@ class JobRunner:
             if opened.protocol:
                 self._streamed[opened.id] = job
 
+    def _open_from_other_client(
+        self, existing: RunningJob, opened: messages.OpenJob, client: Ref
+    ) -> None:
+        # This is the same program, whose client actor was replaced while the job was being stored.
+        if opened.seen and existing.client is None:
+            existing.followers.append(client)
+            return
+        error = JobError(f"job {opened.id!r}: another client is submitting it right now")
+        self._tell(client, messages.JobEnded(opened.id, "failed", error=described(error)))
+
     def _schedule(self, job: RunningJob) -> JobTasks:
-        tasks = job.tasks = self._scheduler.add_job(job.plan(), self._clock())
+        tasks = self._scheduler.add_job(job.plan(), self._clock())
+        job.tasks = tasks
         self._watch.add(job)
         if job.opened.holds_slot:
             self._deadlocks.jobs[job.opened.id] = job
-        versions, own = tasks.work.versions, job.opened.own_code
-        if own and versions and own not in versions:
-            self._warn(job, other_code(job.needs, own, min(versions)))
+        worker_codes = tasks.work.versions
+        client_code = job.opened.own_code
+        if client_code and worker_codes and client_code not in worker_codes:
+            self._warn(job, other_code(job.needs, client_code, min(worker_codes)))
         return tasks
 
     def _unschedule(self, job: RunningJob) -> None:
@@ -226,7 +259,7 @@ class JobRunner:
         """Take input of a job. A durable job is accepted once it has all."""
         job = self.jobs.get(piece.job)
         if job is None or job.client != client or job.input.total is not None:
-            return  # it has all its input
+            return  # The job has ended, is another client's, or has all its input.
         job.input.add(piece)
         if piece.complete:
             self._streamed.pop(piece.job, None)
@@ -241,24 +274,29 @@ class JobRunner:
             self._accept(job, client)
 
     def _accept(self, job: RunningJob, client: Ref) -> None:
+        """Store a durable job that has all its input. Then confirm it, and start it."""
+
         def accepted(error: BaseException | None) -> None:
             if isinstance(error, JobNotKept):
                 return  # the client brings the job to the next coordinator that leads
             if error is not None:
                 self.jobs.pop(job.opened.id, None)
-                for each in (client, *job.followers):
+                for recipient in (client, *job.followers):
                     self._tell(
-                        each, messages.JobEnded(job.opened.id, "failed", error=described(error))
+                        recipient,
+                        messages.JobEnded(job.opened.id, "failed", error=described(error)),
                     )
                 return
             for successor in job.followers:
                 self._tell(successor, messages.JobOpened(job.opened.id))
-            is_running = job.opened.id in self.jobs  # else it was cancelled meanwhile
+            is_running = job.opened.id in self.jobs  # It may have been cancelled meanwhile.
             is_followed = is_running and bool(job.opened.protocol)
             if is_followed:
                 job.followers.append(client)
             if is_running:
-                self._schedule(job)  # first, for the warnings of a client that is about to leave
+                # Scheduling may send warnings. They must reach the client before the confirmation,
+                # after which it may leave.
+                self._schedule(job)
             self._tell(client, messages.JobOpened(job.opened.id, is_followed=is_followed))
             if is_running:
                 self._start_stored(job)
@@ -287,12 +325,14 @@ class JobRunner:
         """Run what is left of a durable job, unless it runs already."""
         stored = self._store.table.jobs[job_id]
         if stored.status == "running" and job_id not in self.jobs:
-            job = self.jobs[job_id] = RunningJob(stored.opened, None, self._clock())
+            job = RunningJob(stored.opened, None, self._clock())
+            self.jobs[job_id] = job
             for piece in stored.input:
                 job.input.add(piece)
             job.input.total = stored.total
             tasks = self._schedule(job)
-            tasks.code = job.code = stored.results[-1].code if stored.results else None
+            job.code = stored.results[-1].code if stored.results else None
+            tasks.code = job.code
             self._start_stored(job)
             for task in stored.unknown_tasks():
                 self._on_lost(Lost(job_id, (task, task + 1), "", is_poison=False))
@@ -310,21 +350,25 @@ class JobRunner:
             return
         opened = replace(stored.opened, others=None, context=None, composition=None)
         self._tell(client, messages.JobOpened(job_id, opened, stored.total))
-        for each in stored.results:
-            self._tell(client, each.for_client(job_id))
+        for results in stored.results:
+            self._tell(client, results.for_client(job_id))
         if stored.status != "running":
-            place = (stored.task, stored.worker)
-            ended = messages.JobEnded(job_id, stored.status, stored.total, stored.error, *place)
+            ended = messages.JobEnded(
+                job_id, stored.status, stored.total, stored.error, stored.task, stored.worker
+            )
             self._tell(client, ended)
-        else:
-            job = self.jobs.get(job_id) or self._ending.get(job_id)
-            if job is not None and client not in job.followers:
-                job.followers.append(client)  # else another coordinator leads, and will be asked
+            return
+        # If the job does not run here, another coordinator leads, and the client will ask there.
+        job = self.jobs.get(job_id) or self._ending.get(job_id)
+        if job is not None and client not in job.followers:
+            job.followers.append(client)
 
     def cancel(self, job_id: str, client: Ref | None = None) -> None:
-        """End a job without a result: with `client` only one that still needs this client."""
+        """End a job without a result. With `client`, do so only if the job still depends on it."""
         job = self.jobs.get(job_id)
-        if job is not None and (client is None or job.client == client):
+        if job is None:
+            return
+        if client is None or job.client == client:
             self._end(job, messages.JobEnded(job_id, "cancelled"))
 
     def hold(self, job_id: str, start: int | None, client: Ref) -> None:
@@ -334,7 +378,7 @@ class JobRunner:
             self._scheduler.hold(job_id, start)
 
     def lose_client(self, client: Ref) -> None:
-        """End the jobs of a client that is gone, but for those that are durable."""
+        """End the jobs of a client that is gone, except the durable ones."""
         for job in list(self.jobs.values()):
             if client in job.followers:
                 job.followers.remove(client)
@@ -349,25 +393,31 @@ class JobRunner:
         """Send tasks to workers that have capacity."""
         scheduler = self._scheduler
         if scheduler.paused:
-            for client in [each for each in scheduler.paused if self._has_capacity(each)]:
+            caught_up = [client for client in scheduler.paused if self._has_capacity(client)]
+            for client in caught_up:
                 scheduler.resume(client)
         for lease in scheduler.assign(self._clock()):
             self._send(lease)
 
     def _send(self, lease: Lease) -> None:
         job = self.jobs[lease.job.plan.id]
+        # An earlier coordinator had the job, and nothing records which of its tasks have run.
         if job.opened.seen and not job.opened.durable and not lease.may_repeat:
             error = described(OutcomeUnknown(job.opened.flow))
-            self._end(job, messages.JobEnded(job.opened.id, "failed", 0, error, lease.span[0]))
+            first_task, _ = lease.span
+            self._end(job, messages.JobEnded(job.opened.id, "failed", 0, error, first_task))
             return
         if job.times is None:
             job.times = JobTimes(lease.started)
         if job.code != lease.job.code:
             self._note_code(job, lease.job.code or "")
         is_durable = job.opened.durable
-        # What cannot be made again stays at its worker only if the store has no space for it.
-        keep_above = KEEP_ABOVE if lease.may_repeat else self._store.result_bytes_max
-        batch = job.batch_of(lease, self._epoch, lease.started, keep_above if is_durable else None)
+        keep_above = None
+        if is_durable:
+            # A result that cannot be computed again would be lost with its worker. So it stays
+            # there only if it is too large for the store.
+            keep_above = KEEP_ABOVE if lease.may_repeat else self._store.result_bytes_max
+        batch = job.batch_of(lease, self._epoch, lease.started, keep_above)
         if lease.may_repeat or not is_durable:
             self._send_batch(job, lease, batch)
             return
@@ -382,11 +432,12 @@ class JobRunner:
     def _send_batch(self, job: RunningJob, lease: Lease, batch: messages.RunBatch) -> None:
         try:
             self._workers.send(lease.worker.name, batch)
-        except CodecError as error:  # too large for a worker of an older release
+        except CodecError as error:  # The batch is too large for a worker of an older release.
             self._fail(job, described(error), batch.start, lease.worker.name)
 
     def _note_code(self, job: RunningJob, code: str) -> None:
-        before, job.code = job.code, code
+        before = job.code
+        job.code = code
         if before is not None:
             self._warn(job, changed_code(job.opened.id, before, code))
         elif code != job.opened.own_code:
@@ -399,7 +450,8 @@ class JobRunner:
         if lease is None:
             return
         job = self.jobs[lease.job.plan.id]
-        # Waits at a busy worker do not grow with a batch. Counted, they would keep batches at one.
+        # The time that the batch waited at a busy worker is left out. It does not depend on the
+        # size of the batch, and would make tasks seem so slow that batches never grow.
         took_s = None if done.took_s is None else max(0.0, done.took_s - done.waited_s)
         if done.returned:
             scheduler.on_returned(done.lease, done.stop, took_s or 0.0)
@@ -408,8 +460,10 @@ class JobRunner:
         fresh = scheduler.on_done(done.lease, done.start, done.stop, took_s, size)
         if fresh:
             worker = lease.worker.name if done.kept else ""
-            parts = (done.start, done.stop, fresh, done.results, done.kept, worker, job.code)
-            self._keep(job, StoredResults(*parts))
+            results = StoredResults(
+                done.start, done.stop, fresh, done.results, done.kept, worker, job.code
+            )
+            self._keep(job, results)
         if done.error is not None:
             self._fail(job, done.error, done.stop, done.worker or lease.worker.name)
         elif lease.is_copied or lease.is_copy:
@@ -428,16 +482,19 @@ class JobRunner:
             self.jobs[lease.job.plan.id].add_log(lease.worker.name, logged.log)
 
     def _note_times(self, job: RunningJob, lease: Lease, done: messages.BatchDone) -> None:
-        times, worker = job.times, done.worker or lease.worker.name
+        times = job.times
+        worker = done.worker or lease.worker.name
         assert times is not None  # a batch was sent
         if done.log:
             job.add_log(worker, done.log)
         if done.took_s is not None:
-            tasks = lease.span[1] - lease.span[0]
-            times.note_batch(worker, tasks, self._clock() - lease.started, done.took_s)
+            start, stop = lease.span
+            times.note_batch(worker, stop - start, self._clock() - lease.started, done.took_s)
 
     def _keep(self, job: RunningJob, results: StoredResults) -> None:
-        def kept(error: BaseException | None) -> None:
+        """Store results if their job is durable, and then send them to its followers."""
+
+        def deliver(error: BaseException | None) -> None:
             if isinstance(error, JobNotKept) or job.opened.id not in self.jobs:
                 return  # another coordinator leads now, and runs the tasks again
             if error is not None:
@@ -445,25 +502,26 @@ class JobRunner:
                 return
             tasks = job.tasks
             assert tasks is not None
-            wanted = 0 if job.input.total is not None else self._scheduler.wanted(tasks)
+            has_all_input = job.input.total is not None
+            input_wanted = 0 if has_all_input else self._scheduler.wanted(tasks)
             job.slots = tasks.work.slots
             try:
                 for follower in job.followers:
-                    self._tell(follower, results.for_client(job.opened.id, wanted, job.slots))
-            except CodecError as unsendable:  # too large for a client of an older release
+                    self._tell(follower, results.for_client(job.opened.id, input_wanted, job.slots))
+            except CodecError as unsendable:  # A client of an older release has lower limits.
                 self._end(job, messages.JobEnded(job.opened.id, "failed", 0, described(unsendable)))
                 return
             if job.client is not None and not self._has_capacity(job.client):
                 self._scheduler.pause(job.client)
-            for span in results.fresh:
-                job.told += span[1] - span[0]
-                job.input.drop(*span, tasks.done)
+            for start, stop in results.fresh:
+                job.told += stop - start
+                job.input.drop(start, stop, tasks.done)
             self._check_done(job)
 
         if job.opened.durable:
-            self._store.commit(TasksDone(job.opened.id, results), kept)
+            self._store.commit(TasksDone(job.opened.id, results), deliver)
         else:
-            kept(None)
+            deliver(None)
 
     def on_rejected(self, refused: messages.BatchRefused) -> None:
         """Give a batch to another worker."""
@@ -507,7 +565,7 @@ class JobRunner:
         del self.jobs[job.opened.id]
         self._unschedule(job)
 
-        def told(error: BaseException | None) -> None:
+        def notify_followers(error: BaseException | None) -> None:
             if isinstance(error, JobNotKept):
                 return  # the next coordinator that leads reports how the job ends
             if self._ending.pop(job.opened.id, None) and not error:
@@ -518,13 +576,22 @@ class JobRunner:
                 self._tell(follower, ended)
 
         if job.opened.durable and job.client is None:
-            log, logged = (None, 0) if job.log is None else (list(job.log.lines), job.log.count)
-            end = (job.opened.id, ended.status, ended.error, self._wall(), trace, log)
+            finished = JobFinished(
+                job=job.opened.id,
+                status=ended.status,
+                error=ended.error,
+                at=self._wall(),
+                trace=trace,
+                log=None if job.log is None else list(job.log.lines),
+                task=ended.task,
+                worker=ended.worker,
+                logged=0 if job.log is None else job.log.count,
+            )
             self._ending[job.opened.id] = job
-            self._store.commit(JobFinished(*end, ended.task, ended.worker, logged), told)
+            self._store.commit(finished, notify_followers)
         else:
             self.reports.note_end(job, ended)
-            told(None)
+            notify_followers(None)
 
     # --- time ---
 
@@ -541,14 +608,17 @@ class JobRunner:
         for lease in self._scheduler.copy_stragglers(now):
             self._send(lease)
         self._tell_slots()
-        if (stuck := self._deadlocks.victim(now, self._scheduler.leases.values())) is not None:
+        stuck = self._deadlocks.victim(now, self._scheduler.leases.values())
+        if stuck is not None:
             self._end_deadlock(stuck)
         for job in self._watch.late(now):
             text = job.opened.overdue()
             if job.tasks is not None and not job.tasks.work.whole.workers:
                 text += f"; {self._workers.no_workers(job.needs)}"
             self._fail(job, described(JobTimeout(text)), None, "")
-        for job in () if expects_workers else self._watch.starved(now, self._workers.max_wait_s):
+        if expects_workers:
+            return
+        for job in self._watch.starved(now, self._workers.max_wait_s):
             self._fail(job, described(self._workers.no_workers(job.needs)), None, "")
 
     def _end_deadlock(self, job: RunningJob) -> None:
@@ -562,10 +632,15 @@ class JobRunner:
         jobs = self._store.table.jobs
         for job_id, ended_at in self._retention.due(self._wall()):
             end = jobs.end_of(job_id)
-            if end is not None and end[0] == ended_at:  # else it ran again
-                if (stored := jobs.changeable(job_id)) is not None:
-                    self.kept.drop(stored)
-                self._store.commit(JobForgotten(job_id), lambda _error: None)
+            if end is None:
+                continue
+            latest_end, _ = end
+            if latest_end != ended_at:
+                continue  # The job has run again since, and is due later.
+            stored = jobs.changeable(job_id)
+            if stored is not None:
+                self.kept.drop(stored)
+            self._store.commit(JobForgotten(job_id), lambda _error: None)
 
     def _tell_slots(self) -> None:
         """Notify the clients of maps when their workers change, as they read ahead by the slots."""

@@ -11,7 +11,7 @@ from holon_actors.distributed.coordinator.job_table import Change, JobTable
 class JobStore(Protocol):
     """Keeps the job table. A change counts once it is committed."""
 
-    result_bytes_max: int | None  # of one change
+    result_bytes_max: int | None  # the largest result that one change can hold, if there is a limit
 
     @property
     def table(self) -> JobTable: ...

@@ -1,5 +1,7 @@
-"""The durable jobs with their results: a state that changes only by `apply`, and so can be
-replicated.
+"""The durable jobs with their results, and the changes that can be made to them.
+
+The table changes only by `apply`, and the same changes always give the same table. So a Raft group
+can replicate it by replicating the changes.
 """
 
 from __future__ import annotations
@@ -49,15 +51,17 @@ class JobFinished:
     at: float = 0.0
     trace: JobTrace | None = None
     log: list[LogLine] | None = None
-    task: int | None = None  # whose error it is
+    task: int | None = None  # the task that has raised the error
     worker: str = ""
     logged: int = 0
 
 
 @plain_message(name="holon.work.Change")
 class Change:
-    """A change by the coordinator that led in an epoch. Without one that epoch starts: changes of
-    earlier ones that are still on their way count no more.
+    """A change by the coordinator that led in `epoch`.
+
+    If `change` is None, this only starts the epoch. From then on, changes of earlier epochs that
+    are still on their way are ignored.
     """
 
     epoch: int
@@ -101,16 +105,17 @@ class JobTable:
         """Apply a change. Changes of jobs that are not there, or have ended, do nothing."""
         jobs = self.jobs
         match change:
-            case JobAccepted(job=opened, input=pieces, at=at):
+            case JobAccepted(job=opened, input=pieces, at=accepted_at):
                 if opened.id not in jobs:
                     total = max((piece.stop for piece in pieces), default=0)
-                    jobs[opened.id] = StoredJob(opened, pieces, at, total)
+                    jobs[opened.id] = StoredJob(opened, pieces, accepted_at, total)
             case TasksDone(job=job_id, results=results):
                 self._add_results(jobs.changeable(job_id), results)
             case JobFinished():
                 self._finish(change)
             case TasksBegun(job=job_id, start=start, stop=stop):
-                if (job := jobs.changeable(job_id)) is not None:
+                job = jobs.changeable(job_id)
+                if job is not None:
                     job.begun.append((start, stop))
             case ResultsLost(job=job_id, worker=worker):
                 self._lose_results(jobs.changeable(job_id), worker)
@@ -121,10 +126,16 @@ class JobTable:
     def _finish(self, end: JobFinished) -> None:
         job = self.jobs.changeable(end.job)
         if job is not None and job.status == "running":
-            job.status, job.error, job.finished_at = end.status, end.error, end.at
-            job.trace, job.log, job.logged = end.trace, end.log or [], end.logged
-            job.task, job.worker = end.task, end.worker
-            if not any(each.kept for each in job.results):
+            job.status = end.status
+            job.error = end.error
+            job.finished_at = end.at
+            job.trace = end.trace
+            job.log = end.log or []
+            job.logged = end.logged
+            job.task = end.task
+            job.worker = end.worker
+            # The input is needed only to run tasks again whose results a worker may lose.
+            if not any(results.kept for results in job.results):
                 job.input = []
             self.jobs.note_finished(end.job)
 
@@ -132,20 +143,26 @@ class JobTable:
     def _lose_results(job: StoredJob | None, worker: str) -> None:
         if job is None or job.status not in ("running", "done"):
             return
-        left = []
-        for each in job.results:
-            if not each.kept or each.worker != worker:
-                left.append(each)
+        remaining = []
+        for results in job.results:
+            if not results.kept or results.worker != worker:
+                remaining.append(results)
                 continue
-            for span in each.fresh:
+            for span in results.fresh:
                 job.done.remove(*span)
-            job.status, job.finished_at = "running", None
-        job.results = left
+            job.status = "running"
+            job.finished_at = None
+        job.results = remaining
 
     @staticmethod
     def _add_results(job: StoredJob | None, results: StoredResults) -> None:
         if job is None or job.status != "running":
             return
-        fresh = [span for each in results.fresh for span in job.done.add(*each)]
-        if fresh:
-            job.results.append(results if fresh == results.fresh else replace(results, fresh=fresh))
+        fresh: list[tuple[int, int]] = []
+        for span in results.fresh:
+            fresh += job.done.add(*span)
+        if not fresh:
+            return
+        if fresh != results.fresh:
+            results = replace(results, fresh=fresh)
+        job.results.append(results)

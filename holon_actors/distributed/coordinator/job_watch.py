@@ -1,27 +1,32 @@
-"""Finds the jobs that have waited too long, can never start, or are to be forgotten."""
+"""Finds the jobs that need attention because time has passed.
+
+`Deadlocks` finds jobs that can never start, `Retention` ended jobs that are to be forgotten, and
+`JobWatch` jobs that are past their timeout or have waited too long for a worker.
+"""
 
 from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from heapq import heapify, heappop, heappush
+from itertools import chain
 from math import inf
+from operator import itemgetter
+from typing import NamedTuple
 
 from holon_actors.distributed.coordinator.running_job import RunningJob
 from holon_actors.distributed.coordinator.stored_jobs import StoredJobs
 from holon_actors.distributed.scheduling import Lease, SchedulingSettings
 from holon_actors.distributed.scheduling.flow_work import FlowWork
 
-_STILL_S = 10.0  # for which nothing may have changed
+# A deadlock is reported once the same tasks have filled all slots for this long.
+_STILL_S = 10.0
 
+# The heap of deadlines is rebuilt when it has this many entries more than twice the jobs.
 _SPARE = 64
 
-_Key = tuple[FlowWork, float | None, bool, bool]  # jobs with one key wait equally long for workers
-
-
-# Finds jobs that can never start, because every slot has a task that waits for such a job.
-#
-# A task usually frees its slot while it waits. One that runs in a worker process cannot.
+# Jobs with the same key wait equally long for workers. See `_key` for its parts.
+_Key = tuple[FlowWork, float | None, bool, bool]
 
 
 def deadlock_text(flow: str) -> str:
@@ -34,11 +39,15 @@ def deadlock_text(flow: str) -> str:
 
 
 class Deadlocks:
-    """The jobs that were opened by tasks that keep their slots."""
+    """Finds jobs that can never start, because every slot has a task that waits for such a job.
+
+    A task usually frees its slot while it waits, but one that runs in a worker process cannot.
+    `jobs` has the jobs that were opened by such tasks.
+    """
 
     def __init__(self) -> None:
         self.jobs: dict[str, RunningJob] = {}
-        self._leases: set[int] = set()  # that had all slots when they were seen last
+        self._leases: set[int] = set()  # the leases that filled all slots at the last check
         self._since = 0.0
 
     def victim(self, now: float, all_leases: Iterable[Lease]) -> RunningJob | None:
@@ -46,7 +55,8 @@ class Deadlocks:
         stuck = [job for job in self.jobs.values() if _waits_for_slot(job)]
         leases = _held_by_submitters(stuck, all_leases) if stuck else set()
         if not leases or leases != self._leases:
-            self._leases, self._since = leases, now
+            self._leases = leases
+            self._since = now
         if now - self._since < _STILL_S:
             return None
         return next((job for job in reversed(stuck) if not job.opened.durable), stuck[-1])
@@ -61,14 +71,15 @@ def _held_by_submitters(stuck: list[RunningJob], all_leases: Iterable[Lease]) ->
     have opened the jobs. Such a task may be any lease that is older than its job.
     """
     works = {job.tasks.work for job in stuck if job.tasks is not None}
-    workers = {worker for work in works for worker in work.workers.values()}
+    workers = set(chain.from_iterable(work.workers.values() for work in works))
     if any(worker.has_capacity() for worker in workers):
         return set()
     opened_at = max(job.opened_at for job in stuck)
-    leases = {number for worker in workers for number in worker.leases}
-    older = [lease for lease in all_leases if lease.started <= opened_at]
-    are_all_waiting = len(older) <= len({job.submitter for job in stuck})
-    return leases if are_all_waiting and leases <= {lease.number for lease in older} else set()
+    leases = set(chain.from_iterable(worker.leases for worker in workers))
+    older = {lease.number for lease in all_leases if lease.started <= opened_at}
+    submitters = {job.submitter for job in stuck}
+    are_all_waiting = len(older) <= len(submitters)
+    return leases if are_all_waiting and leases <= older else set()
 
 
 class Retention:
@@ -81,37 +92,51 @@ class Retention:
         self._settings = settings
         self._ended: deque[tuple[float, str, int]] = deque()  # when, id, and size in bytes
         self._bytes = 0
-        ends = {job_id: end for job_id in jobs if (end := jobs.end_of(job_id)) is not None}
-        for job_id in sorted(ends, key=lambda job_id: ends[job_id][0]):
-            self.add(job_id, *ends[job_id])
+        ends = []
+        for job_id in jobs:
+            end = jobs.end_of(job_id)
+            if end is not None:
+                ended_at, size = end
+                ends.append((ended_at, job_id, size))
+        for ended_at, job_id, size in sorted(ends, key=itemgetter(0)):
+            self.add(job_id, ended_at, size)
 
-    def add(self, job_id: str, at: float, size: int) -> None:
+    def add(self, job_id: str, ended_at: float, size: int) -> None:
         """Record that a job has ended, with results of so many bytes."""
         self._bytes += size
-        self._ended.append((at, job_id, size))
+        self._ended.append((ended_at, job_id, size))
 
     def due(self, now: float) -> Iterator[tuple[str, float]]:
         """Remove and yield the jobs to forget, with their ends. Times are in seconds since 1970."""
-        settings, ended = self._settings, self._ended
+        settings = self._settings
+        ended = self._ended
         while ended:
-            at, job_id, size = ended[0]
+            ended_at, job_id, size = ended[0]
             too_many = len(ended) > settings.keep_max or self._bytes > settings.keep_bytes_max
-            if now - at < settings.keep and not (too_many and len(ended) > 1):
+            is_expired = now - ended_at >= settings.keep
+            must_make_room = too_many and len(ended) > 1
+            if not is_expired and not must_make_room:
                 return
             ended.popleft()
             self._bytes -= size
-            yield job_id, at
+            yield job_id, ended_at
+
+
+class _Deadline(NamedTuple):
+    until: float
+    number: int  # This breaks ties, as jobs cannot be compared.
+    job: RunningJob
 
 
 class JobWatch:
     """Knows the time limits of jobs, and the jobs of each flow, the oldest first."""
 
     def __init__(self) -> None:
-        self._limits: list[tuple[float, int, RunningJob]] = []  # a heap
+        self._limits: list[_Deadline] = []  # a heap, with the earliest deadline first
         self._number = 0
-        self._count = 0
+        self._count = 0  # how many jobs are watched
         self._flows: dict[_Key, dict[str, RunningJob]] = {}
-        self._starved: dict[_Key, float] = {}  # without a worker, since when
+        self._starved: dict[_Key, float] = {}  # since when the jobs of a key have had no worker
 
     def add(self, job: RunningJob) -> None:
         """Watch a job whose tasks may run from now on."""
@@ -119,7 +144,7 @@ class JobWatch:
         self._count += 1
         if job.until < inf:
             self._number += 1
-            heappush(self._limits, (job.until, self._number, job))
+            heappush(self._limits, _Deadline(job.until, self._number, job))
 
     def remove(self, job: RunningJob) -> None:
         """Watch a job no longer."""
@@ -132,17 +157,18 @@ class JobWatch:
         if not jobs:
             del self._flows[key]
             self._starved.pop(key, None)
-        job.until = inf  # its place in the heap is of no use
-        if self._limits and self._limits[0][2] is job:
+        # Removing an entry from the middle of a heap is slow, so the job is only marked.
+        job.until = inf
+        if self._limits and self._limits[0].job is job:
             heappop(self._limits)
         if len(self._limits) > 2 * self._count + _SPARE:
-            self._limits = [limit for limit in self._limits if limit[2].until < inf]
+            self._limits = [limit for limit in self._limits if limit.job.until < inf]
             heapify(self._limits)
 
     def late(self, now: float) -> list[RunningJob]:
         """Return the jobs whose time is over."""
         late = []
-        while self._limits and self._limits[0][0] <= now:
+        while self._limits and self._limits[0].until <= now:
             _, _, job = heappop(self._limits)
             if job.until < inf:
                 late.append(job)
@@ -150,13 +176,17 @@ class JobWatch:
 
     def starved(self, now: float, max_wait_s: Callable[[RunningJob], float]) -> list[RunningJob]:
         """Return the jobs that no worker could run for as long as they wait."""
-        return [job for key in self._flows for job in self._starved_of(key, now, max_wait_s)]
+        starved: list[RunningJob] = []
+        for key in self._flows:
+            starved.extend(self._starved_of(key, now, max_wait_s))
+        return starved
 
     def _starved_of(
         self, key: _Key, now: float, max_wait_of: Callable[[RunningJob], float]
     ) -> Iterator[RunningJob]:
         jobs = self._flows[key].values()
-        if key[0].workers:
+        work, *_ = key
+        if work.workers:
             self._starved.pop(key, None)
             return
         since = self._starved.setdefault(key, now)

@@ -1,4 +1,7 @@
-"""Fetches results that are at workers, for clients that read them."""
+"""Fetches a large result from the worker that keeps it, when a client reads it. See `kept`.
+
+If the worker has lost the result, the job is set to running again, and the lost tasks are repeated.
+"""
 
 from __future__ import annotations
 
@@ -37,18 +40,20 @@ class KeptReads:
         self._reads: dict[str, _Read] = {}  # by key
         self._losing: set[str] = set()  # jobs whose loss is not stored yet
 
-    def read(self, wanted: ReadKept, reply: SendReply) -> None:
+    def read(self, request: ReadKept, reply: SendReply) -> None:
         """Ask the worker for a result. `reply` gets None if it is lost."""
-        stored = self._store.table.jobs.get(wanted.job)
+        stored = self._store.table.jobs.get(request.job)
         results = [] if stored is None else stored.results
-        span = wanted.start, wanted.stop
-        part = next((x for x in results if x.kept and (x.start, x.stop) == span), None)
+        span = (request.start, request.stop)
+        parts = (part for part in results if part.kept and (part.start, part.stop) == span)
+        part = next(parts, None)
         if part is None:
-            reply(None)  # an earlier read has found that out
+            reply(None)  # An earlier read has found that the result is lost.
             return
         read = self._reads.get(part.kept)
         if read is None:
-            read = self._reads[part.kept] = _Read(wanted.job, part.worker)
+            read = _Read(request.job, part.worker)
+            self._reads[part.kept] = read
             if not self._workers.send(part.worker, SendKept(part.kept)):
                 read.replies.append(reply)
                 self.on_sent(KeptSent(part.kept, None))
@@ -65,7 +70,8 @@ class KeptReads:
                 reply(sent.results)
             return
 
-        # A job that runs would end without these tasks. Its clients ask again after that run.
+        # The result is lost. If the job still runs, its scheduler counts these tasks as done and
+        # would not repeat them. So the loss is not stored yet. Clients ask again after that run.
         stored = self._store.table.jobs.get(read.job)
         if stored is None or stored.status == "running" or read.job in self._losing:
             for reply in read.replies:
@@ -83,7 +89,7 @@ class KeptReads:
         self._store.commit(ResultsLost(read.job, read.worker), lost)
 
     def step_down(self) -> None:
-        """Send those who wait to the next coordinator that leads."""
+        """Tell the clients that wait for a result to ask the next leader."""
         reads, self._reads = self._reads, {}
         for read in reads.values():
             for reply in read.replies:
@@ -96,9 +102,9 @@ class KeptReads:
 
     def drop(self, job: StoredJob) -> None:
         """Let workers forget the results of a job."""
-        keys: dict[str, list[str]] = {}
-        for each in job.results:
-            if each.kept:
-                keys.setdefault(each.worker, []).append(each.kept)
-        for worker, kept in keys.items():
-            self._workers.send(worker, DropKept(kept))
+        keys_by_worker: dict[str, list[str]] = {}
+        for results in job.results:
+            if results.kept:
+                keys_by_worker.setdefault(results.worker, []).append(results.kept)
+        for worker, keys in keys_by_worker.items():
+            self._workers.send(worker, DropKept(keys))

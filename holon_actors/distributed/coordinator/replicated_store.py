@@ -1,4 +1,8 @@
-"""Keeps the job table in a Raft group, whose members are the coordinators."""
+"""Keeps the job table in a Raft group, whose members are the coordinators.
+
+The leader of the group is the coordinator that runs jobs, and its Raft term is its epoch. It starts
+by committing an empty change, after which its table has all changes of earlier leaders.
+"""
 
 from __future__ import annotations
 
@@ -35,9 +39,13 @@ from holon_actors.mesh.discovery.node_facts import with_peer
 from holon_actors.storage import Disk
 from holon_actors.util.wire_names import wire_named
 
-_NAME, _VERSION = "holon.jobs", 2_000  # see `format_numbers.py` for the next one
+# The format of snapshots. `format_numbers.py` says how to choose the next number.
+_NAME = "holon.jobs"
+_VERSION = 2_000
+# A snapshot is written in groups of about this size. Each message in a group counts as
+# `_ITEM_BYTES` more, because encoding a message takes as long as copying that many bytes.
 _GROUP_BYTES = 1 << 20
-_ITEM_BYTES = 2_000  # what takes as long as a message itself
+_ITEM_BYTES = 2_000
 
 T = TypeVar("T")
 
@@ -78,7 +86,8 @@ class JobMachine(StateMachine):
         if not isinstance(head, dict) or name != _NAME or int(number) > _VERSION:
             newer = NewerFormat(str(form), f"{_NAME}/{_VERSION}") if name == _NAME else None
             raise StateMismatch("the job table", f"its format is {form!r}") from newer
-        jobs = self.table.jobs = StoredJobs()
+        jobs = StoredJobs()
+        self.table.jobs = jobs
         self.table.epoch = head["epoch"]
         for part in parts:
             if isinstance(part, list):
@@ -86,7 +95,7 @@ class JobMachine(StateMachine):
                 jobs[job.opened.id] = job
                 if job.finished_at is not None:
                     jobs.note_finished(job.opened.id)
-            else:
+            else:  # The part belongs to the job before it, see `_parts`.
                 job.input += part["input"]
                 job.results += part["results"]
             yield
@@ -99,7 +108,7 @@ def _parts(head: dict[str, Any], jobs: Iterable[StoredJob]) -> Iterator[Any]:
         yield replace(job, input=[], results=[]).parts()
         for pieces in _in_groups(job.input, lambda piece: piece.value):
             yield {"input": pieces, "results": []}
-        for results in _in_groups(job.results, lambda each: each.results):
+        for results in _in_groups(job.results, lambda stored: stored.results):
             yield {"input": [], "results": results}
 
 
@@ -110,10 +119,13 @@ def _in_groups(items: list[T], value_of: Callable[[T], Packed | None]) -> Iterat
     for item in items:
         value = value_of(item)
         group.append(item)
-        size += _ITEM_BYTES + (0 if value is None else size_of(value))
+        size += _ITEM_BYTES
+        if value is not None:
+            size += size_of(value)
         if size >= _GROUP_BYTES:
             yield group
-            group, size = [], 0
+            group = []
+            size = 0
     if group:
         yield group
 
@@ -139,22 +151,22 @@ class Consensus:
 class ReplicatedStore:
     """A `JobStore` whose changes are committed by a majority of the coordinators."""
 
-    def __init__(self, consensus: Consensus, own: str, system: ActorSystem) -> None:
+    def __init__(self, consensus: Consensus, own_url: str, system: ActorSystem) -> None:
         named = [
             url if named_peer(url) else with_peer(url, system.name) for url in consensus.members
         ]
         addresses = {_name_of(url): url for url in named}
-        self._own = _name_of(own)
-        if self._own not in addresses:
+        self._own_name = _name_of(own_url)
+        if self._own_name not in addresses:
             listed = ", ".join(consensus.members)
-            raise ConfigError(f"Consensus(members=...): {own} is not among {listed}")
-        self.others = tuple(url for name, url in addresses.items() if name != self._own)
+            raise ConfigError(f"Consensus(members=...): {own_url} is not among {listed}")
+        self.others = tuple(url for name, url in addresses.items() if name != self._own_name)
         entry_bytes = (consensus.settings or RaftSettings()).core.proposal_bytes_max
         self.result_bytes_max: int | None = entry_bytes * 3 // 4
         self._machine = JobMachine()
         self._system = system
         self._group = RaftGroup(
-            self._own,
+            self._own_name,
             addresses,
             self._machine,
             consensus.data_dir,
@@ -201,20 +213,21 @@ class ReplicatedStore:
         await self._group.serve_forever()
 
     def _leads(self, term: int) -> bool:
-        group = self._group  # its whole status would take longer than the rest of a change
-        return group.leader == self._own and group._started_state.core.term == term
+        # The term is read directly, as `status()` would take longer than the rest of a change.
+        group = self._group
+        return group.leader == self._own_name and group._started_state.core.term == term
 
     async def _start_leading(self, lead: Callable[[int | None], None]) -> None:
         """Lead, if this member was elected. The table then has all changes of earlier leaders."""
         term = self._group.status().term
         while self._leads(term):
             try:
-                counts = await self._group.propose(Change(term))
+                is_applied = await self._group.propose(Change(term))
             except (NoLeader, OutcomeUnknown):
-                continue  # as long as it leads nobody else will
+                continue  # While this member leads, no other one will start an epoch.
             except RaftError:
                 return
-            if counts and self._leads(term):
+            if is_applied and self._leads(term):
                 self._epoch = term
                 lead(term)
             return
@@ -227,10 +240,12 @@ class ReplicatedStore:
         settled = partial(self._settled, change, then)
         try:
             self._group._calls.start_proposal(change, settled)
-        except Exception as error:  # noqa: BLE001  # whatever it is, the caller has to know
+        except Exception as error:  # noqa: BLE001  # The caller has to hear of any error.
             self._system.loop.call_soon(settled, None, error)
 
-    def _settled(self, change: Change, then: Then, counts: Any, error: Exception | None) -> None:
+    def _settled(
+        self, change: Change, then: Then, is_applied: Any, error: Exception | None
+    ) -> None:
         """Report what became of a change, or propose it again. To make one twice does no harm.
 
         A majority may be out of reach for longer than a proposal waits, while this member goes on
@@ -240,12 +255,13 @@ class ReplicatedStore:
             return
         if error is None:
             # If the next leader has committed the change, the table here may still lack it.
-            is_kept = counts and self._leads(change.epoch)
+            is_kept = is_applied and self._leads(change.epoch)
             then(None if is_kept else JobNotKept("another coordinator is the leader"))
         elif isinstance(error, ProposalTooLarge):
-            made = change.change
-            what = f"job of flow {made.job.flow!r}" if isinstance(made, JobAccepted) else "task"
-            text = f"{what}: {error}; pass a path or an address that all workers can read"
+            subject = "task"
+            if isinstance(change.change, JobAccepted):
+                subject = f"job of flow {change.change.job.flow!r}"
+            text = f"{subject}: {error}; pass a path or an address that all workers can read"
             then(InputTooLarge(text))
         elif isinstance(error, NoLeader | OutcomeUnknown) and self._leads(change.epoch):
             self._propose(change, then)
@@ -256,5 +272,7 @@ class ReplicatedStore:
 
 
 def _name_of(url: str) -> str:
-    """Return the name of a member, which is the same for all of them."""
-    return re.sub(r"[^A-Za-z0-9.-]+", "-", url.partition("://")[2].partition("?")[0]).strip("-")
+    """Return the name of the member at a URL. All members derive the same name from it."""
+    _, _, rest = url.partition("://")
+    host_and_port, _, _ = rest.partition("?")
+    return re.sub(r"[^A-Za-z0-9.-]+", "-", host_and_port).strip("-")

@@ -1,4 +1,4 @@
-"""A job that a coordinator has at the moment."""
+"""What a coordinator keeps in memory of a job while it runs: its input, log, times and clients."""
 
 from __future__ import annotations
 
@@ -18,9 +18,12 @@ from holon_actors.distributed.scheduling import JobPlan, JobTasks, Lease, Needs,
 
 _start = attrgetter("start")
 
+# The log of a job is limited in lines and characters, as a Raft group stores it as one entry.
 _LINES_MAX = 1_000
-_TEXT_MAX = 200_000  # characters: a Raft group stores the log as one entry
+_TEXT_MAX = 200_000
 
+# Workers get this much more time than the job has left. So a late job ends with `JobTimeout`, and
+# not with the timeout of one of its tasks.
 SPARE_S = 5.0
 _NO_LABELS: frozenset[str] = frozenset()
 
@@ -44,58 +47,55 @@ class JobInput:
     def between(self, start: int, stop: int) -> list[messages.InputPiece]:
         """Return the input of some tasks."""
         pieces = []
-        at = bisect_right(self._pieces, start, key=_start) - 1
+        index = bisect_right(self._pieces, start, key=_start) - 1
         while start < stop:
-            piece = self._pieces[at]
+            piece = self._pieces[index]
             end = min(stop, piece.stop)
             assert piece.value is not None
             pieces.append(messages.InputPiece(piece.value, start - piece.start, end - piece.start))
             start = end
-            at += 1
+            index += 1
         return pieces
 
     def drop(self, start: int, stop: int, done: Spans) -> None:
         """Forget pieces that nobody needs, as the tasks from `start` to `stop` are done now."""
-        at = max(0, bisect_right(self._pieces, start, key=_start) - 1)
-        while at < len(self._pieces) and self._pieces[at].start < stop:
-            piece = self._pieces[at]
+        index = max(0, bisect_right(self._pieces, start, key=_start) - 1)
+        while index < len(self._pieces) and self._pieces[index].start < stop:
+            piece = self._pieces[index]
             if done.missing(piece.start, piece.stop):
-                at += 1
+                index += 1
             else:
                 assert piece.value is not None
                 self.size -= size_of(piece.value)
-                del self._pieces[at]
+                del self._pieces[index]
 
     def __iter__(self) -> Iterator[messages.AddInput]:
         return iter(self._pieces)
 
 
-# What the tasks of a job log and print.
-
-
 @dataclass(slots=True, eq=False, repr=False)
 class JobLog:
-    """The last lines of a job."""
+    """The last lines that the tasks of a job have logged or printed."""
 
     lines: deque[LogLine] = field(default_factory=deque)
-    count: int = 0  # also those that are gone
+    count: int = 0  # the number of all lines so far, with those that were dropped
     _size: int = 0
 
     def add(self, worker: str, lines: Iterable[LogLine]) -> None:
         """Keep lines of a worker."""
-        kept = self.lines
         for line in lines:
-            kept.append(LogLine(line.at, line.level, line.logger, line.text, worker))
+            self.lines.append(LogLine(line.at, line.level, line.logger, line.text, worker))
             self.count += 1
             self._size += len(line.text)
-        while len(kept) > _LINES_MAX or self._size > _TEXT_MAX:
-            self._size -= len(kept.popleft().text)
+        while len(self.lines) > _LINES_MAX or self._size > _TEXT_MAX:
+            self._size -= len(self.lines.popleft().text)
 
 
 def lines_from(first: int, lines: Iterable[LogLine], count: int) -> list[LogLine]:
     """Return the lines from number `first` on. `lines` are the last ones of `count`."""
-    kept = list(lines)
-    return kept[max(0, first - (count - len(kept))) :]
+    last_lines = list(lines)
+    dropped = count - len(last_lines)
+    return last_lines[max(0, first - dropped) :]
 
 
 @dataclass(slots=True, eq=False, repr=False)
@@ -114,8 +114,8 @@ class JobTimes:
         `took_s` how much of it was at the worker.
         """
         self._transfer_s += max(0.0, held_s - took_s)
-        known, seconds = self._shares.get(worker, (0, 0.0))
-        self._shares[worker] = known + tasks, seconds + took_s
+        earlier_tasks, earlier_s = self._shares.get(worker, (0, 0.0))
+        self._shares[worker] = (earlier_tasks + tasks, earlier_s + took_s)
 
     def trace(self, opened_at: float) -> JobTrace:
         """Return the sums."""
@@ -131,21 +131,24 @@ class RunningJob:
     """Input and listeners of a job. Which tasks are done is known to the scheduler."""
 
     opened: messages.OpenJob
-    client: ActorRef[Any] | None  # which the job needs; None for a durable one with all its input
+    # The job ends if this client is lost. A durable job has None here once it has all its input.
+    client: ActorRef[Any] | None
     opened_at: float
+    # The client that has opened the job, or None if another coordinator has accepted it.
     submitter: ActorRef[Any] | None = field(init=False)
     is_accepted: bool = field(init=False)
-    until: float = field(init=False)
+    until: float = field(init=False)  # when the job times out
     input: JobInput = field(default_factory=JobInput)
-    followers: list[ActorRef[Any]] = field(default_factory=list)
-    told: int = 0  # tasks whose results are kept, and were sent to the followers
-    times: JobTimes | None = None  # once a worker has had a batch
-    tasks: JobTasks | None = None  # once the scheduler has it
+    followers: list[ActorRef[Any]] = field(default_factory=list)  # the clients that get results
+    told: int = 0  # how many tasks have results that were stored and sent to the followers
+    times: JobTimes | None = None  # None until a worker has had a batch
+    tasks: JobTasks | None = None  # None until the scheduler has the job
     log: JobLog | None = None
-    code: str | None = None  # of the worker that had the last batch
-    warning: str | None = None  # the last one
-    slots: int = 0  # of its workers, as reported to its client
-    failure: messages.JobEnded | None = None  # it ends so, once the tasks before are done
+    code: str | None = None  # the code of the flows at the worker that had the last batch
+    warning: str | None = None  # the last warning, which is not repeated
+    slots: int = 0  # the slots of its workers, as last reported to its client
+    # An ordered map that has failed ends with this, once the tasks before the failed one are done.
+    failure: messages.JobEnded | None = None
 
     def __post_init__(self) -> None:
         opened = self.opened
@@ -157,7 +160,7 @@ class RunningJob:
 
     @property
     def needs(self) -> Needs:
-        """What a worker must have. Only of a job that the scheduler has."""
+        """What a worker must have to run the job. The scheduler must have the job."""
         assert self.tasks is not None
         return self.tasks.work.needs
 
@@ -190,16 +193,16 @@ class RunningJob:
     ) -> messages.RunBatch:
         """Return the message that gives a worker the tasks of a lease."""
         opened = self.opened
-        # Workers wait a little longer, so that the job ends with `JobTimeout`, and not with theirs.
+        start, stop = lease.span
         left_s = None if opened.timeout_s is None else self.until - now + SPARE_S
         return messages.RunBatch(
             epoch=epoch,
             lease=lease.number,
             flow=opened.flow,
             version=opened.version,
-            start=lease.span[0],
-            stop=lease.span[1],
-            input=self.input.between(*lease.span),
+            start=start,
+            stop=stop,
+            input=self.input.between(start, stop),
             slice_of=opened.slice_of,
             others=opened.others,
             timeout_s=left_s,

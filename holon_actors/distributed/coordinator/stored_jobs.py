@@ -23,25 +23,43 @@ from holon_actors.distributed.reports import JobTrace, LogLine, WorkerShare
 from holon_actors.distributed.scheduling import Span, Spans
 
 T = TypeVar("T")
-_RECENT = 250  # finished jobs that stay objects, as they may be read soon
-_ENCODED_MAX = 2**14  # bytes of results; there are few jobs with more
-_NEWEST = 1_000  # jobs that are copied first, as most searches end within them
 
+# The last finished jobs stay objects, as they may be read soon.
+_RECENT = 250
+# A job with more bytes of results stays an object. There are few such jobs.
+_ENCODED_MAX = 2**14
+# A search first copies only this many of the newest jobs, as most searches end within them.
+_NEWEST = 1_000
+
+# An encoded job has all fields of its `OpenJob`, except those that only its tasks needed.
 _FOR_TASKS = ("others", "context", "code", "composition")
-_OPENED = [each.name for each in fields(OpenJob) if each.name not in _FOR_TASKS]
-_OWN = ("accepted_at", "total", "status", "error", "finished_at", "task", "worker", "logged")
-_OF_OPENED, _OF_JOB = attrgetter(*_OPENED), attrgetter(*_OWN)
-_OF_TRACE = attrgetter("queued_s", "running_s", "transfer_s", "retries")
-_OF_SHARE = attrgetter("worker", "tasks", "running_s")
-_OF_LINE = attrgetter("at", "level", "logger", "text", "worker")
+_OPENED_FIELDS = [field.name for field in fields(OpenJob) if field.name not in _FOR_TASKS]
+# These fields of a `StoredJob` are plain values, and are encoded as they are.
+_PLAIN_FIELDS = (
+    "accepted_at",
+    "total",
+    "status",
+    "error",
+    "finished_at",
+    "task",
+    "worker",
+    "logged",
+)
+_values_of_opened = attrgetter(*_OPENED_FIELDS)
+_values_of_job = attrgetter(*_PLAIN_FIELDS)
+_values_of_trace = attrgetter("queued_s", "running_s", "transfer_s", "retries")
+_values_of_share = attrgetter("worker", "tasks", "running_s")
+_values_of_line = attrgetter("at", "level", "logger", "text", "worker")
 
-# When it ended, the size of its results, and the job; for searches its start, flow and status.
+# An encoded job: when it ended, the size of its results, and its bytes. Then, for searches, when it
+# was accepted, its flow and its status. The garbage collector stops tracking a plain tuple of such
+# values, but would go on tracking a named one.
 _Encoded = tuple[float, int, bytes, float, str, str]
 
 
 @plain_message(name="holon.work.StoredResults")
 class StoredResults:
-    """Results of tasks in a row, of which the ranges in `fresh` count."""
+    """Results of consecutive tasks. Only the ranges in `fresh` count: the rest had one already."""
 
     start: int
     stop: int
@@ -49,7 +67,7 @@ class StoredResults:
     results: Packed | None
     kept: str = ""  # the key, if they are at a worker
     worker: str = ""
-    code: str | None = None  # that has made them
+    code: str | None = None  # the code of the flows that has computed the results
 
     def for_client(self, job: str, wanted: int = 0, slots: int = 0) -> Results:
         """Return the message with these results for a client."""
@@ -72,22 +90,27 @@ class StoredJob:
     finished_at: float | None = None
     trace: JobTrace | None = None
     log: list[LogLine] = field(default_factory=list)
-    begun: list[Span] = field(default_factory=list)  # of tasks that may run once only
-    task: int | None = None  # whose error it is
+    begun: list[Span] = field(default_factory=list)  # the started tasks that may run only once
+    task: int | None = None  # the task that has raised the error
     worker: str = ""
-    logged: int = 0  # lines, with those that are gone from `log`
+    logged: int = 0  # the number of all lines, with those that were dropped from `log`
 
     def result_bytes(self) -> int:
         """Return the size of the results that are here."""
-        return sum(size_of(each.results) for each in self.results if each.results is not None)
+        return sum(size_of(part.results) for part in self.results if part.results is not None)
 
     def unknown_tasks(self) -> list[int]:
         """Return tasks that may run once only, and may have run: the first of each span."""
-        return [span[0] for each in self.begun for span in self.done.missing(*each)]
+        tasks: list[int] = []
+        for span in self.begun:
+            tasks += [start for start, _ in self.done.missing(*span)]
+        return tasks
 
     def copy(self) -> StoredJob:
-        """Return the job as it is now. What it holds is never changed, but for its sets."""
-        done, results, begun = Spans(self.done), list(self.results), list(self.begun)
+        """Return the job as it is now. Only the fields that change in place are copied."""
+        done = Spans(self.done)
+        results = list(self.results)
+        begun = list(self.begun)
         return replace(self, done=done, results=results, begun=begun)
 
     def parts(self) -> list[Any]:
@@ -115,8 +138,8 @@ class StoredJob:
         """Return the job that `parts` was made of. Those of other releases may have more of them
         or fewer.
         """
-        opened, pieces, at, total, done, *others = parts[: len(fields(cls))]
-        return cls(opened, pieces, at, total, Spans(done), *others)
+        opened, pieces, accepted_at, total, done, *rest = parts[: len(fields(cls))]
+        return cls(opened, pieces, accepted_at, total, Spans(done), *rest)
 
 
 class StoredJobs(MutableMapping[str, StoredJob]):
@@ -127,7 +150,8 @@ class StoredJobs(MutableMapping[str, StoredJob]):
     def __init__(self) -> None:
         self._jobs: dict[str, StoredJob | _Encoded] = {}
         self._recent: deque[str] = deque()
-        self._undone: dict[str, None] = {}  # the ids of all but those that are done for good
+        # The ids of the jobs that are not done for good. A search by status looks only at these.
+        self._undone: dict[str, None] = {}
 
     def note_finished(self, job_id: str) -> None:
         """Record that a job has ended."""
@@ -140,12 +164,15 @@ class StoredJobs(MutableMapping[str, StoredJob]):
     def _encode(self, job_id: str) -> None:
         job = self._jobs.get(job_id)
         if not isinstance(job, StoredJob) or job.finished_at is None or job.input:
-            return  # with its input it may run again
+            return  # A job that still has its input may run again.
         size = job.result_bytes()
         if size <= _ENCODED_MAX and all(map(_is_plain, job.results)):
-            with suppress(ValueError):  # a string's type is a subclass of str
-                names = sys.intern(str(job.opened.flow)), sys.intern(job.status)
-                self._jobs[job_id] = job.finished_at, size, _encoded(job), job.accepted_at, *names
+            # `marshal` raises `ValueError` if one of the strings is of a subclass of `str`.
+            with suppress(ValueError):
+                flow = sys.intern(str(job.opened.flow))
+                status = sys.intern(job.status)
+                data = _encoded(job)
+                self._jobs[job_id] = (job.finished_at, size, data, job.accepted_at, flow, status)
 
     def changeable(self, job_id: str) -> StoredJob | None:
         """Return a job, unless it is known that it cannot change."""
@@ -161,7 +188,8 @@ class StoredJobs(MutableMapping[str, StoredJob]):
         """Return when a job has ended, and the size of its results; or None."""
         job = self._jobs.get(job_id)
         if isinstance(job, tuple):
-            return job[:2]
+            finished_at, size, *_ = job
+            return finished_at, size
         if job is None or job.finished_at is None:
             return None
         return job.finished_at, job.result_bytes()
@@ -170,16 +198,22 @@ class StoredJobs(MutableMapping[str, StoredJob]):
         """Yield when each job was accepted, its id, flow and status; the newest first. Jobs that
         have another `status` may be left out. Jobs may change after the first 1,000.
         """
-        undone = ((job_id, self._jobs.get(job_id)) for job_id, _ in _newest_first(self._undone))
-        for job_id, job in _newest_first(self._jobs) if status in ("", "done") else undone:
+        jobs: Iterator[tuple[str, StoredJob | _Encoded | None]]
+        if status in ("", "done"):
+            jobs = _newest_first(self._jobs)
+        else:
+            jobs = ((job_id, self._jobs.get(job_id)) for job_id, _ in _newest_first(self._undone))
+        for job_id, job in jobs:
             if isinstance(job, tuple):
-                yield job[3], job_id, job[4], job[5]
+                _, _, _, accepted_at, flow, job_status = job
+                yield accepted_at, job_id, flow, job_status
             elif job is not None:
                 yield job.accepted_at, job_id, job.opened.flow, job.status
 
     def with_status(self, status: str) -> Iterator[str]:
         """Return the ids of the jobs with a status, the newest first."""
-        return (job_id for _, job_id, _, found in self.summaries(status) if found == status)
+        summaries = self.summaries(status)
+        return (job_id for _, job_id, _, job_status in summaries if job_status == status)
 
     def copies(self) -> Iterator[StoredJob]:
         """Return the jobs as they are now, to be read later."""
@@ -212,10 +246,12 @@ class StoredJobs(MutableMapping[str, StoredJob]):
 
 
 def _is_done(job: StoredJob) -> bool:
-    return job.status == "done" and not job.input  # with its input it may run again
+    """Return whether a job is done for good. One that still has its input may run again."""
+    return job.status == "done" and not job.input
 
 
 def _newest_first(jobs: dict[str, T]) -> Iterator[tuple[str, T]]:
+    """Yield from copies, as the caller may pause while jobs change."""
     yield from list(islice(reversed(jobs.items()), _NEWEST))
     yield from islice(reversed(jobs.copy().items()), _NEWEST, None)
 
@@ -226,32 +262,45 @@ def _is_plain(results: StoredResults) -> bool:
 
 def _encoded(job: StoredJob) -> bytes:
     """Return a finished job without what only its tasks needed. It never leaves this process."""
-    trace = job.trace
-    shares = [] if trace is None else [_OF_SHARE(share) for share in trace.workers]
-    results = [
-        (each.start, each.stop, each.fresh, each.results and each.results.content, each.code)
-        for each in job.results
-    ]
-    nested: Any = _OF_OPENED(job.opened), list(job.done), results, list(map(_OF_LINE, job.log))
-    return marshal.dumps(
-        (*nested, None if trace is None else _OF_TRACE(trace), shares, _OF_JOB(job))
-    )
+    trace = None
+    shares = []
+    if job.trace is not None:
+        trace = _values_of_trace(job.trace)
+        shares = [_values_of_share(share) for share in job.trace.workers]
+
+    results = []
+    for part in job.results:
+        content = None if part.results is None else part.results.content
+        results.append((part.start, part.stop, part.fresh, content, part.code))
+
+    opened = _values_of_opened(job.opened)
+    log = [_values_of_line(line) for line in job.log]
+    values: Any = (opened, list(job.done), results, log, trace, shares, _values_of_job(job))
+    return marshal.dumps(values)
 
 
 def _decoded(job: StoredJob | _Encoded) -> StoredJob:
     if isinstance(job, StoredJob):
         return job
-    opened, done, results, log, trace, shares, own = marshal.loads(job[2])  # noqa: S302  # its own
-    times: list[Any] = [*(trace or ()), [WorkerShare(*share) for share in shares]]
+    _, _, data, *_ = job
+    values = marshal.loads(data)  # noqa: S302  # This process has written the data itself.
+    opened, done, results, log, trace_values, shares, plain_values = values
+
+    trace = None
+    if trace_values is not None:
+        queued_s, running_s, transfer_s, retries = trace_values
+        workers = [WorkerShare(*share) for share in shares]
+        trace = JobTrace(queued_s, running_s, transfer_s, retries, workers)
+    stored_results = [
+        StoredResults(start, stop, fresh, Packed(content), code=code)
+        for start, stop, fresh, content, code in results
+    ]
     return StoredJob(
-        OpenJob(**dict(zip(_OPENED, opened, strict=True))),
-        [],
+        opened=OpenJob(**dict(zip(_OPENED_FIELDS, opened, strict=True))),
+        input=[],
         done=Spans(done),
-        results=[
-            StoredResults(start, stop, fresh, Packed(value), code=code)
-            for start, stop, fresh, value, code in results
-        ],
+        results=stored_results,
         log=[LogLine(*line) for line in log],
-        trace=None if trace is None else JobTrace(*times),
-        **dict(zip(_OWN, own, strict=True)),
+        trace=trace,
+        **dict(zip(_PLAIN_FIELDS, plain_values, strict=True)),
     )

@@ -1,9 +1,12 @@
-"""The workers of a coordinator that leads."""
+"""The workers of a coordinator that leads, and how long a job waits for one that can run it.
+
+The scheduler knows workers only by name. This registry has their actors, and what they offer.
+"""
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
 from holon_actors.actors import ActorRef
@@ -11,15 +14,21 @@ from holon_actors.distributed.coordinator.running_job import RunningJob
 from holon_actors.distributed.errors import NoWorkers
 from holon_actors.distributed.messages import CancelBatch, WorkerReady
 from holon_actors.distributed.reports import WorkerFlow, WorkerInfo
-from holon_actors.distributed.scheduling import FlowKey, Lease, Needs, Offer, Scheduler
+from holon_actors.distributed.scheduling import Lease, Needs, Offer, Scheduler
 from holon_actors.distributed.scheduling.worker import WorkerLoad
 
 Ref = ActorRef[Any]
-_WORKER_WAIT_S = 30.0  # without any worker, or while the job's workers may be restarting
-_RESTART_S = 300.0  # the latter for a submitted job, for which nobody has to wait
-_LACKING_S = 3.0  # with workers, of which none has had the flow
+# How long a job waits if there is no worker at all, or if the workers of its flow were lost lately
+# and may be restarting.
+_WORKER_WAIT_S = 30.0
+# A submitted job waits longer for such a restart, as no caller is held up by it.
+_RESTART_S = 300.0
+# How long a job waits if there are workers, but none has had its flow.
+_LACKING_S = 3.0
+# How many lost workers are remembered.
 _GONE_MAX = 256
-_JOBS_SHOWN = 20  # of each worker
+# How many jobs are listed for each worker.
+_JOBS_SHOWN = 20
 
 
 class WorkerRegistry:
@@ -40,7 +49,8 @@ class WorkerRegistry:
         self._wait_s = wait_for_workers_s
         self.names: dict[Ref, str] = {}
         self._refs: dict[str, Ref] = {}
-        self._lacking: dict[str, dict[str, list[str]]] = {}  # labels, by worker and flow
+        # By worker: the flows that it cannot run for lack of labels, with the labels they need.
+        self._lacking: dict[str, dict[str, list[str]]] = {}
         self._ready: dict[str, WorkerReady] = {}
         self._gone: deque[tuple[float, WorkerLoad]] = deque(maxlen=_GONE_MAX)
 
@@ -52,13 +62,14 @@ class WorkerRegistry:
             self.names[ref] = name
             self._refs[name] = ref
         self._ready[name] = ready
-        flows = {(flow, version): bool(again) for flow, version, again in ready.flows}
-        labels, facts = frozenset(ready.labels or ()), ready.code or ()
-        code = {(each.name, each.version): each.code for each in facts}
+        flows = {(flow, version): bool(may_repeat) for flow, version, may_repeat in ready.flows}
+        labels = frozenset(ready.labels or ())
+        facts = ready.code or ()
+        code = {(fact.name, fact.version): fact.code for fact in facts}
         self._lacking[name] = {
-            each.name: each.requires
-            for each in facts
-            if each.requires and (each.name, each.version) not in flows
+            fact.name: fact.requires
+            for fact in facts
+            if fact.requires and (fact.name, fact.version) not in flows
         }
         offer = Offer(labels, code, ready.ahead, ready.protocol >= 1)
         self._scheduler.add_worker(name, ready.slots, flows, self._clock(), offer)
@@ -99,11 +110,17 @@ class WorkerRegistry:
         return [self._describe(self._scheduler.workers[name]) for name in sorted(self._refs)]
 
     def _describe(self, worker: WorkerLoad) -> WorkerInfo:
-        ready, leases = self._ready[worker.name], worker.leases.values()
+        ready = self._ready[worker.name]
+        leases = worker.leases.values()
         keys = ((name, version) for name, version, _ in ready.flows)
+        state = "ready"
+        if worker.draining:
+            state = "draining"
+        elif worker.busy:
+            state = "unresponsive"
         return WorkerInfo(
             name=worker.name,
-            state="draining" if worker.draining else "unresponsive" if worker.busy else "ready",
+            state=state,
             release=ready.release,
             labels=sorted(worker.offer.labels),
             slots=worker.slots,
@@ -116,23 +133,25 @@ class WorkerRegistry:
 
     def max_wait_s(self, job: RunningJob) -> float:
         """Return how long a job waits for a worker that can run it."""
-        for given in (job.opened.wait_for_workers_s, self._wait_s):
-            if given is not None:
-                return given
+        for setting_s in (job.opened.wait_for_workers_s, self._wait_s):
+            if setting_s is not None:
+                return setting_s
         if job.submitter is None:  # another coordinator has accepted it
             return _RESTART_S
         since = min(job.opened_at, self._clock()) - _RESTART_S
-        if any(at > since and worker.serves(job.needs) for at, worker in self._gone):
+        if any(lost_at > since and worker.serves(job.needs) for lost_at, worker in self._gone):
             return _RESTART_S if job.opened.durable else _WORKER_WAIT_S
         return _LACKING_S if self._refs else _WORKER_WAIT_S
 
     def no_workers(self, needs: Needs) -> NoWorkers:
         """Return the error of a job that has waited so long."""
-        there = ", ".join(sorted(self._refs)) or "none"
-        text = f"{self._lack(needs)}; workers: {there}"
-        others = sorted({v for flow in needs.flows for v in self._versions(flow)})
-        if others:
-            text += f"; versions there: {', '.join(others)}"
+        worker_names = ", ".join(sorted(self._refs)) or "none"
+        text = f"{self._lack(needs)}; workers: {worker_names}"
+        versions: set[str] = set()
+        for flow_name, _ in needs.flows:
+            versions.update(self._versions(flow_name))
+        if versions:
+            text += f"; versions there: {', '.join(sorted(versions))}"
         for url, reason in self._unreachable.items():
             text += f"; {url}: {reason}"
         return NoWorkers(text)
@@ -142,21 +161,26 @@ class WorkerRegistry:
         workers = self._scheduler.workers.values()
         labels = set(needs.labels)
         for by_flow in self._lacking.values():
-            labels.update(label for name, _ in needs.flows for label in by_flow.get(name, ()))
-        what = f"flow {needs.flow[0]!r}"
+            for name, _ in needs.flows:
+                labels.update(by_flow.get(name, ()))
+        flow_name, _ = needs.flow
+        subject = f"flow {flow_name!r}"
         if labels and not any(labels <= worker.offer.labels for worker in workers):
             named = ", ".join(map(repr, sorted(labels)))
             noun = "label" if len(labels) == 1 else "labels"
-            return f"no worker has the {noun} {named}, which {what} requires"
+            return f"no worker has the {noun} {named}, which {subject} requires"
         for name, version in needs.flows:
             if not any(worker.has_flow((name, version)) for worker in workers):
-                wanted = "" if version is None else f" in version {version}"
-                within = f", which is part of {needs.flow[0]}" if needs.leaves else ""
-                return f"no worker serves flow {name!r}{wanted}{within}"
+                in_version = "" if version is None else f" in version {version}"
+                within = f", which is part of {flow_name}" if needs.leaves else ""
+                return f"no worker serves flow {name!r}{in_version}{within}"
         if needs.leaves is not None and not any(worker.offer.is_current for worker in workers):
-            return f"no worker can build {what}, as they all run an older release of Holon"
-        return f"no single worker has all flows and labels that {what} needs"
+            return f"no worker can build {subject}, as they all run an older release of Holon"
+        return f"no single worker has all flows and labels that {subject} needs"
 
-    def _versions(self, flow: FlowKey) -> list[str]:
-        known = (key for worker in self._scheduler.workers.values() for key in worker.flows)
-        return [version for name, version in known if name == flow[0] and version]
+    def _versions(self, flow_name: str) -> Iterator[str]:
+        """Yield the versions in which the workers serve a flow."""
+        for worker in self._scheduler.workers.values():
+            for name, version in worker.flows:
+                if name == flow_name and version:
+                    yield version

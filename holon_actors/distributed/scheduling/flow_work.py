@@ -1,4 +1,4 @@
-"""Jobs that wait for the same workers."""
+"""The queue of the jobs that wait for the same workers, together with those workers."""
 
 from __future__ import annotations
 
@@ -14,38 +14,42 @@ from holon_actors.mesh.balancing.member import PoolMember
 from holon_actors.mesh.balancing.pool import Pool
 
 _MEMBER_SETTINGS = BalancerSettings()
-_PACE_WEIGHT = 0.3  # of the last batch
+_PACE_WEIGHT = 0.3  # the weight of the last batch in the moving average of a task's time
 
 
 @dataclass(slots=True, eq=False, repr=False)
 class FlowWork:
     """Jobs that wait for workers, and the workers that can do them.
 
-    Jobs with the same rank take turns, one batch each. Each `Needs` has one of these with all its
-    workers. Others have it as their `whole`, and only the workers with one `code`, or `only` one.
+    Jobs with the same rank are in one *line*, and take turns with one batch each.
+
+    Each `Needs` has one `FlowWork` with all workers that fit: the *whole*. A *part* of it has only
+    the workers with one `code`, or the single worker named `only`. See `placement`.
     """
 
     needs: Needs
     part_of: InitVar[FlowWork | None] = None
     code: str | None = None
     only: str | None = None
-    whole: FlowWork = field(init=False)
-    pool: Pool = field(default_factory=lambda: Pool((0, 0)))  # of the workers that have capacity
+    whole: FlowWork = field(init=False)  # For a whole, this is the object itself.
+    # The pool has the workers that have capacity at the moment.
+    pool: Pool = field(default_factory=lambda: Pool((0, 0)))
     workers: dict[str, WorkerLoad] = field(default_factory=dict)
-    codes: dict[str, str] = field(default_factory=dict)  # by worker
+    codes: dict[str, str] = field(default_factory=dict)  # the code of the flows, by worker
     versions: set[str] = field(default_factory=set)  # the codes of the workers that take tasks
-    slots: int = 0  # of all workers
-    turn: int = 0  # when it was served last
-    has_keys: bool = False  # jobs with a key wait here, until there is a worker for them
+    slots: int = 0  # the slots of all workers
+    turn: int = 0  # the number of the scheduler's turn in which a job of these last got a batch
+    has_keys: bool = False  # Jobs with a key wait here, until there is a worker for them.
     _ring: PoolRing | None = None
     _lines: dict[Rank, deque[JobTasks]] = field(default_factory=dict)
-    _ranks: list[Rank] = field(default_factory=list)  # the lowest first
-    # Of the whole only:
+    _ranks: list[Rank] = field(default_factory=list)  # the ranks of the lines, lowest first
+
+    # Only a whole uses the remaining fields. Its parts are keyed by their `code` and `only`.
     parts: dict[tuple[str | None, str | None], FlowWork] = field(default_factory=dict)
     jobs: int = 0
     used_at: float = 0.0
-    load: int = 0  # the weights of all leases
-    pace_s: float | None = None  # of one task, whatever its job
+    load: int = 0  # the sum of the weights of all leases
+    pace_s: float | None = None  # the usual time of one task, over all jobs
 
     def __post_init__(self, part_of: FlowWork | None) -> None:
         self.whole = part_of or self
@@ -72,7 +76,7 @@ class FlowWork:
         self.codes[worker.name] = code
 
     def remove(self, worker: WorkerLoad) -> None:
-        """Let a worker take no more."""
+        """Give a worker no more of these jobs."""
         member = worker.members.pop(self, None)
         if member is not None:
             del self.workers[worker.name], self.codes[worker.name]
@@ -81,7 +85,7 @@ class FlowWork:
                 self._ring.remove(member)
 
     def recount(self) -> None:
-        """Sum up the workers, after some have changed."""
+        """Compute `slots` and `versions` again, after workers have changed."""
         workers = self.workers.values()
         self.slots = sum(worker.slots for worker in workers)
         self.versions = {self.codes[worker.name] for worker in workers if not worker.draining}
@@ -97,11 +101,11 @@ class FlowWork:
 
     def note_pace(self, pace_s: float) -> None:
         """Learn how long a task takes. One slow task is enough to stop sending tasks ahead."""
-        known = self.pace_s
-        if known is None or pace_s > known:
+        average_s = self.pace_s
+        if average_s is None or pace_s > average_s:
             self.pace_s = pace_s
         else:
-            self.pace_s = known + _PACE_WEIGHT * (pace_s - known)
+            self.pace_s = average_s + _PACE_WEIGHT * (pace_s - average_s)
 
     # --- jobs ---
 
@@ -133,5 +137,7 @@ class FlowWork:
     def take_all(self) -> list[JobTasks]:
         """Remove and return all jobs that wait."""
         jobs = [job for line in self._lines.values() for job in line]
-        self._lines, self._ranks, self.has_keys = {}, [], False
+        self._lines = {}
+        self._ranks = []
+        self.has_keys = False
         return jobs

@@ -1,7 +1,12 @@
 """The tasks of one job: which of them wait, and which are done.
 
-Tasks have numbers from 0. A map has one for each item, and several make a batch. Of a partition a
-task is an element, and a batch is the slice that one call of the flow gets.
+Tasks are numbered from 0, and go to a worker in *batches* of consecutive ones. In a map, a task is
+one call of the flow. In a partition, a task is one element of the data, and a batch is the slice
+that one call gets. The *pace* is the time that one task takes.
+
+If a worker dies, nobody knows which of its tasks has killed it, so a *death* is counted for each.
+A task that is one death short of the limit is a *suspect*, and runs alone. At the limit it is
+*poison*, and fails its job.
 """
 
 from __future__ import annotations
@@ -20,33 +25,38 @@ if TYPE_CHECKING:
 
 Rank = tuple[int, int]  # priority and depth
 
-_FIRST_SLICES = 32  # for each slot, until it is known how long an element takes
-_SUSPECT_SHARE = 16  # of a batch, after a worker has died with it
-_LAST_SHARE = 8  # of a usual batch: ever smaller ones would cost more than they spread
-_PACE_WEIGHT = 0.3  # of the last batch
+# Until the pace is known, a partition is cut into this many slices for each slot.
+_FIRST_SLICES = 32
+# After a death, the tasks of a batch are retried in this many smaller batches.
+_SUSPECT_SHARE = 16
+# The last batches are at least 1/8 of a usual one. Smaller ones would cost more than they gain.
+_LAST_SHARE = 8
+# The weight of the last batch in the moving average of the pace.
+_PACE_WEIGHT = 0.3
 
 
-@dataclass(kw_only=True, slots=True)  # not frozen, as one is made for each job
+@dataclass(kw_only=True, slots=True)  # A frozen class would be slower to construct.
 class JobPlan:
     """What a scheduler needs to know of a job."""
 
     id: str
     flow: FlowKey
-    count: int | None = None  # None: the end is not known yet
+    count: int | None = None  # the number of tasks, or None if more input may come
     partition: bool = False
-    repeatable: bool = True  # False: no task may run twice
-    priority: int = 0  # higher ones go first
+    repeatable: bool = True  # If this is False, no task may run twice.
+    priority: int = 0  # Jobs with a higher priority go first.
     hash_key: str | None = None
-    task_bytes: int = 0  # of input, about
+    task_bytes: int = 0  # the estimated size of the input of one task
     leaves: tuple[FlowKey, ...] | None = None  # see `Needs`
     labels: frozenset[str] = frozenset()
-    code: str | None = None  # the fingerprints that its client has
-    depth: int = 0  # of jobs whose tasks wait for it: deeper ones go first, so that those can end
-    reader: Hashable = None  # the receiver of its results
+    code: str | None = None  # the fingerprints of the flows at the job's client
+    # How deeply the job is nested. Deeper jobs go first, so that the tasks that wait for them end.
+    depth: int = 0
+    reader: Hashable = None  # the receiver of the job's results
 
     @property
     def rank(self) -> Rank:
-        """Jobs with a higher one go first."""
+        """The priority and the depth. Jobs with a higher rank go first."""
         return self.priority, self.depth
 
 
@@ -80,18 +90,18 @@ class JobTasks:
         self.plan = plan
         self.work = work  # the workers that may run it
         self.code: str | None = None  # the fingerprints of the last worker that had tasks
-        self.task_bytes = plan.task_bytes  # of an input or a result, the most that was seen
-        self.piece = 1  # of a partition: tasks whose input is sent together
+        self.task_bytes = plan.task_bytes  # the largest size seen of one task's input or result
+        self.piece = 1  # In a partition, the input of this many tasks arrives in one message.
         self.waiting = Spans.of(0, plan.count) if plan.count else Spans()
-        self.suspects = Spans()  # have to run alone, as the next death is the last
+        self.suspects = Spans()
         self.done = Spans()
-        self.end = ENDLESS  # tasks from here on are not needed
-        self.held_from: int | None = None  # tasks from here on wait for the job's reader
-        self.is_growing = False  # more input will come
-        self.is_queued = False  # in a line
+        self.end = ENDLESS  # Tasks from this number on are not needed.
+        self.held_from: int | None = None  # Tasks from this number on wait for the job's reader.
+        self.is_growing = False  # More input will come.
+        self.is_queued = False  # The job is in a line of its `FlowWork`.
         self.leases: dict[int, Lease] = {}
-        self.pace_s: float | None = None  # of a worker for one task
-        self.retried = 0
+        self.pace_s: float | None = None
+        self.retried = 0  # how many tasks were at a worker that died
         self.deaths = Deaths()
 
     @property
@@ -111,26 +121,33 @@ class JobTasks:
         if self.waiting.count == 1:
             return self.waiting.take(1)
         start, stop = self.waiting.take(self._size(max(1, slots), settings))
+
+        # A batch ends where a piece of input does, so that no piece goes to two workers.
         if stop - start >= self.piece > 1:
-            whole = stop - stop % self.piece
-            self.waiting.add(whole, stop)
-            stop = whole
+            piece_end = stop - stop % self.piece
+            self.waiting.add(piece_end, stop)
+            stop = piece_end
         if not self.retried:
             return start, stop
-        deaths, end = self.deaths.at(start)
-        most = max(1, (stop - start) // _SUSPECT_SHARE) if deaths else stop - start
-        kept = min(stop, end, start + most)
-        self.waiting.add(kept, stop)
-        return start, kept
+
+        # A batch has only tasks with the same number of deaths, and is smaller after a death.
+        deaths, same_deaths_until = self.deaths.at(start)
+        size = stop - start
+        if deaths:
+            size = max(1, size // _SUSPECT_SHARE)
+        batch_stop = min(stop, same_deaths_until, start + size)
+        self.waiting.add(batch_stop, stop)
+        return start, batch_stop
 
     def _size(self, slots: int, settings: SchedulingSettings) -> int:
         waiting = self.waiting.count
         if self.pace_s is None and self.plan.partition:
             return self._within_bytes(waiting // (_FIRST_SLICES * slots), settings)
         # Batches shrink towards the end, so that all workers end at the same time.
-        share = ceil(waiting / (slots if self.is_growing else 2 * slots))
+        batches = slots if self.is_growing else 2 * slots
+        share = ceil(waiting / batches)
         usual = self.usual_size(settings)
-        # At least a piece, unless it takes long: its input would go to several workers.
+        # A batch has at least one piece of input, unless that would take longer than a usual batch.
         return min(max(share, usual // _LAST_SHARE, self.piece), usual)
 
     def usual_size(self, settings: SchedulingSettings) -> int:
@@ -165,7 +182,7 @@ class JobTasks:
         if self.plan.partition and self.done.missing(start, stop) != [(start, stop)]:
             self.put_back(start, stop, threshold)
             return []
-        self.waiting.remove(start, stop)  # if its copy was lost meanwhile
+        self.waiting.remove(start, stop)  # The tasks wait again if a copy of them was lost.
         self.suspects.remove(start, stop)
         return self.done.add(start, stop)
 
@@ -179,7 +196,7 @@ class JobTasks:
                 if deaths < threshold - 1:
                     self.waiting.add(*span)
                     continue
-                self.waiting.remove(*span)  # a copy may have put it there
+                self.waiting.remove(*span)  # The loss of a copy may have put the tasks there.
                 if deaths == threshold - 1:
                     self.suspects.add(*span)
                 else:
@@ -189,41 +206,42 @@ class JobTasks:
 
     def note_death(self, start: int, stop: int) -> None:
         """Count a worker that died while it had these tasks."""
-        for missing in self.done.missing(start, stop):
-            self.retried += missing[1] - missing[0]
-            self.deaths.note(*missing)
+        for first, end in self.done.missing(start, stop):
+            self.retried += end - first
+            self.deaths.note(first, end)
 
 
 class Deaths:
-    """Counts by task. All tasks that a worker had when it died are counted, as nobody knows which
-    of them it was.
-    """
+    """For each task, the number of workers that died while they had it."""
 
     __slots__ = ("_above",)
 
     def __init__(self) -> None:
-        self._above: tuple[Spans, ...] = ()  # at index k: the tasks that ended more than k workers
+        # At index k are the tasks with more than k deaths, so each set contains the next.
+        self._above: tuple[Spans, ...] = ()
 
     def note(self, start: int, stop: int) -> None:
         """Count a death for each of these tasks."""
-        left = [(start, stop)]
-        for known in self._above:
-            again = [span for each in left for span in known.common(*each)]
-            for each in left:
-                known.add(*each)
-            left = again
-        if left:
-            self._above = (*self._above, Spans(left))
+        # Each task is added to the first set that does not have it yet.
+        spans = [(start, stop)]
+        for level in self._above:
+            already_there: list[Span] = []
+            for span in spans:
+                already_there += level.common(*span)
+                level.add(*span)
+            spans = already_there
+        if spans:
+            self._above = (*self._above, Spans(spans))
 
     def at(self, task: int) -> tuple[int, int]:
-        """Return the count of a task, and the next task that may have another one."""
-        _, end = no_deaths = 0, ENDLESS
-        for count, known in enumerate(self._above):
-            is_in, until = known.run_at(task)
+        """Return the deaths of a task, and the next task that may have another number of them."""
+        end = ENDLESS
+        for deaths, level in enumerate(self._above):
+            is_in, until = level.run_at(task)
             end = min(end, until)
             if not is_in:
-                return count, end
-        return (len(self._above), end) if self._above else no_deaths
+                return deaths, end
+        return len(self._above), end
 
     def parts(self, start: int, stop: int) -> list[tuple[Span, int]]:
         """Return a span in parts, each with the count of its tasks."""

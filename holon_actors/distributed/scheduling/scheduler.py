@@ -1,13 +1,14 @@
 """Decides which worker gets which tasks.
 
 The scheduler knows tasks by number only. The caller has their input, sends what `assign` returns,
-and reports what becomes of it. A lease that ends is ended here first: replies to an unknown one are
-late, and are dropped.
+and reports what becomes of it. A *lease* is a batch of tasks while one worker has it. A lease
+always ends here first, so a reply to an unknown lease is a late one, and is dropped.
+
+`job_tasks` defines batches, suspects and poison, and `worker` the weight of a lease.
 """
 
 from __future__ import annotations
 
-from collections import OrderedDict
 from collections.abc import Hashable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import count, islice
@@ -15,6 +16,7 @@ from math import ceil
 
 from holon_actors.distributed.scheduling.flow_work import FlowWork
 from holon_actors.distributed.scheduling.job_tasks import JobPlan, JobTasks
+from holon_actors.distributed.scheduling.placement import Placement
 from holon_actors.distributed.scheduling.settings import SchedulingSettings
 from holon_actors.distributed.scheduling.spans import ENDLESS, Span, Spans
 from holon_actors.distributed.scheduling.worker import (
@@ -31,100 +33,11 @@ from holon_actors.mesh.balancing.member import PoolMember
 from holon_actors.mesh.balancing.pool import STRATEGIES, StrategyName, check_strategy
 from holon_actors.util.random_source import UniformSource
 
-_KEYS_MAX = 100_000  # whose worker is remembered; the others have that of the hash ring
-_UNUSED_S = 60.0  # then what is known of a flow without jobs is forgotten
-
-_BYTES_PER_S = 250e6  # a large value counts as work, so that few of them are in flight
-_MOVING_S = 1.0  # for which batches may wait at a worker that keeps finishing others
+# Sending a value counts as work at this rate, so that few large values are in flight at a time.
+_BYTES_PER_S = 250e6
+# At a worker that keeps finishing batches, others may wait this long before they are recalled.
+_MOVING_S = 1.0
 _NO_OFFER = Offer()
-
-
-class Placement:
-    """The workers for each kind of job."""
-
-    def __init__(self, workers: Mapping[str, WorkerLoad]) -> None:
-        self._workers = workers
-        self._wholes: dict[Needs, FlowWork] = {}
-        self._owners: OrderedDict[int, str] = OrderedDict()  # by the hash of a key
-
-    def whole(self, needs: Needs, now: float) -> FlowWork:
-        """Return all workers that have some flows and labels."""
-        work = self._wholes.get(needs)
-        if work is None:
-            work = self._wholes[needs] = self._filled(FlowWork(needs), now)
-        work.used_at = now
-        return work
-
-    def work_of(self, job: JobTasks) -> FlowWork:
-        """Return the workers for the next tasks of a job.
-
-        A job stays with the code that it started with. Before that it prefers its client's code.
-        """
-        whole, plan = job.work.whole, job.plan
-        work, code = whole, None
-        if len(whole.versions) > 1:
-            code = next((each for each in (job.code, plan.code) if each in whole.versions), None)
-            if code is not None:
-                work = self._part(whole, code, None)
-        owner = None if plan.hash_key is None else self._owner(plan.hash_key, work)
-        return work if owner is None else self._part(whole, code, owner)
-
-    def _owner(self, key: str, work: FlowWork) -> str | None:
-        """Return the worker for a key: the same as before, as long as it takes tasks."""
-        taking = work.workers.get(self._owners.get(hash(key), ""))
-        if taking is None or taking.draining:
-            if not work.versions:
-                return None
-            near = (work.workers[member.endpoint.instance] for member in work.ring.walk(key))
-            taking = next(each for each in (*near, *work.workers.values()) if not each.draining)
-        known = self._workers.get(self._owners.get(hash(key), ""))
-        if known is None or known.draining:  # else it only lacks this flow
-            self._owners[hash(key)] = taking.name
-        self._owners.move_to_end(hash(key))
-        if len(self._owners) > _KEYS_MAX:
-            self._owners.popitem(last=False)
-        return taking.name
-
-    def _part(self, whole: FlowWork, code: str | None, only: str | None) -> FlowWork:
-        work = whole.parts.get((code, only))
-        if work is None:
-            made = FlowWork(whole.needs, whole, code, only)
-            work = whole.parts[code, only] = self._filled(made, whole.used_at)
-        return work
-
-    def _filled(self, work: FlowWork, now: float) -> FlowWork:
-        for worker in self._workers.values():
-            work.consider(worker, now)
-            worker.update()
-        work.recount()
-        return work
-
-    def reconsider(self, worker: WorkerLoad, now: float) -> None:
-        """Record that a worker has come, has changed or is gone."""
-        for work in self._all():
-            if worker.name in self._workers:
-                work.consider(worker, now)
-            else:
-                work.remove(worker)
-            work.recount()
-        worker.update()
-        for whole in self._wholes.values():
-            if whole.parts:  # each worker and each code that comes and goes would leave one
-                whole.parts = {key: part for key, part in whole.parts.items() if part.workers}
-
-    def forget_unused(self, now: float) -> None:
-        """Forget flows that have had no job for a while: clients can name any number of them."""
-        for needs, whole in list(self._wholes.items()):
-            if not whole.jobs and now - whole.used_at > _UNUSED_S:
-                del self._wholes[needs]
-                for work in (whole, *whole.parts.values()):
-                    for worker in list(work.workers.values()):
-                        work.remove(worker)
-
-    def _all(self) -> Iterator[FlowWork]:
-        for whole in self._wholes.values():
-            yield whole
-            yield from whole.parts.values()
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,7 +47,7 @@ class Lost:
     job: str
     span: Span
     worker: str
-    is_poison: bool  # else the job's tasks may run once only
+    is_poison: bool  # If False, the reason is that the job's tasks may run only once.
 
 
 class Scheduler:
@@ -163,14 +76,17 @@ class Scheduler:
         self.jobs: dict[str, JobTasks] = {}
         self.workers: dict[str, WorkerLoad] = {}
         self.leases: dict[int, Lease] = {}
-        self.paused: dict[Hashable, list[JobTasks]] = {}  # by the reader that is behind
+        # The jobs that wait because their reader is behind, by that reader.
+        self.paused: dict[Hashable, list[JobTasks]] = {}
         self._placement = Placement(self.workers)
-        self._waiting: dict[FlowWork, None] = {}  # with jobs in a line
+        self._waiting: dict[FlowWork, None] = {}  # each `FlowWork` that has jobs in a line
         self._turns = count(1)
-        self._workers_changed = False  # jobs may belong in other lines
-        self._backing_off: dict[str, float] = {}  # workers that rejected a batch, and until when
-        self._suspicious: dict[str, JobTasks] = {}  # with tasks that have to run alone
-        self._reserved: list[WorkerLoad] = []  # get no other tasks, so that those can start
+        self._workers_changed = False  # If so, jobs may belong in other lines now.
+        # The workers that have rejected a batch, with the time until which they get no other.
+        self._backing_off: dict[str, float] = {}
+        self._suspicious: dict[str, JobTasks] = {}  # the jobs that have suspects, by id
+        # These workers get no more tasks, so that they become free to run a suspect alone.
+        self._reserved: list[WorkerLoad] = []
 
     # --- workers ---
 
@@ -187,7 +103,8 @@ class Scheduler:
         """
         worker = self.workers.get(name)
         if worker is None:
-            worker = self.workers[name] = WorkerLoad(name, slots, flows, offer)
+            worker = WorkerLoad(name, slots, flows, offer)
+            self.workers[name] = worker
         else:
             worker.change(slots, flows, offer)
         self._reconsider(worker, now)
@@ -225,7 +142,7 @@ class Scheduler:
         worker = self.workers.pop(name, None)
         if worker is None:
             return []
-        worker.draining = True  # it has no capacity any more
+        worker.draining = True  # This takes it out of all pools.
         self._reconsider(worker)
         lost = []
         for lease in list(worker.leases.values()):
@@ -244,7 +161,8 @@ class Scheduler:
         return self._recover(lease)
 
     def _recover(self, lease: Lease) -> list[Lost]:
-        job, worker = lease.job, lease.worker.name
+        job = lease.job
+        worker = lease.worker.name
         lost = []
         for span in lease.left:
             if not lease.may_repeat:
@@ -252,7 +170,7 @@ class Scheduler:
                 continue
             job.note_death(*span)
             poison = job.put_back(*span, self._settings.poison_threshold)
-            lost += [Lost(job.plan.id, each, worker, is_poison=True) for each in poison]
+            lost += [Lost(job.plan.id, tasks, worker, is_poison=True) for tasks in poison]
         self._queue(job)
         return lost
 
@@ -262,7 +180,8 @@ class Scheduler:
         """Add a job."""
         whole = self._placement.whole(Needs(plan.flow, plan.leaves, plan.labels), now)
         whole.jobs += 1
-        job = self.jobs[plan.id] = JobTasks(plan, whole)
+        job = JobTasks(plan, whole)
+        self.jobs[plan.id] = job
         self._queue(job)
         return job
 
@@ -270,7 +189,8 @@ class Scheduler:
         """Let a job wait for its turn, if it has tasks that wait."""
         if job.waiting.count and not job.is_queued:
             job.is_queued = True
-            work = job.work = self._placement.work_of(job)
+            work = self._placement.work_of(job)
+            job.work = work
             work.put(job)
             self._waiting[work] = None
         if job.suspects.count:
@@ -287,12 +207,14 @@ class Scheduler:
 
     def demand(self) -> dict[frozenset[str], int]:
         """Return how many batches wait, by the labels that they need."""
-        found: dict[frozenset[str], int] = {}
+        batches_by_labels: dict[frozenset[str], int] = {}
         for job in self.jobs.values():
             batches = ceil(job.waiting.count / job.usual_size(self._settings)) + job.suspects.count
             if batches:
-                found[job.plan.labels] = found.get(job.plan.labels, 0) + batches
-        return found
+                batches_by_labels[job.plan.labels] = (
+                    batches_by_labels.get(job.plan.labels, 0) + batches
+                )
+        return batches_by_labels
 
     def extend(self, job_id: str, start: int, stop: int, size: int = 0) -> None:
         """Add tasks to a job whose input comes little by little. `size` is that of their input."""
@@ -322,7 +244,8 @@ class Scheduler:
         cancelled.
         """
         job = self.jobs[job_id]
-        job.end = task = min(job.end, task)
+        task = min(job.end, task)
+        job.end = task
         job.waiting.remove(task, ENDLESS)
         job.suspects.remove(task, ENDLESS)
         for lease in job.leases.values():
@@ -339,7 +262,9 @@ class Scheduler:
         job.work.whole.jobs -= 1
         self._suspicious.pop(job_id, None)
         if job.waiting.count or job.suspects.count:
-            job.waiting, job.suspects = Spans(), Spans()  # if it is in a line, it is passed over
+            # The job may stay in its line. Without tasks, `assign` passes over it.
+            job.waiting = Spans()
+            job.suspects = Spans()
         return self._ended(list(job.leases.values()))
 
     # --- tasks ---
@@ -352,7 +277,10 @@ class Scheduler:
             self._wake(now)
         if self._suspicious or self._reserved:
             yield from self._assign_suspects(now)
-        while self._waiting and (work := self._next_work()) is not None:
+        while self._waiting:
+            work = self._next_work()
+            if work is None:
+                return
             job = work.next_job()
             if work.rank() is None:
                 del self._waiting[work]
@@ -361,7 +289,7 @@ class Scheduler:
                 continue
             job.is_queued = False
             if not job.waiting.count or job.is_held:
-                continue  # it was removed, or `hold` queues it again
+                continue  # The job was removed, or is held until `hold` queues it again.
             work.turn = next(self._turns)
             span = job.take(work.slots, self._settings)
             worker = self.workers[self._chosen(work, job, span, now).endpoint.instance]
@@ -383,7 +311,9 @@ class Scheduler:
         self._queue_again(jobs)
 
     def _wake(self, now: float) -> None:
-        for name in [name for name, until in self._backing_off.items() if until <= now]:
+        """Let the workers whose backoff is over take tasks again."""
+        rested = [name for name, until in self._backing_off.items() if until <= now]
+        for name in rested:
             del self._backing_off[name]
             worker = self.workers.get(name)
             if worker is not None:
@@ -391,6 +321,9 @@ class Scheduler:
                 worker.update()
 
     def _next_work(self) -> FlowWork | None:
+        """Return the queue to serve next, among those that have a worker with capacity: the one
+        with the highest rank, then with the least load, then the one served longest ago.
+        """
         ready = [work for work in self._waiting if work.pool.usable]
         if len(ready) > 1:
             return max(ready, key=lambda work: (work.rank(), -work.whole.load, -work.turn))
@@ -398,8 +331,10 @@ class Scheduler:
 
     def _chosen(self, work: FlowWork, job: JobTasks, span: Span, now: float) -> PoolMember:
         if self._by_key:
-            for member in work.ring.walk(f"{job.plan.flow[0]}/{span[0]}"):
-                if member.place >= 0:
+            flow_name, _ = job.plan.flow
+            first_task, _ = span
+            for member in work.ring.walk(f"{flow_name}/{first_task}"):
+                if member.place >= 0:  # Only a member with capacity has a place in the pool.
                     return member
         return self._choose(work.pool, now, self._rng)
 
@@ -408,10 +343,17 @@ class Scheduler:
     ) -> Lease:
         whole = job.work.whole
         may_repeat = job.plan.repeatable and worker.may_repeat(whole.needs)
-        slots = worker.slots if alone else 1
-        weight = slots * SLOT if alone else _weight(job, worker, span[1] - span[0], may_repeat)
+        if alone:
+            slots = worker.slots
+            weight = slots * SLOT
+        else:
+            start, stop = span
+            slots = 1
+            weight = _weight(job, worker, stop - start, may_repeat)
+
         lease = Lease(next(self._numbers), job, worker, span, slots, weight, now, may_repeat)
-        self.leases[lease.number] = job.leases[lease.number] = lease
+        self.leases[lease.number] = lease
+        job.leases[lease.number] = lease
         job.code = whole.codes[worker.name]
         whole.load += weight
         worker.leases[lease.number] = lease
@@ -445,14 +387,24 @@ class Scheduler:
         """
         reserved = []
         for job_id, job in list(self._suspicious.items()):
-            able = [w for w in self._placement.work_of(job).workers.values() if w.takes_tasks()]
-            for worker in able:
-                if job.suspects.count and worker.running() <= 0 < worker.slots:
+            workers = self._placement.work_of(job).workers.values()
+            candidates = [worker for worker in workers if worker.takes_tasks()]
+            for worker in candidates:
+                is_free = worker.running() <= 0 and worker.slots > 0
+                if job.suspects.count and is_free:
                     yield self._lease(job, worker, job.suspects.take(1), now, alone=True)
-            if not job.suspects.count:  # also if sending a task has failed the job
+
+            # No suspects are left either if the caller has failed the job while sending a task.
+            if not job.suspects.count:
                 self._suspicious.pop(job_id, None)
-            elif able := [worker for worker in able if worker.slots]:
-                reserved.append(min(able, key=lambda w: (w.running(), not w.reserved)))
+                continue
+            candidates = [worker for worker in candidates if worker.slots]
+            if candidates:
+                # Of two equally busy workers, the one that is reserved already stays so.
+                reserved.append(
+                    min(candidates, key=lambda worker: (worker.running(), not worker.reserved))
+                )
+
         before, self._reserved = self._reserved, reserved
         for worker in (*before, *reserved):
             worker.reserved = worker in reserved
@@ -475,7 +427,8 @@ class Scheduler:
         job.task_bytes = max(job.task_bytes, task_bytes)
         self._queue(job)
         if took_s is not None:
-            tasks = max(1, lease.span[1] - lease.span[0])
+            batch_start, batch_stop = lease.span
+            tasks = max(1, batch_stop - batch_start)
             job.note_pace(tasks, took_s)
             if not job.plan.partition:
                 job.work.whole.note_pace(took_s / tasks + task_bytes / _BYTES_PER_S)
@@ -488,13 +441,16 @@ class Scheduler:
         have run for `ran_s` already. Other workers can share them.
         """
         lease = self.leases.get(number)
-        if lease is None or not lease.span[0] < start < lease.span[1]:
+        if lease is None:
+            return
+        batch_start, batch_stop = lease.span
+        if not batch_start < start < batch_stop:
             return
         job = lease.job
         for span in lease.left.remove(start, ENDLESS):
             job.put_back(*span, self._settings.poison_threshold)
-        lease.span = lease.span[0], start
-        job.pace_s = max(job.pace_s or 0.0, ran_s / (start - lease.span[0]))
+        lease.span = (batch_start, start)
+        job.pace_s = max(job.pace_s or 0.0, ran_s / (start - batch_start))
         self._queue(job)
         if not lease.left.count:
             self._end(lease)
@@ -510,7 +466,8 @@ class Scheduler:
             lease.worker.backing_off = True
             lease.worker.update()
             if lease.is_recalled:
-                lease.job.work.whole.note_pace(QUICK_S)  # or it would be sent ahead again
+                # The flow counts as slow now, or the batch would be sent to a full worker again.
+                lease.job.work.whole.note_pace(QUICK_S)
             for span in lease.left:
                 lease.job.put_back(*span, self._settings.poison_threshold)
             self._queue(lease.job)
@@ -520,8 +477,7 @@ class Scheduler:
         job = self.jobs.get(job_id)
         if job is None:
             return []
-        leases = job.leases.values()
-        return self._ended([x for x in leases if not any(job.done.missing(*s) for s in x.left)])
+        return self._ended([lease for lease in job.leases.values() if _is_all_done(lease)])
 
     # --- time ---
 
@@ -530,15 +486,19 @@ class Scheduler:
         long. The worker rejects those that have not started. To be called several times a second.
         """
         self._placement.forget_unused(now)
-        for work in [work for work in self._waiting if not work.whole.jobs]:
-            work.take_all()  # removed jobs, which no worker has had capacity for
+        # A removed job stays in its line until a worker has capacity, which may never happen.
+        abandoned = [work for work in self._waiting if not work.whole.jobs]
+        for work in abandoned:
+            work.take_all()
             del self._waiting[work]
+
         idle = [worker for worker in self.workers.values() if worker.is_idle()]
         recalled = []
         for worker in self.workers.values():
             oldest = next(iter(worker.leases.values()), None)
-            # While batches end there, it is more likely that the whole machine is slow.
-            max_wait_s, worker.has_ended = _MOVING_S if worker.has_ended else QUICK_S, False
+            # If batches keep ending at the worker, its machine is probably slow rather than stuck.
+            max_wait_s = _MOVING_S if worker.has_ended else QUICK_S
+            worker.has_ended = False
             if oldest is None or now - oldest.started < max_wait_s:
                 continue
             self._weigh_again(worker, now)
@@ -579,12 +539,19 @@ class Scheduler:
                 break
 
     def _max_wait_s(self, lease: Lease) -> float:
-        """Return how long a lease may take: it may have waited for another one."""
-        settings, pace_s = self._settings, lease.job.pace_s
+        """Return how long a lease may take before it is copied."""
+        settings = self._settings
+        pace_s = lease.job.pace_s
         if pace_s is None:
             return float("inf")
-        usual_s = 2 * pace_s * (lease.span[1] - lease.span[0])
+        # The usual time is doubled, as the batch may have waited for another one at its worker.
+        start, stop = lease.span
+        usual_s = 2 * pace_s * (stop - start)
         return max(settings.straggler_min, settings.straggler_factor * usual_s)
+
+
+def _is_all_done(lease: Lease) -> bool:
+    return not any(lease.job.done.missing(*span) for span in lease.left)
 
 
 def _may_copy(lease: Lease) -> bool:
@@ -596,7 +563,8 @@ def _may_copy(lease: Lease) -> bool:
 
 def _weight(job: JobTasks, worker: WorkerLoad, tasks: int, may_repeat: bool) -> int:
     """Return the weight of a new batch. A job's first one is expected to take as long as those of
-    other jobs. Few tasks wait at a worker if its death would fail them, or blame them again.
+    other jobs. A batch weighs at least half a slot if the death of its worker would fail its
+    tasks, or count against them once more. Then few such tasks wait at one worker.
     """
     is_safe = may_repeat and not job.retried
     pace_s = job.pace_s
@@ -605,7 +573,8 @@ def _weight(job: JobTasks, worker: WorkerLoad, tasks: int, may_repeat: bool) -> 
             return SLOT
         pace_s = job.work.whole.pace_s
     expected_s = None if pace_s is None else tasks * (pace_s + job.task_bytes / _BYTES_PER_S)
-    return weight_of(expected_s, worker.least_weight if is_safe else SLOT // 2)
+    least_weight = worker.least_weight if is_safe else SLOT // 2
+    return weight_of(expected_s, least_weight)
 
 
 def _surplus(worker: WorkerLoad) -> list[Lease]:
@@ -618,12 +587,15 @@ def _for_idle(worker: WorkerLoad, idle: list[WorkerLoad], now: float) -> list[Le
     """Return leases that idle workers could start, and remove those from `idle`. A lease with a
     slot may still wait, for the `max_concurrency` of its flow or for another coordinator's tasks.
     """
-    found = []
-    for lease in reversed(worker.leases.values()) if idle else ():
+    if not idle:
+        return []
+    leases = []
+    for lease in reversed(worker.leases.values()):
         if lease.is_recalled or now - lease.started < QUICK_S:
             continue
-        other = next((each for each in idle if each.name in lease.job.work.workers), None)
-        if other is not None:
-            idle.remove(other)
-            found.append(lease)
-    return found
+        able = (candidate for candidate in idle if candidate.name in lease.job.work.workers)
+        idle_worker = next(able, None)
+        if idle_worker is not None:
+            idle.remove(idle_worker)
+            leases.append(lease)
+    return leases

@@ -15,16 +15,26 @@ _KEEP = ("keep", "keep_max", "keep_bytes_max")
 class SchedulingSettings:
     """The limits of a scheduler, with times in seconds. Raises `ConfigError` for invalid values."""
 
-    batch: float = 0.05  # of work in one batch: longer costs less, and spreads worse
-    slice: float = 0.25  # the same for the slices of a partition, which cost more to join
-    batch_max: int = 10_000  # tasks
-    batch_bytes_max: int = 16 * 2**20  # of input; must stay below what a link takes as one message
-    poison_threshold: int = 3  # a task that ended so many workers is not retried
-    straggler_factor: float = 3.0  # times the usual time: then another worker gets a copy
-    straggler_min: float = 1.0  # no copy before: it must exceed the jitter of a busy machine
-    keep: float = 3_600.0  # how long results of submitted jobs can be read after their end
-    keep_max: int = 10_000  # such jobs: beyond it the oldest are forgotten sooner
-    keep_bytes_max: int = 2**30  # of their results, likewise: more takes memory of coordinators
+    # The work in one batch. Longer batches cost less, but are spread less evenly.
+    batch: float = 0.05
+    # The work in one slice of a partition. It is longer, as slices cost time to join.
+    slice: float = 0.25
+    # The most tasks in one batch.
+    batch_max: int = 10_000
+    # The most input in one batch. It must stay below what a link takes as one message.
+    batch_bytes_max: int = 16 * 2**20
+    # A task that has ended this many workers is not retried.
+    poison_threshold: int = 3
+    # When a batch has taken this many times its usual time, another worker gets a copy of it.
+    straggler_factor: float = 3.0
+    # No batch is copied sooner than this. It must exceed the jitter of a busy machine.
+    straggler_min: float = 1.0
+    # How long the results of a submitted job can be read after its end.
+    keep: float = 3_600.0
+    # Beyond this many ended jobs, or this size of their results, the oldest are forgotten sooner.
+    # Higher values take more memory of the coordinators.
+    keep_max: int = 10_000
+    keep_bytes_max: int = 2**30
 
     def __post_init__(self) -> None:
         for name in ("batch", "slice", "batch_max", "batch_bytes_max", "poison_threshold", *_KEEP):

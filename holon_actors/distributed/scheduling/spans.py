@@ -8,7 +8,8 @@ from collections.abc import Iterable, Iterator
 Span = tuple[int, int]  # from the first number up to, but not including, the second
 
 ENDLESS = 2**63
-_NONE: list[int] = []  # of empty sets, as most are. It is never changed.
+# Most sets are empty, so they share this list to save memory. It is never changed.
+_NONE: list[int] = []
 
 
 class Spans:
@@ -30,7 +31,9 @@ class Spans:
     def of(cls, start: int, stop: int) -> Spans:
         """Return the numbers of one span, which must not be empty."""
         spans = cls.__new__(cls)
-        spans._starts, spans._stops, spans.count = [start], [stop], stop - start
+        spans._starts = [start]
+        spans._stops = [stop]
+        spans.count = stop - start
         return spans
 
     def add(self, start: int, stop: int) -> list[Span]:
@@ -38,7 +41,9 @@ class Spans:
         if start >= stop:
             return []
         if not self.count:
-            self._starts, self._stops, self.count = [start], [stop], stop - start
+            self._starts = [start]
+            self._stops = [stop]
+            self.count = stop - start
             return [(start, stop)]
         first = bisect_left(self._stops, start)  # the first span that touches the new one
         last = bisect_right(self._starts, stop)
@@ -56,24 +61,27 @@ class Spans:
         if start >= stop or not self.count:
             return []
         if start <= self._starts[0] and self._stops[-1] <= stop:
-            there = list(zip(self._starts, self._stops, strict=True))
-            self._starts, self._stops, self.count = _NONE, _NONE, 0
-            return there
-        there = self.common(start, stop)
-        if there:
+            removed = list(zip(self._starts, self._stops, strict=True))
+            self._starts = _NONE
+            self._stops = _NONE
+            self.count = 0
+            return removed
+        removed = self.common(start, stop)
+        if removed:
             first = bisect_right(self._stops, start)
-            last = first + len(there)
+            last = first + len(removed)
             before = (self._starts[first], start)
             after = (stop, self._stops[last - 1])
-            kept = [span for span in (before, after) if span[0] < span[1]]
-            self._starts[first:last] = [span[0] for span in kept]
-            self._stops[first:last] = [span[1] for span in kept]
-            self.count -= sum(stop - start for start, stop in there)
-        return there
+            remainders = [(low, high) for low, high in (before, after) if low < high]
+            self._starts[first:last] = [low for low, _ in remainders]
+            self._stops[first:last] = [high for _, high in remainders]
+            self.count -= sum(stop - start for start, stop in removed)
+        return removed
 
     def take(self, most: int) -> Span:
-        """Remove and return the lowest numbers in a row, `most` of them or fewer."""
-        start, stop = self._starts[0], self._stops[0]
+        """Remove and return the lowest consecutive numbers, `most` of them or fewer."""
+        start = self._starts[0]
+        stop = self._stops[0]
         if stop - start > most:
             stop = start + most
             self._starts[0] = stop
@@ -95,29 +103,31 @@ class Spans:
         first = bisect_right(self._stops, start)
         last = bisect_left(self._starts, stop)
         return [
-            (max(start, self._starts[at]), min(stop, self._stops[at])) for at in range(first, last)
+            (max(start, self._starts[index]), min(stop, self._stops[index]))
+            for index in range(first, last)
         ]
 
     def run_at(self, number: int) -> tuple[bool, int]:
-        """Return whether a number is in the set, and the next number with the other result."""
-        at = bisect_right(self._stops, number)
-        if at == len(self._starts):
+        """Return whether a number is in the set, and the next number for which that differs."""
+        index = bisect_right(self._stops, number)
+        if index == len(self._starts):
             return False, ENDLESS
-        is_in = self._starts[at] <= number
-        return is_in, self._stops[at] if is_in else self._starts[at]
+        if self._starts[index] <= number:
+            return True, self._stops[index]
+        return False, self._starts[index]
 
     def _gaps(self, first: int, last: int, start: int, stop: int) -> Iterator[Span]:
         """Yield what the spans from `first` up to `last` leave free."""
-        for at in range(first, last):
-            if start < self._starts[at]:
-                yield start, self._starts[at]
-            start = max(start, self._stops[at])
+        for index in range(first, last):
+            if start < self._starts[index]:
+                yield start, self._starts[index]
+            start = max(start, self._stops[index])
         if start < stop:
             yield start, stop
 
     def __contains__(self, number: int) -> bool:
-        at = bisect_right(self._starts, number) - 1
-        return at >= 0 and number < self._stops[at]
+        index = bisect_right(self._starts, number) - 1
+        return index >= 0 and number < self._stops[index]
 
     def __iter__(self) -> Iterator[Span]:
         return zip(tuple(self._starts), tuple(self._stops), strict=True)

@@ -1,5 +1,9 @@
-"""What a scheduler knows of one worker: what it offers, what jobs need of it, and the tasks that it
-has.
+"""What a scheduler knows of one worker: what it offers, what jobs need of it, and its tasks.
+
+A worker has *slots*, and runs one batch in each. Quick batches are also sent *ahead*, to wait at
+the worker, so that it never idles for a round trip. To limit that, each batch has a *weight*: a
+slow one weighs a whole `SLOT`, a quick one less. A worker has capacity while the weights of its
+batches add up to less than its slots.
 """
 
 from __future__ import annotations
@@ -17,18 +21,18 @@ if TYPE_CHECKING:
 
 
 SLOT = 64  # the weight of a batch that fills a slot
-QUICK_S = 0.2  # of batches: with longer ones, what waits at a worker could run elsewhere
-_AHEAD_S = 0.01  # of tiny batches that are sent ahead for one slot
+# A batch that takes less than this is quick. Behind a longer one, nothing should wait.
+QUICK_S = 0.2
+# The work that is sent ahead for one slot, if the batches are tiny.
+_AHEAD_S = 0.01
 
 FlowKey = tuple[str, str | None]  # name and version
 
-ANY_FLOW: FlowKey = ("*", None)  # of workers that are sent the code of flows
+# Dask and Ray are sent the code of a flow with its tasks, so they offer any flow.
+ANY_FLOW: FlowKey = ("*", None)
 ANY_LABEL = "*"
 
 T = TypeVar("T")
-
-
-# Tasks that a worker has for the moment.
 
 
 @dataclass(slots=True, eq=False)
@@ -39,14 +43,14 @@ class Lease:
     job: JobTasks
     worker: WorkerLoad
     span: Span
-    slots: int  # that it takes of the worker
+    slots: int  # how many slots of the worker it takes
     weight: int
     started: float
     may_repeat: bool  # its tasks may run twice
-    is_copy: bool = False  # of tasks that another worker has had for too long
+    is_copy: bool = False  # Another worker has the same tasks, and has taken too long.
     is_copied: bool = False
-    is_recalled: bool = False
-    left: Spans = field(init=False)
+    is_recalled: bool = False  # The worker was asked to give the batch back.
+    left: Spans = field(init=False)  # the tasks that have no result yet
 
     def __post_init__(self) -> None:
         self.left = Spans.of(*self.span)
@@ -59,14 +63,12 @@ def weight_of(expected_s: float | None, least: int) -> int:
     return max(least, min(SLOT // 2, int(SLOT * expected_s / _AHEAD_S)))
 
 
-# What a job needs of a worker, and what a worker offers.
-
-
 class Needs(NamedTuple):
     """The flows and labels that a worker must have to run the tasks of a job."""
 
     flow: FlowKey
-    leaves: tuple[FlowKey, ...] | None = None  # of a composition, which `flow` only describes
+    # The flows that a composition is made of. If they are set, `flow` is only a description.
+    leaves: tuple[FlowKey, ...] | None = None
     labels: frozenset[str] = frozenset()
 
     @property
@@ -82,7 +84,8 @@ class Offer:
     labels: frozenset[str] = frozenset()
     code: Mapping[FlowKey, str] = field(default_factory=dict)  # the fingerprint of each flow
     ahead: int = 0  # tiny batches that may wait there for each slot
-    is_current: bool = False  # it builds compositions, and gives back batches that have not started
+    # The worker is newer than 0.1.0: it builds compositions, and gives back unstarted batches.
+    is_current: bool = False
 
 
 @dataclass(slots=True, eq=False, repr=False)
@@ -94,7 +97,7 @@ class WorkerLoad:
 
     name: str
     slots: int  # calls that it runs at a time
-    flows: Mapping[FlowKey, bool]
+    flows: Mapping[FlowKey, bool]  # for each flow, whether a task may run twice
     offer: Offer
     code: Mapping[FlowKey, str] = field(init=False)
     least_weight: int = field(init=False)
@@ -103,11 +106,11 @@ class WorkerLoad:
     extra: int = 0  # slots that waiting tasks have freed, less those that others block
     leases: dict[int, Lease] = field(default_factory=dict)
     alone: set[int] = field(default_factory=set)  # the leases beside which nothing else may run
-    # Its place among the workers that can do a job.
+    # The worker's entry in the pool of each `FlowWork` that it serves.
     members: dict[FlowWork, PoolMember] = field(default_factory=dict)
-    has_ended: bool = False  # a lease, since the scheduler has last looked for slow ones
+    has_ended: bool = False  # A lease has ended since the scheduler last looked for slow ones.
     draining: bool = False
-    reserved: bool = False  # for a task that has to run alone
+    reserved: bool = False  # It is kept free for a task that has to run alone.
     backing_off: bool = False  # it has rejected a batch
     busy: bool = False  # its process lives, but does not respond
 
@@ -115,7 +118,7 @@ class WorkerLoad:
         self.change(self.slots, self.flows, self.offer)
 
     def change(self, slots: int, flows: Mapping[FlowKey, bool], offer: Offer) -> None:
-        """Have other slots, flows or labels from now on."""
+        """Replace the slots, the flows and the offer of the worker."""
         self.slots = slots
         self.flows = _by_any_version(flows)
         self.code = _by_any_version(offer.code)
@@ -129,16 +132,15 @@ class WorkerLoad:
     def serves(self, needs: Needs) -> bool:
         """Return whether the worker can run the tasks of a job."""
         offer = self.offer
-        return (
-            (offer.is_current or needs.leaves is None)
-            and (needs.labels <= offer.labels or ANY_LABEL in offer.labels)
-            and all(map(self.has_flow, needs.flows))
-        )
+        if needs.leaves is not None and not offer.is_current:
+            return False
+        has_labels = needs.labels <= offer.labels or ANY_LABEL in offer.labels
+        return has_labels and all(map(self.has_flow, needs.flows))
 
     def code_of(self, needs: Needs) -> str:
         """Return the fingerprints of the flows of a job, or "" if they are unknown."""
-        known = [self.code.get(flow, "") for flow in needs.flows]
-        return ",".join(known) if all(known) else ""
+        fingerprints = [self.code.get(flow, "") for flow in needs.flows]
+        return ",".join(fingerprints) if all(fingerprints) else ""
 
     def may_repeat(self, needs: Needs) -> bool:
         """Return whether a task of a job may run twice."""
@@ -148,10 +150,11 @@ class WorkerLoad:
 
     def is_idle(self) -> bool:
         """Return whether the worker has nothing to do, and takes tasks."""
-        return not (self.used or self.extra < 0) and self.takes_tasks() and self.slots > 0
+        has_work = self.used or self.extra < 0
+        return not has_work and self.takes_tasks() and self.slots > 0
 
     def running(self) -> int:
-        """Return how many batches and cancelled tasks it has, but for those that wait for jobs."""
+        """Return how many batches and cancelled tasks it has, without those waiting for jobs."""
         return len(self.leases) - self.extra
 
     def has_capacity(self) -> bool:
@@ -160,7 +163,9 @@ class WorkerLoad:
         """
         if self.reserved or not self.takes_tasks():
             return False
-        return self.running() <= 0 if self.alone else self.load < SLOT * (self.slots + self.extra)
+        if self.alone:
+            return self.running() <= 0
+        return self.load < SLOT * (self.slots + self.extra)
 
     def takes_tasks(self) -> bool:
         """Return whether it may be sent tasks once it has capacity."""
@@ -172,7 +177,8 @@ class WorkerLoad:
             for member in self.members.values():
                 member.pool.leave_out(member)
             return
-        share = 100 * self.load // (self.slots + self.extra)  # as workers differ in size
+        # Workers differ in size, so the pool compares their load per slot.
+        share = 100 * self.load // (self.slots + self.extra)
         for member in self.members.values():
             member.in_flight = share
             member.pool.use(member)

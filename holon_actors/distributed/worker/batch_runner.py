@@ -1,9 +1,14 @@
-"""Runs the batches that coordinators send to a worker."""
+"""Runs one batch of tasks at a worker: decodes its input, calls the flow, and sends the results.
+
+The tasks of a map run as one execution of the engine, which calls the flow for each item. The tasks
+of a partition are the elements of a slice, and the flow is called once with that slice.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from contextvars import copy_context
+from itertools import chain
 from typing import Any
 
 from holon_transports import CodecError
@@ -24,9 +29,11 @@ from holon_actors.serving import Answer, Batch, Call, Code, FlowNotServed, FlowS
 from holon_actors.serving.catalog import ServedFlow
 from holon_actors.trace_context import TraceContext
 
-# Limits of an execution. Several tasks may have reached them together, and one of them alone not.
-_OF_EXECUTIONS = (MemoryLimitExceeded, CpuTimeExceeded)
-_SLOW_S = 0.25  # then the rest of a batch goes back to the coordinator
+# These limits apply to a whole execution. Several tasks may exceed one together that none exceeds
+# alone, so such a batch is run again one task at a time.
+_EXECUTION_LIMITS = (MemoryLimitExceeded, CpuTimeExceeded)
+# When a batch has run for this long, the tasks that have not started go back to the coordinator.
+_SLOW_S = 0.25
 
 BatchReply = messages.BatchDone | messages.BatchRefused | messages.BatchCrashed
 
@@ -51,19 +58,19 @@ class BatchRunner:
         """`served` runs in place of the flow that the message names."""
         self.nesting = Nesting(message.depth, message.priority)
         self._served = served
-        self._stop = message.stop  # of the tasks that were not given back
+        self._stop = message.stop  # the end of the tasks that were not given back
         self._server = server
         self._message = message
         self._clock = clock
         self._send = send
         self._log = log
         self._items: list[Any] = []
-        self._slices: list[Any] = []  # that have not run
-        self._slice_stop = message.start  # the end of the one that runs
+        self._slices: list[Any] = []  # the slices that have not run yet
+        self._slice_stop = message.start  # the end of the slice that runs
         self._next = message.start  # the first task that has no result
         self._started_at = clock()
         self._called_at = self._started_at
-        self._waited_s = 0.0  # for a slot, a thread or the event loop
+        self._waited_s = 0.0  # the time spent waiting for a slot, a thread or the event loop
         self._one_by_one = server.retries
         self._batch: Batch | None = None
         flow_kind = None if served is None else served.flow.body.kind
@@ -75,7 +82,9 @@ class BatchRunner:
         self._waited_s = self._clock() - self._started_at
         message = self._message
         try:
-            parts = [sliced(_decoded(each.value), each.first, each.last) for each in message.input]
+            parts = [
+                sliced(_decoded(piece.value), piece.first, piece.last) for piece in message.input
+            ]
             if message.slice_of is not None:
                 self._slices = join_neighbours(parts)
                 self._run_slice(message.slice_of)
@@ -83,9 +92,12 @@ class BatchRunner:
         except CodecError as error:
             self._done(message.start, None, error)
             return
-        self._items = parts[0] if len(parts) == 1 else [item for part in parts for item in part]
         if message.no_input:
             self._items = [NO_INPUT]
+        elif len(parts) == 1:
+            self._items = parts[0]
+        else:
+            self._items = list(chain.from_iterable(parts))
         self._run_rest()
 
     def _run_slice(self, parameter: str) -> None:
@@ -99,7 +111,7 @@ class BatchRunner:
         try:
             return input_of_slice(self._flow(), parameter, data, others)
         except FlowNotServed:
-            return data  # the call will be rejected
+            return data  # The server will reject the call, so the input does not matter.
 
     def _flow(self) -> Flow[Any, Any]:
         message = self._message
@@ -107,7 +119,8 @@ class BatchRunner:
 
     def _run_rest(self) -> None:
         first = self._next - self._message.start
-        items = self._items[first : first + (1 if self._one_by_one else self._stop - self._next)]
+        count = 1 if self._one_by_one else self._stop - self._next
+        items = self._items[first : first + count]
         self._batch = Batch(items, self._clock, _SLOW_S, raises=self._server.retries)
         self._batch.new_keeper = self._results.new_keeper
         self._called_at = self._clock()
@@ -133,14 +146,17 @@ class BatchRunner:
                 execution = self._server.begin(call, self._end)
         finally:
             current_nesting.reset(token)
-        if execution is not None:  # else it has ended, and the next part may run by now
-            assert isinstance(execution, Execution)  # a worker has no jobs of a store
+        # None means that the call has ended already. The execution of the next part may be stored.
+        if execution is not None:
+            assert isinstance(execution, Execution)  # A worker runs no durable jobs.
             self._execution = execution
 
     def withdraw(self) -> bool:
         """Stop if the next tasks still wait for a slot. Returns whether they did."""
         execution = self._execution
-        if execution is None or execution.attempts or not (execution.waiting or execution.parked):
+        if execution is None or execution.attempts:
+            return False
+        if not execution.waiting and not execution.parked:
             return False
         self.cancel()
         return True
@@ -154,7 +170,9 @@ class BatchRunner:
         ran_s = self._clock() - began
         if ran_s < _SLOW_S or self._next + len(results) + width >= self._stop:
             return None
-        batch.stopped = True  # first: a thread may be about to start the next task
+        # The batch is stopped before `results` is counted again, as its thread may be about to
+        # start the next task.
+        batch.stopped = True
         self._stop = min(self._stop, self._next + len(results) + width)
         return messages.TasksReturned(self._message.lease, self._stop, ran_s)
 
@@ -180,13 +198,13 @@ class BatchRunner:
             case Code.OVERLOADED | Code.DRAINING | Code.NOT_FOUND:
                 retry_s = answer.retry_after or 0.0
                 self._send(messages.BatchRefused(self._message.lease, str(answer.error), retry_s))
-            case Code.CANCELLED:  # by a drain that took too long
+            case Code.CANCELLED:  # A drain of the worker has taken too long.
                 self._send(
                     messages.BatchCrashed(self._message.lease, "the worker has cancelled the task")
                 )
             case _ if isinstance(answer.error, WorkerCrashed):
                 self._send(messages.BatchCrashed(self._message.lease, str(answer.error)))
-            case _ if isinstance(answer.error, _OF_EXECUTIONS) and self._may_split():
+            case _ if isinstance(answer.error, _EXECUTION_LIMITS) and self._may_split():
                 self._one_by_one = True
                 self._run_rest()
             case _:
@@ -219,17 +237,21 @@ class BatchRunner:
 
     def _end_part(self, part: Part) -> None:
         """Send results, in several messages if they are large."""
-        error, left = part.error, len(part.results)
+        error = part.error
+        left = len(part.results)
         if part.seconds is not None and not self._one_by_one:
             self._waited_s += max(0.0, self._clock() - self._called_at - part.seconds)
         is_slow = bool(self._message.protocol) and self._clock() - self._started_at > _SLOW_S
-        returned = is_slow and error is None and 0 < left < self._stop - self._next
+        is_partly_done = 0 < left < self._stop - self._next
+        returned = is_slow and error is None and is_partly_done
         if returned:
             self._stop = self._next + left
         try:
             for packed, count in self._results.packed(part.results):
                 left -= count
-                self._done(self._next + count, packed, None if left else error, returned=returned)
+                # The error belongs after the last result, so only the last message has it.
+                final_error = None if left else error
+                self._done(self._next + count, packed, final_error, returned=returned)
                 self._next += count
         except CodecError as unsendable:
             self._done(self._next, None, unsendable)
@@ -251,8 +273,18 @@ class BatchRunner:
         is_last = stop >= self._stop or error is not None
         took_s = self._clock() - self._started_at if is_last else None
         described = None if error is None else describe(error)
-        facts = self._message.lease, self._next, stop, results, described, took_s, self._log.take()
-        self._send(messages.BatchDone(*facts, "", self._waited_s, returned and is_last))
+        done = messages.BatchDone(
+            lease=self._message.lease,
+            start=self._next,
+            stop=stop,
+            results=results,
+            error=described,
+            took_s=took_s,
+            log=self._log.take(),
+            waited_s=self._waited_s,
+            returned=returned and is_last,
+        )
+        self._send(done)
 
 
 def _decoded(packed: Packed) -> Any:

@@ -19,7 +19,7 @@ from holon_actors.runtime.threads import WorkerThread
 from holon_actors.util.cgroups import available_cores
 
 _SAMPLE_S = 0.1
-_IDLE_S = 0.5  # between two checks while fewer than two threads are busy
+_IDLE_S = 0.5  # the pause between two checks while fewer than two threads are busy
 
 _log = logging.getLogger("holon_actors")
 
@@ -54,30 +54,36 @@ class GilWatch:
 
     def _watch(self) -> None:
         while not self._stopping.wait(_IDLE_S):
-            if len(self._running()) >= 2 and (flows := self._sample_while_busy()):
+            if len(self._running()) < 2:
+                continue
+            flows = self._sample_while_busy()
+            if flows:
                 self._warn(flows)
                 return
 
     def _sample_while_busy(self) -> list[str]:
-        contention, busy_at = GilContention(), time.monotonic()
+        contention = GilContention()
+        busy_at = time.monotonic()
         while time.monotonic() - busy_at < _IDLE_S and not self._stopping.is_set():
             sample = self._sample()
             if len(sample.task_cpu_s) >= 2:
                 busy_at = time.monotonic()
-            if flows := contention.add(sample):
+            flows = contention.add(sample)
+            if flows:
                 return flows
         return []
 
     def _sample(self) -> Sample:
         before = {thread: thread.cpu_time_s() for thread in self._threads()}
-        process_s, started = time.process_time(), time.monotonic()
+        process_s = time.process_time()
+        started = time.monotonic()
         self._stopping.wait(_SAMPLE_S)
         seconds = time.monotonic() - started
-        used = {
-            (id(thread), execution.flow.meta.name): max(0.0, thread.cpu_time_s() - before[thread])
-            for thread, execution in self._running().items()
-            if thread in before
-        }
+        used = {}
+        for thread, execution in self._running().items():
+            if thread in before:
+                task = (id(thread), execution.flow.meta.name)
+                used[task] = max(0.0, thread.cpu_time_s() - before[thread])
         # A thread that wants the GIL gets it from a running one only after the switch interval.
         was_taken = seconds - _SAMPLE_S >= 0.9 * sys.getswitchinterval()
         return Sample(seconds, was_taken, time.process_time() - process_s, used)
@@ -86,12 +92,13 @@ class GilWatch:
         return list(self._engine._engine_state.threads.copy())
 
     def _running(self) -> dict[WorkerThread, Execution[Any]]:
-        found = ((thread, thread.execution) for thread in self._threads())
-        return {thread: execution for thread, execution in found if execution is not None}
+        # Each `execution` is read only once, as its thread may change it at any time.
+        pairs = ((thread, thread.execution) for thread in self._threads())
+        return {thread: execution for thread, execution in pairs if execution is not None}
 
     def _warn(self, flows: list[str]) -> None:
         for execution in self._running().values():
-            if execution.flow.meta.name in flows:  # the log of its job gets the warning too
+            if execution.flow.meta.name in flows:  # The log of that job gets the warning too.
                 current_output.set(execution.context.get(current_output))
         _log.warning(
             "worker %s: tasks of flow %s are CPU-bound and share one core, because they run in "

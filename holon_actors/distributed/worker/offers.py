@@ -1,4 +1,8 @@
-"""What a worker offers to coordinators: its own flows, and compositions of them."""
+"""What a worker offers to coordinators: its own flows, and compositions of them.
+
+A client may run a composition, such as `a | b`, that no worker serves under a name. It is sent as
+data, and the worker builds it from its own flows `a` and `b`, the *leaves*. No code is sent.
+"""
 
 from __future__ import annotations
 
@@ -17,8 +21,10 @@ from holon_actors.flows.requirements import labels_of
 from holon_actors.serving import FlowServer
 from holon_actors.serving.catalog import Catalog, ServedFlow
 
+# The most batches that may wait for each slot.
 _AHEAD_MAX = 64
-_COMPOSITIONS_MAX = 256  # that stay built, with the state of their caches and limits
+# This many compositions stay built, and so keep the state of their caches and limits.
+_COMPOSITIONS_MAX = 256
 
 
 def code_of(flow: Flow[Any, Any]) -> str:
@@ -39,7 +45,7 @@ class Offers:
         self._built: OrderedDict[bytes, ServedFlow] = OrderedDict()
 
     def forget(self) -> None:
-        """Take in that the server has other flows now."""
+        """Drop all that was computed from the server's flows, as they have changed."""
         self._ready = None
         self._stages = _unnamed_stages(self._server.catalog)
         self._built.clear()
@@ -47,16 +53,25 @@ class Offers:
     def ready(self) -> WorkerReady:
         """Return the message that offers the flows whose labels the worker has."""
         if self._ready is None:
-            flows, facts = [], []
+            flows = []
+            facts = []
             for served in (*self._stages.values(), *self._server.catalog):
-                needed = labels_of(served.flow)
-                key = served.name, served.version
-                facts.append(FlowFacts(*key, code_of(served.flow), sorted(needed) or None))
-                if needed.issubset(self._labels):
-                    flows.append([*key, not served.flow.meta.at_most_once])
-            ahead = min(_AHEAD_MAX, self._server.engine.queue_size // self._slots)
-            worker = self._name, self._slots, flows, __version__, PROTOCOL
-            self._ready = WorkerReady(*worker, list(self._labels), facts, ahead)
+                labels = labels_of(served.flow)
+                code = code_of(served.flow)
+                facts.append(FlowFacts(served.name, served.version, code, sorted(labels) or None))
+                if labels.issubset(self._labels):
+                    may_repeat = not served.flow.meta.at_most_once
+                    flows.append([served.name, served.version, may_repeat])
+            self._ready = WorkerReady(
+                name=self._name,
+                slots=self._slots,
+                flows=flows,
+                release=__version__,
+                protocol=PROTOCOL,
+                labels=list(self._labels),
+                code=facts,
+                ahead=min(_AHEAD_MAX, self._server.engine.queue_size // self._slots),
+            )
         return self._ready
 
     def composed(self, batch: RunBatch) -> ServedFlow | None:
@@ -74,9 +89,11 @@ class Offers:
                 leaves.append(self._stages.get(name) or self._server.catalog.find(name, version))
                 return leaves[-1].flow
 
-            made = build(unpack(batch.composition, at_worker=True), find)
-            # Statistics go by name, and clients could send any number of names.
-            served = ServedFlow(leaves[0].name if leaves else "composition", made)
+            flow = build(unpack(batch.composition, at_worker=True), find)
+            # The composition gets the name of its first leaf. Statistics are kept by name, and
+            # clients could send any number of names.
+            name = leaves[0].name if leaves else "composition"
+            served = ServedFlow(name, flow)
         self._built[key] = served
         if len(self._built) > _COMPOSITIONS_MAX:
             self._built.popitem(last=False)
@@ -87,11 +104,14 @@ def _unnamed_stages(catalog: Catalog) -> dict[str, ServedFlow]:
     """Return the stages of compositions that are served under the name of their combinator, as in
     `{"pipe": a | b}`. A client that has the same composition sends it as data.
     """
-    stages, names = {}, set(catalog.names)
+    stages = {}
+    names = set(catalog.names)
     for served in catalog:
-        if served.name == served.flow.body.kind:
-            with suppress(ConfigError):  # no client can send it
-                composition = composition_of(served.flow)
-                for leaf in () if composition is None else composition.leaves:
-                    stages[leaf.meta.name] = ServedFlow(leaf.meta.name, leaf, leaf.meta.version)
+        if served.name != served.flow.body.kind:
+            continue
+        with suppress(ConfigError):  # No client can send such a composition as data.
+            composition = composition_of(served.flow)
+            leaves = () if composition is None else composition.leaves
+            for leaf in leaves:
+                stages[leaf.meta.name] = ServedFlow(leaf.meta.name, leaf, leaf.meta.version)
     return {name: stage for name, stage in stages.items() if name not in names}

@@ -1,7 +1,8 @@
 """Keeps what tasks log and print, for the log of their job.
 
-Records are taken above the root logger, so the program's own logging works as without a worker:
-`logging.basicConfig` has its effect, and warnings reach stderr if there is no handler.
+Records are taken by a logger that is made the parent of the root logger, so the program's own
+logging works as without a worker: `logging.basicConfig` has its effect, and warnings reach stderr
+if there is no handler.
 """
 
 from __future__ import annotations
@@ -17,11 +18,12 @@ from threading import Lock, RLock
 from holon_actors.distributed.reports import LogLine
 from holon_actors.interprocess.task_output import PrintCapture, current_output
 
-_LINES = 500  # that wait to be taken; the last ones are kept
-_TEXT = 4_000  # characters of a line
-_OWN = "holon_actors"
+_LINES_MAX = 500  # Only the last 500 lines wait to be taken.
+_LINE_CHARS_MAX = 4_000  # the most characters of a line
+_HOLON_LOGGER = "holon_actors"
 
-_installing = Lock()  # the loggers belong to the process
+# Several workers of one process share its loggers, and change them under this lock.
+_installing = Lock()
 
 
 class TaskLog:
@@ -55,14 +57,15 @@ class TaskLog:
 
     def log(self, record: logging.LogRecord) -> None:
         """Keep a record. Holon's notes on its own work are not about the task."""
-        if record.levelno >= logging.WARNING or record.name.partition(".")[0] != _OWN:
+        package, _, _ = record.name.partition(".")
+        if record.levelno >= logging.WARNING or package != _HOLON_LOGGER:
             text = _shortened(self._capture.format(record))
             line = LogLine(record.created, record.levelname, record.name, text)
             self._update(lambda buffer: buffer.add(line))
 
     def add_error(self, text: str) -> None:
         """Keep a line about a task that has failed."""
-        line = LogLine(time.time(), "ERROR", _OWN, _shortened(text))
+        line = LogLine(time.time(), "ERROR", _HOLON_LOGGER, _shortened(text))
         self._update(lambda buffer: buffer.add(line))
 
     def write(self, stream: str, writer: int, text: str | None) -> None:
@@ -76,7 +79,8 @@ class TaskLog:
         if os.getpid() != self._capture.pid:
             return  # the task has forked, and the lock may be held for ever
         with self._capture.buffers_lock:
-            buffer = self._buffer = self._buffer or _Buffer()
+            buffer = self._buffer or _Buffer()
+            self._buffer = buffer
             had_news = buffer.has_news
             change(buffer)
             is_first = buffer.has_news and not had_news
@@ -101,10 +105,10 @@ class _Active:
 class _OpenLine:
     """Printed text that has no newline yet."""
 
-    at: float
+    written_at: float
     text: str = ""
     is_flushed: bool = False
-    was_taken: bool = False  # its start
+    was_taken: bool = False  # The start of the line was sent already, after a flush.
 
 
 class _Buffer:
@@ -112,12 +116,13 @@ class _Buffer:
 
     def __init__(self) -> None:
         self.has_news = False
-        self._lines: deque[LogLine] = deque(maxlen=_LINES)
+        self._lines: deque[LogLine] = deque(maxlen=_LINES_MAX)
         self._dropped = 0
         self._open: dict[tuple[str, int], _OpenLine] = {}  # by stream and thread
 
     def add(self, line: LogLine) -> None:
-        self._dropped += len(self._lines) == _LINES
+        if len(self._lines) == _LINES_MAX:
+            self._dropped += 1
         self._lines.append(line)
         self.has_news = True
 
@@ -130,41 +135,49 @@ class _Buffer:
                 self._add_printed(source, line)
         if rest:
             line = self._open.setdefault(source, _OpenLine(now))
-            line.at, line.text, line.is_flushed = now, _visible(line.text + rest), False
+            line.written_at = now
+            line.text = _visible(line.text + rest)
+            line.is_flushed = False
 
     def flush(self, source: tuple[str, int]) -> None:
         line = self._open.get(source)
         if line is not None and line.text:
-            line.is_flushed = self.has_news = True
+            line.is_flushed = True
+            self.has_news = True
 
     def take(self, *, live: bool) -> list[LogLine]:
         for source, line in list(self._open.items()):
-            if line.text and (line.is_flushed or not live):
+            is_due = line.is_flushed or not live
+            if line.text and is_due:
                 self._add_printed(source, line)
-                line.text, line.was_taken = "", True
+                line.text = ""
+                line.was_taken = True
         lines = list(self._lines)
         if self._dropped:
             text = f"lines dropped because tasks wrote them too quickly: {self._dropped:,}"
-            lines.insert(0, LogLine(lines[0].at, "WARNING", _OWN, text))
+            lines.insert(0, LogLine(lines[0].at, "WARNING", _HOLON_LOGGER, text))
         self._lines.clear()
-        self._dropped, self.has_news = 0, False
+        self._dropped = 0
+        self.has_news = False
         return lines
 
     def _add_printed(self, source: tuple[str, int], line: _OpenLine) -> None:
-        self.add(LogLine(line.at, "INFO", source[0], _visible(line.text).rstrip("\r")))
+        stream, _ = source
+        self.add(LogLine(line.written_at, "INFO", stream, _visible(line.text).rstrip("\r")))
 
 
 def _visible(text: str) -> str:
     """Return a line as a terminal shows it: a progress bar overwrites itself."""
-    return _shortened(text[text.rstrip("\r").rfind("\r") + 1 :])
+    last_return = text.rstrip("\r").rfind("\r")
+    return _shortened(text[last_return + 1 :])
 
 
 def _shortened(text: str) -> str:
     """Return text that can be sent. Of a long one the end is kept too: a traceback has its error
     there.
     """
-    if len(text) > _TEXT:
-        text = f"{text[: _TEXT // 2]} [...] {text[-_TEXT // 2 + 7 :]}"
+    if len(text) > _LINE_CHARS_MAX:
+        text = f"{text[: _LINE_CHARS_MAX // 2]} [...] {text[-_LINE_CHARS_MAX // 2 + 7 :]}"
     return text if text.isascii() else text.encode(errors="backslashreplace").decode()
 
 
@@ -208,6 +221,7 @@ class LogCapture(logging.Handler):
                 log.log(record)
             except Exception:  # noqa: BLE001  # as in any handler: the arguments may be wrong
                 self.handleError(record)
+        # This handler keeps `logging` from using its last resort, so that is done here.
         last_resort = logging.lastResort
         if last_resort and record.levelno >= last_resort.level and self._is_first(record):
             last_resort.handle(record)
@@ -215,8 +229,8 @@ class LogCapture(logging.Handler):
 
     def _is_first(self, record: logging.LogRecord) -> bool:
         """Return whether no other handler has had a record."""
-        found = logging.root.manager.loggerDict.get(record.name)
-        logger: logging.Logger | None = found if isinstance(found, logging.Logger) else logging.root
+        named = logging.root.manager.loggerDict.get(record.name)
+        logger: logging.Logger | None = named if isinstance(named, logging.Logger) else logging.root
         while logger is not None and not logger.handlers:
             logger = logger.parent
         return logger is not None and logger.handlers[:1] == [self]

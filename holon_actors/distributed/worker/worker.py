@@ -1,4 +1,8 @@
-"""A worker: runs the tasks of coordinators."""
+"""`Worker`, the class by which a program runs the tasks of coordinators.
+
+It checks the settings, and starts and stops the parts: an engine, a flow server around it, and the
+actor of `worker_actor`, which speaks with the coordinators.
+"""
 
 from __future__ import annotations
 
@@ -6,8 +10,7 @@ import asyncio
 import math
 import os
 import socket
-from asyncio import Future
-from collections.abc import Callable, Container, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
@@ -20,96 +23,23 @@ from holon_actors.distributed.messages import WorkerLeaving
 from holon_actors.distributed.peer_link import checked_urls, is_protected
 from holon_actors.distributed.worker import worker_actor
 from holon_actors.distributed.worker.gil_watch import GilWatch
+from holon_actors.distributed.worker.task_limit import TaskLimitServer, count_tasks
 from holon_actors.errors import ConfigError
 from holon_actors.flows import ISOLATIONS, Isolation
 from holon_actors.flows.requirements import labels_of
 from holon_actors.runtime import Engine, WrongIsolation
-from holon_actors.serving import Answer, Batch, Call, Catalog, Code, FlowServer, Part
+from holon_actors.serving import Catalog, FlowServer
 from holon_actors.serving.catalog import Flows, ServedFlow
-from holon_actors.serving.errors import ServerDraining
 from holon_actors.serving.last_notice import give_last_notice
 from holon_actors.serving.lifecycle import FlowHost, flow_server
-from holon_actors.serving.server import DRAIN_RETRY_S
 from holon_actors.typed_values.setting_checks import check_integer, check_one_of, require
 from holon_actors.util.cgroups import available_cores
-from holon_actors.util.loops.loop_clock import precise_clock
 
 if TYPE_CHECKING:
     from holon_transports.security import Curve
 
 
 _QUEUED_PER_SLOT = 80  # a coordinator sends up to 64 short batches ahead for each slot
-
-
-# Keeps a process from running more than so many tasks, so that what they leak is freed.
-#
-# The engine replaces a worker process before a batch that would take it past the limit. Tasks that
-# run in the worker's own process are counted here, and the worker restarts after the last one.
-
-
-def count_tasks(value: Any) -> int:
-    """Return the number of tasks in the input of an execution, or in its result."""
-    if isinstance(value, Batch):
-        return len(value.inputs)
-    if isinstance(value, Part):
-        return len(value.results) + (value.error is not None)
-    return 1
-
-
-class TaskLimitServer(FlowServer):
-    """Shortens each batch to the tasks that its process may run. The caller sends the rest again.
-
-    With `on_reached`, the tasks of flows that are not `isolated` count for this process. It is
-    called when the last one has been accepted, and further ones are rejected.
-    """
-
-    def __init__(
-        self,
-        catalog: Catalog,
-        engine: Engine,
-        max_tasks: int,
-        isolated: Container[str],
-        on_reached: Callable[[], None] | None,
-    ) -> None:
-        clock, rng = precise_clock(engine.system.loop), engine.system.rng
-        super().__init__(catalog, engine, clock=clock, rng=rng, timeout=math.inf)
-        self._max_tasks = max_tasks
-        self._isolated = isolated
-        self._on_reached = on_reached
-        self._left = max_tasks  # Invariant: once it is 0, it stays 0
-
-    def begin(self, call: Call, answered: Callable[[Answer], None]) -> Future[Any] | None:
-        """Run as many tasks of a call as the limit allows."""
-        if self._on_reached is None or call.flow in self._isolated:
-            _shorten(call, self._max_tasks)
-            return super().begin(call, answered)
-        if not self._left:
-            error = ServerDraining(DRAIN_RETRY_S)
-            answered(Answer(Code.DRAINING, error=error, retry_after=DRAIN_RETRY_S))
-            return None
-        accepted = _shorten(call, self._left)
-        self._left -= accepted
-        if not self._left:
-            self._on_reached()
-
-        def end(answer: Answer) -> None:
-            if self._left:  # a slow batch returns before all its tasks have run
-                self._left += accepted - _tasks_run(answer, accepted)
-            answered(answer)
-
-        return super().begin(call, end)
-
-
-def _shorten(call: Call, most: int) -> int:
-    if call.each:
-        call.input.inputs = call.input.inputs[:most]
-    return count_tasks(call.input)
-
-
-def _tasks_run(answer: Answer, accepted: int) -> int:
-    if answer.code is Code.OK:
-        return count_tasks(answer.value)
-    return 0 if answer.code.has_not_begun else accepted
 
 
 class Worker(FlowHost):
@@ -134,7 +64,8 @@ class Worker(FlowHost):
     """
 
     _store_advice = "a coordinator has none; use a DurableEngine, or holon worker --store"
-    _can_restart = False  # its own process, when that has run `max_tasks` tasks
+    # Whether the worker may restart its own process after `max_tasks` tasks, as `holon worker` may.
+    _can_restart = False
 
     def __init__(
         self,
@@ -166,10 +97,11 @@ class Worker(FlowHost):
         self._slots = slots
         self._join = checked_urls(join, protected=is_protected(system, security, insecure))
         self._admission = worker_actor.Admission(self._join)
+        default_isolation: Isolation = "auto" if max_tasks is None else "process"
         self._engine = engine or Engine(
             max_concurrency=slots,
             queue_size=_QUEUED_PER_SLOT * slots,
-            isolation=isolation or ("auto" if max_tasks is None else "process"),
+            isolation=isolation or default_isolation,
         )
         self._max_tasks = max_tasks
         if max_tasks is not None:
@@ -218,12 +150,16 @@ class Worker(FlowHost):
         runnable = [served for served in self._catalog if self._has_labels_of(served)]
         await self._start_engine(runnable)
         server = self._new_server(runnable)
-        facts = self.name, self._slots, self._join, self.labels, self._kept, self._admission
         self._actor = Component(
             self.system,
             worker_actor.WorkerActor,
             server,
-            *facts,
+            self.name,
+            self._slots,
+            self._join,
+            self.labels,
+            self._kept,
+            self._admission,
             name=worker_actor.ACTOR_NAME,
             replace=True,
             on_replace=self._on_replace,
@@ -236,14 +172,16 @@ class Worker(FlowHost):
             self._tell(worker_actor.Leave())
 
     def _new_server(self, runnable: list[ServedFlow]) -> FlowServer:
-        catalog, engine, system = self._catalog, self._engine, self.system
+        catalog = self._catalog
+        engine = self._engine
+        system = self.system
         if self._max_tasks is None or engine.state != "running":
             return flow_server(
                 catalog, engine, system.loop, rng=system.rng, keeps_keys=False, timeout=math.inf
             )
-        here = {served.name for served in runnable if self._counts_here(served)}
-        isolated = {served.name for served in runnable} - here
-        on_reached = self._limit_reached.set if here else None
+        in_this_process = {served.name for served in runnable if self._counts_here(served)}
+        isolated = {served.name for served in runnable} - in_this_process
+        on_reached = self._limit_reached.set if in_this_process else None
         return TaskLimitServer(catalog, engine, self._max_tasks, isolated, on_reached)
 
     def _has_labels_of(self, served: ServedFlow) -> bool:
@@ -253,21 +191,21 @@ class Worker(FlowHost):
         """Return whether the tasks of a flow count towards `max_tasks` for this process. Raises
         `ConfigError` if they do, and the process is not the worker's to restart.
         """
-        where = "process"
+        isolation = "process"
         if self._max_tasks is not None and not is_simulated(self.system.loop):
-            with suppress(WrongIsolation):  # each task gets that error
-                where = self._engine._isolations.placement_of(served.flow, None).isolation
-        if where != "process" and not self._can_restart:
+            with suppress(WrongIsolation):  # Each task of such a flow fails with that error.
+                isolation = self._engine._isolations.placement_of(served.flow, None).isolation
+        if isolation != "process" and not self._can_restart:
             raise ConfigError(
                 f"Worker(max_tasks={self._max_tasks}): flow {served.name!r} runs in your program's "
-                f'own process (isolation "{where}"), which a Worker cannot replace; give the flow '
-                'isolation="process", or use holon worker --max-tasks'
+                f'own process (isolation "{isolation}"), which a Worker cannot replace; give the '
+                'flow isolation="process", or use holon worker --max-tasks'
             )
-        return where != "process"
+        return isolation != "process"
 
     async def _prepare_registered(self, served: ServedFlow) -> None:
         if self._has_labels_of(served):
-            self._counts_here(served)
+            self._counts_here(served)  # This is called for its `ConfigError`.
             await super()._prepare_registered(served)
 
     def _on_flows_changed(self, added: Sequence[ServedFlow], removed: Sequence[ServedFlow]) -> None:

@@ -1,4 +1,9 @@
-"""The actor `/user/worker`: takes batches of tasks from the coordinator that leads."""
+"""The actor `/user/worker`: takes batches of tasks from the coordinator that leads.
+
+The actor offers the worker's flows to each coordinator, and starts a `BatchRunner` for each batch.
+While batches run, it *looks* at them ten times a second, and reports new log lines, tasks that wait
+behind slow ones, and slots that are blocked or free.
+"""
 
 from __future__ import annotations
 
@@ -38,6 +43,7 @@ ACTOR_NAME = "worker"
 COORDINATOR = "coordinator"
 LOOK_S = 0.1
 
+# What a coordinator assumes until it is told otherwise: each batch takes exactly one slot.
 _AS_LEASED = SlotsChanged(0, 0)
 # A coordinator does not confirm `WorkerReady`. But those of all releases reply to this, leader or
 # not, and only after they have handled what was sent before it.
@@ -45,8 +51,10 @@ _ANY_QUESTION = DescribeJobs(0)
 
 
 class Admission:
-    """Written by the worker's actor, and read by its readiness check. `join` has the addresses
-    that the worker dials. Without any, it only waits to be dialled, and is always ready.
+    """Tells the worker's readiness check whether a coordinator has accepted the worker.
+
+    `join` has the addresses that the worker dials. Without any, the worker only waits to be
+    dialled, and is always ready.
     """
 
     def __init__(self, join: Sequence[str] = ()) -> None:
@@ -119,19 +127,22 @@ class WorkerActor(Actor):
         self._offers = Offers(server, name, slots, labels)
         self._join = join
         self._admission = admission or Admission(join)
-        self._epochs: dict[ActorRef[Any], int] = {}  # of each coordinator that is linked
-        self._slots: dict[ActorRef[Any], SlotsChanged] = {}  # as sent to those that understand it
+        # The epoch of each coordinator that is linked.
+        self._epochs: dict[ActorRef[Any], int] = {}
+        # The last `SlotsChanged` of each coordinator that understands that message.
+        self._slots: dict[ActorRef[Any], SlotsChanged] = {}
+        # The batches that run, by their coordinator and the number of their lease.
         self._running: dict[tuple[ActorRef[Any], int], BatchRunner] = {}
         self._leaving = False
         self._will_look = False
-        self._has_sent_logs = False  # since the last look
+        self._has_sent_logs = False  # Log lines were sent since the last look.
         self._kept = KeptResults() if kept is None else kept
         self._capture = LogCapture()
 
     def started(self) -> None:
         """Dial the coordinators that are known."""
         self._capture.install()
-        self._own = self.ref
+        self._own_ref = self.ref
         for url in self._join:
             self.spawn(PeerLink, url, COORDINATOR)
 
@@ -147,7 +158,8 @@ class WorkerActor(Actor):
             case _Look():
                 self._look()
             case _Logged():
-                if not self._has_sent_logs:  # else the next look sends it, with others
+                # Only the first line is sent at once. The next look sends the others together.
+                if not self._has_sent_logs:
                     self._has_sent_logs = True
                     self._send_logs()
             case _:
@@ -178,7 +190,7 @@ class WorkerActor(Actor):
                 self._epochs.pop(ref, None)
                 self._slots.pop(ref, None)
                 self._admission.discard(ref)
-                self._forsake(ref)
+                self._cancel_batches_of(ref)
             case _:
                 self.unhandled(message)
 
@@ -213,7 +225,7 @@ class WorkerActor(Actor):
         self._send(coordinator, ready)
 
     def _send(self, coordinator: ActorRef[Any], message: Any) -> None:
-        tell_always(coordinator, message, self._own)
+        tell_always(coordinator, message, self._own_ref)
 
     def _know(self, coordinator: ActorRef[Any]) -> None:
         if coordinator not in self._epochs:
@@ -226,17 +238,19 @@ class WorkerActor(Actor):
             return True
         self._know(coordinator)
         if epoch > self._epochs[coordinator]:
-            self._slots.pop(coordinator, None)  # it has started to lead, and knows nothing yet
+            # A coordinator that has just started to lead knows nothing about the slots.
+            self._slots.pop(coordinator, None)
         if epoch > max(self._epochs.values()):
             for key in list(self._running):
                 self._cancel(key)
         self._epochs[coordinator] = max(epoch, self._epochs[coordinator])
         return epoch == max(self._epochs.values())
 
-    def _forsake(self, gone: ActorRef[Any]) -> None:
-        for key in list(self._running):
-            if key[0] == gone:
-                self._cancel(key)
+    def _cancel_batches_of(self, gone: ActorRef[Any]) -> None:
+        """Cancel the batches of a coordinator that is gone."""
+        for coordinator, lease in list(self._running):
+            if coordinator == gone:
+                self._cancel((coordinator, lease))
 
     def _cancel(self, key: tuple[ActorRef[Any], int]) -> None:
         runner = self._running.pop(key, None)
@@ -247,7 +261,8 @@ class WorkerActor(Actor):
         runner = self._running.get(key)
         if runner is not None and runner.withdraw():
             del self._running[key]
-            self._send(key[0], BatchRefused(key[1], "the coordinator has asked for it"))
+            coordinator, lease = key
+            self._send(coordinator, BatchRefused(lease, "the coordinator has asked for it"))
 
     def _run(self, message: RunBatch, sender: ActorRef[Any]) -> None:
         if not self._obey(message.epoch, sender):
@@ -261,9 +276,12 @@ class WorkerActor(Actor):
             self._send(sender, BatchRefused(message.lease, str(error)))
             return
         except HolonError as error:
-            place = message.lease, message.start, message.start
-            self._send(sender, BatchDone(*place, None, describe(error), 0.0))
+            start = message.start
+            failure = BatchDone(message.lease, start, start, None, describe(error), took_s=0.0)
+            self._send(sender, failure)
             return
+
+        # Arrays that arrived as copies belong to this worker, so the flow may write to them.
         if any(piece.value.buffers for piece in message.input) and sends_copies(sender):
             pieces = [replace(piece, value=owned(piece.value)) for piece in message.input]
             message = replace(message, input=pieces)
@@ -282,24 +300,28 @@ class WorkerActor(Actor):
     ) -> None:
         runner = self._running.get(key)
         if runner is None:
-            return  # cancelled
+            return  # The batch was cancelled.
+        coordinator, _ = key
         if not isinstance(reply, BatchDone):
-            if (logged := runner.logged(live=False)) is not None:
-                self._send(key[0], logged)
+            logged = runner.logged(live=False)
+            if logged is not None:
+                self._send(coordinator, logged)
         elif keep_above is not None:
             reply = self._keep_large(reply, keep_above)
-        self._send(key[0], reply)  # if it raises, the runner sends that error
+        # If the reply is too large, this raises, and the runner sends that error instead.
+        self._send(coordinator, reply)
         if not isinstance(reply, BatchDone) or reply.took_s is not None:
             del self._running[key]
 
     def _on_logged(self) -> None:
         """Have the new lines sent. Called in any thread, also after the end of this actor."""
-        if not self._has_sent_logs and self._own.is_alive:
-            self._own.tell(_Logged())
+        if not self._has_sent_logs and self._own_ref.is_alive:
+            self._own_ref.tell(_Logged())
 
     def _send_logs(self) -> None:
         for (coordinator, _), runner in self._running.items():
-            if (logged := runner.logged(live=True)) is not None:
+            logged = runner.logged(live=True)
+            if logged is not None:
                 self._send(coordinator, logged)
 
     def _look_later(self) -> None:
@@ -309,16 +331,21 @@ class WorkerActor(Actor):
 
     def _look(self) -> None:
         """Send new lines of logs, the tasks that wait behind slow ones, and the use of slots."""
-        self._will_look = self._has_sent_logs = False
+        self._will_look = False
+        self._has_sent_logs = False
         self._send_logs()
         for (coordinator, _), runner in self._running.items():
-            if (returned := runner.give_back()) is not None:
+            returned = runner.give_back()
+            if returned is not None:
                 self._send(coordinator, returned)
         blocked = self._server.engine.stats().abandoned
-        for coordinator, told in self._slots.items():
-            own = (runner for key, runner in self._running.items() if key[0] == coordinator)
-            slots = SlotsChanged(blocked, sum(runner.nesting.waits > 0 for runner in own))
-            if slots != told:
+        for coordinator, last_sent in self._slots.items():
+            waiting = sum(
+                sender == coordinator and runner.nesting.waits > 0
+                for (sender, _), runner in self._running.items()
+            )
+            slots = SlotsChanged(blocked, waiting)
+            if slots != last_sent:
                 self._slots[coordinator] = slots
                 self._send(coordinator, slots)
         if self._running or blocked:
@@ -330,9 +357,9 @@ class WorkerActor(Actor):
         else:
             self._send(sender, KeptSent(message.key, self._kept.get(message.key)))
 
-    def _keep_large(self, reply: BatchDone, most: int) -> BatchDone:
-        """Keep a result here that has more than so many bytes, and return the reply without it."""
-        if reply.results is None or size_of(reply.results) <= most:
+    def _keep_large(self, reply: BatchDone, bytes_max: int) -> BatchDone:
+        """Keep a result here that has more than `bytes_max`, and return the reply without it."""
+        if reply.results is None or size_of(reply.results) <= bytes_max:
             return reply
         key = f"{self.system.rng.randrange(1 << 64):016x}"
         self._kept.keep(key, reply.results)

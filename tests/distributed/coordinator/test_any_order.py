@@ -10,7 +10,7 @@ import pytest
 from holon_transports import CodecError
 
 from holon_actors.distributed import SchedulingSettings
-from holon_actors.distributed.coordinator.job_reports import described
+from holon_actors.distributed.coordinator.job_problems import described
 from holon_actors.distributed.coordinator.job_runner import JobRunner
 from holon_actors.distributed.coordinator.job_store import MemoryJobStore
 from holon_actors.distributed.messages import (

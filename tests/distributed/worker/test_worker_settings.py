@@ -13,7 +13,7 @@ import pytest
 
 from holon_actors import ActorSystem, ConfigError, Engine, flow, needs, resource
 from holon_actors.distributed import Coordinator, Worker
-from holon_actors.distributed.worker.worker import TaskLimitServer
+from holon_actors.distributed.worker.task_limit import TaskLimitServer
 from holon_actors.serving import Answer, Batch, Call, Catalog, Code
 
 HEARTBEAT_S = 30.0
