@@ -1,4 +1,9 @@
-"""What users do with a cluster: execute, map and submit."""
+"""The methods with which users run flows on a cluster, and inspect its jobs.
+
+`execute`, `map` and `submit` each start one job. The job of `submit` is *durable*: it outlives its
+client. The other jobs end when their caller stops waiting. Every method reaches the leading
+coordinator through a `Contact`, so it works alike for a local and a remote coordinator.
+"""
 
 from __future__ import annotations
 
@@ -46,53 +51,55 @@ from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.setting_checks import check_one_of, require
 from holon_actors.util.user_errors import add_note
 
-FOLLOW_S = 0.2  # between two requests for new lines of a log
-LISTED_MAX = 100_000  # jobs that a client fetches to filter them itself
+FOLLOW_S = 0.2  # The pause between two requests for new lines of a log.
+LISTED_MAX = 100_000  # How many jobs a client fetches when it has to filter them itself.
 
 
 class LogReader:
-    """Knows which lines were seen."""
+    """Follows the log of a job through repeated requests, and returns each line once."""
 
     def __init__(self) -> None:
-        self._seen = 0
-        self._last: LogLine | None = None
+        self._read_count = 0
+        self._last_line: LogLine | None = None
 
     @property
     def wanted(self) -> int:
-        """The number of the first line to ask for: the last one that was seen. If that has changed,
-        another coordinator has started a new log.
+        """The number of the first line to ask for, which is the last line that was read. If that
+        line comes back changed, another coordinator has started a new log.
         """
-        return max(0, self._seen - 1)
+        return max(0, self._read_count - 1)
 
     def new_lines(self, details: JobDetails) -> list[LogLine]:
         """Return the lines that were not seen, after one that reports how many are missing."""
         lines = details.log
-        first = details.logged - len(lines)
-        if self._last is None:
+        first_number = details.logged - len(lines)
+        if self._last_line is None:
             fresh = lines
-        elif not details.logged and self._last in lines:  # an older release sends all, uncounted
-            fresh = lines[lines.index(self._last) + 1 :]
-        elif lines[:1] == [self._last]:
+        elif not details.logged and self._last_line in lines:
+            # A coordinator of an older release sends all its lines, and does not count them.
+            fresh = lines[lines.index(self._last_line) + 1 :]
+        elif lines[:1] == [self._last_line]:
             fresh = lines[1:]
-        elif first > self.wanted:
-            missed = first - self._seen
+        elif first_number > self.wanted:
+            missed = first_number - self._read_count
             text = f"lines skipped because tasks wrote them too quickly: {missed:,}"
-            fresh = [LogLine(lines[0].at, "WARNING", "holon_actors", text)] * (missed > 0) + lines
-        elif first > 0:
-            self._seen, self._last = 0, None  # to ask for the new log from its start
+            warning = LogLine(lines[0].at, "WARNING", "holon_actors", text)
+            fresh = [warning, *lines] if missed > 0 else list(lines)
+        elif first_number > 0:
+            # The lines belong to a new log, so the next request asks for that log from its start.
+            self._read_count = 0
+            self._last_line = None
             return [] if details.info.status == "running" else lines
         else:
             fresh = lines
-        self._seen, self._last = details.logged, lines[-1] if lines else None
+        self._read_count = details.logged
+        self._last_line = lines[-1] if lines else None
         return fresh
-
-
-# What a client knows of the flow of a job.
 
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """The fields of `OpenJob` that depend on the flow only."""
+    """What a client knows of a job's flow: its input check, and fields for `OpenJob`."""
 
     name: str
     version: str | None = None
@@ -117,15 +124,16 @@ def target_of(served: Any, *, sends_code: bool) -> Target:
 
 @lru_cache(maxsize=256)
 def _target_of(served: Any, sends_code: bool) -> Target:
-    made = served if isinstance(served, Flow) else flow(served)
-    meta = made.meta
-    allow_hinted_classes(made)
-    requires = sorted(labels_of(made)) or None
-    # An invalid item of such a flow is a result like any other error.
-    check = None if made.body.kind == "result" == meta.name else InputCheck(made)
-    composition = None if sends_code else composition_of(made)
+    job_flow = served if isinstance(served, Flow) else flow(served)
+    meta = job_flow.meta
+    allow_hinted_classes(job_flow)
+    requires = sorted(labels_of(job_flow)) or None
+    # For `flow.result()`, an invalid item is a result like any other error, so it is not checked.
+    returns_errors = job_flow.body.kind == "result" and meta.name == "result"
+    check = None if returns_errors else InputCheck(job_flow)
+    composition = None if sends_code else composition_of(job_flow)
     if composition is None:
-        code = "" if sends_code else code_of(made)
+        code = "" if sends_code else code_of(job_flow)
         return Target(meta.name, meta.version, not meta.at_most_once, check, requires, code)
     try:
         tree = pack(composition.tree)
@@ -142,8 +150,9 @@ class JobApi:
     """The methods that `Coordinator` and `CoordinatorClient` share."""
 
     _contact: Contact
-    _plain = False  # results without the classes of the flow: for the command line
-    _wait_for_workers_s: float | None = None  # for jobs that have no value of their own
+    # The command line lacks the classes of a flow, so it asks for results as plain data.
+    _plain = False
+    _wait_for_workers_s: float | None = None  # The default of `wait_for_workers`.
 
     async def execute(
         self,
@@ -170,13 +179,13 @@ class JobApi:
         job, check = self._job_of(served, *options, each=bool(each))
         job.reduce = reduce
 
-        def changed() -> None:
+        def report_progress() -> None:
             if progress is not None:
                 progress(Job(self._contact, job).progress)
 
         try:
             await send_job(self._contact, job, data, partition, check)
-            return await result_of(self._contact, job, changed)
+            return await result_of(self._contact, job, report_progress)
         finally:
             self._contact.close(job)
 
@@ -185,7 +194,7 @@ class JobApi:
         served: Any,
         data: Any = NO_INPUT,
         *,
-        id: str | None = None,  # noqa: A002  # the name that users expect
+        id: str | None = None,  # noqa: A002  # Users expect this name.
         partition: str | None = None,
         reduce: Reduce | None = None,
         timeout: float | None = None,
@@ -205,23 +214,26 @@ class JobApi:
         """
         check_reduce(reduce, partition, each=each)
         options = timeout, priority, hash_key, wait_for_workers
-        joining = EACH if each else name_of(reduce)
-        new, check = self._job_of(
-            served, *options, job_id=id, each=bool(each), durable=True, reduce=joining
+        reduce_name = EACH if each else name_of(reduce)
+        new_job, check = self._job_of(
+            served, *options, job_id=id, each=bool(each), durable=True, reduce=reduce_name
         )
         if id:
             # Only workers validate all of a partition.
-            digests = digests_of(data, check if partition is None else None, each=each)
-            new.opened = replace(new.opened, input_digests=digests)
-        wanted = new.opened
-        new.reduce = reduce
-        job = await self._accepted(new, data, partition, check)
+            digest_check = check if partition is None else None
+            digests = digests_of(data, digest_check, each=each)
+            new_job.opened = replace(new_job.opened, input_digests=digests)
+        requested = new_job.opened
+        new_job.reduce = reduce
+        job = await self._accepted(new_job, data, partition, check)
         if id:
             try:
-                await check_not_reused(self._contact, wanted, job)
+                await check_not_reused(self._contact, requested, job)
             except KeyReused:
-                if new.reduce is reduce:
-                    new.reduce = None  # it follows the other job now, and `job(id)` finds it
+                if new_job.reduce is reduce:
+                    # `new_job` now follows the earlier job with this id, and `job(id)` returns it.
+                    # The results of that job must not be combined with this call's function.
+                    new_job.reduce = None
                 raise
         job.reduce = reduce or job.reduce
         return Job(self._contact, job)
@@ -229,7 +241,7 @@ class JobApi:
     async def _accepted(
         self, job: OpenedJob, data: Any, partition: str | None, check: InputCheck | None
     ) -> OpenedJob:
-        """Send a job, and return the job with its id once the coordinator has accepted that."""
+        """Send a job, and return the job that has its id once the coordinator has accepted it."""
         try:
             job = await send_job(self._contact, job, data, partition, check)
             while not job.is_accepted:
@@ -238,7 +250,8 @@ class JobApi:
         except BaseException:
             self._contact.close(job)
             raise
-        if not job.was_opened:  # else it may have failed already, which is for `await job`
+        # A refusal is raised here. The error of a job that was accepted is left for `await job`.
+        if not job.was_opened:
             job.check()
         return job
 
@@ -249,12 +262,12 @@ class JobApi:
         or comes from `math` or `operator`. Pass any other function again.
         """
         check_id(id)
-        known = self._contact.job(id)
-        if known is None:
-            known = OpenedJob(OpenJob(id, "", durable=True))
-            self._contact.open(known)
-        known.reduce = reduce or known.reduce
-        return Job(self._contact, known)
+        job = self._contact.job(id)
+        if job is None:
+            job = OpenedJob(OpenJob(id, "", durable=True))
+            self._contact.open(job)
+        job.reduce = reduce or job.reduce
+        return Job(self._contact, job)
 
     async def jobs(self, most: int = 1_000, *, status: str | None = None) -> list[JobInfo]:
         """Return the most recent jobs of all clients, newest first: all, or those with a status.
@@ -266,12 +279,12 @@ class JobApi:
         most = min(int(most), sys.maxsize)
         if status is not None:
             check_one_of("jobs(status)", status, STATUSES)
-        found: list[JobInfo] = await self._contact.ask(DescribeJobs(most, status=status or ""))
-        if status is None or all(job.status == status for job in found):
-            return found
+        listed: list[JobInfo] = await self._contact.ask(DescribeJobs(most, status=status or ""))
+        if status is None or all(job.status == status for job in listed):
+            return listed
         # A coordinator of an older release has ignored the status.
-        found = await self._contact.ask(DescribeJobs(max(most, LISTED_MAX)))
-        return [job for job in found if job.status == status][:most]
+        listed = await self._contact.ask(DescribeJobs(max(most, LISTED_MAX)))
+        return [job for job in listed if job.status == status][:most]
 
     async def describe(self, id: str) -> JobDetails:  # noqa: A002
         """Return a job's status, a breakdown of its time, and the last lines that its tasks have
@@ -288,17 +301,17 @@ class JobApi:
         """Yield the last lines that a job's tasks have logged or printed. With `follow`, also yield
         new lines until the job ends. Raises `JobNotFound`.
         """
-        found = await describe_job(self._contact, id)
+        details = await describe_job(self._contact, id)
         reader = LogReader()
         while True:
-            for line in reader.new_lines(found):
+            for line in reader.new_lines(details):
                 yield line
-            if not follow or found.info.status != "running":
+            if not follow or details.info.status != "running":
                 return
             await asyncio.sleep(FOLLOW_S)
             try:
-                found = await describe_job(self._contact, id, reader.wanted)
-            except JobNotFound:  # it was not submitted, and has ended
+                details = await describe_job(self._contact, id, reader.wanted)
+            except JobNotFound:  # A job that is not durable is forgotten when it ends.
                 return
 
     async def cancel(self, id: str) -> JobInfo:  # noqa: A002
@@ -338,7 +351,7 @@ class JobApi:
                     async for result in results:
                         yield result
         finally:
-            job.on_part = None  # or a cycle would keep the unread results
+            job.on_part = None  # A reference cycle would keep the unread results in memory.
             self._contact.close(job)
 
     def _job_of(
@@ -354,13 +367,15 @@ class JobApi:
         """Return a new job, for a flow, a function or the name of a flow."""
         code = self._code_of(served)
         target = target_of(served, sends_code=code is not None)
-        trace, nesting = current_trace.get(), current_nesting.get()
+        trace = current_trace.get()
+        nesting = current_nesting.get()
         if trace is not None:
             fields.update(trace=trace.traceparent, trace_state=trace.state, baggage=trace.baggage)
         if nesting is not None:
             fields["depth"] = nesting.depth + 1
-            priority = priority or nesting.priority  # or all tasks like its own would go first
-        elif current_output.get() is not None:  # this is a process of a worker
+            # A nested job inherits its parent's priority, or the parent's siblings would go first.
+            priority = priority or nesting.priority
+        elif current_output.get() is not None:  # This code runs in a process of a worker.
             fields.update(depth=1, holds_slot=True)
         wait_s = self._wait_for_workers_s if wait_for_workers is None else wait_for_workers
         opening = OpenJob(
@@ -386,9 +401,11 @@ class JobApi:
         check_opening(opening)
         job = OpenedJob(opening)
         if timeout is not None and not opening.durable:
-            job.until = asyncio.get_running_loop().time() + timeout + SPARE_S
+            job.deadline = asyncio.get_running_loop().time() + timeout + SPARE_S
         check = target.check
-        return job, check if check is None or opening.durable else check.while_waiting
+        if check is not None and not opening.durable:
+            check = check.while_waiting
+        return job, check
 
     def _code_of(self, served: Any) -> Any:
         """Return the code of a flow, if workers have to be sent it."""

@@ -1,4 +1,7 @@
-"""A client of coordinators that run elsewhere."""
+"""`CoordinatorClient`, for programs that use coordinators which run in other processes.
+
+Its methods for jobs come from `JobApi`. This module only adds the actor system and the connection.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,13 @@
-"""The client's actor: finds the coordinator that leads, and receives results."""
+"""Keeps a client in touch with the leading coordinator, also when the leader changes.
+
+Of several coordinators one is the *leader*, and each new leader has a higher *epoch*. `ClientActor`
+links to all coordinators, learns which one leads, and receives the results. When the leader
+changes, the actor *follows* (subscribes to) each accepted durable job again, and reopens the other
+jobs with the input that has no result yet.
+
+`Contact` is the state that the actor shares with the user's tasks on the same event loop. Those
+tasks send and wait through it.
+"""
 
 from __future__ import annotations
 
@@ -31,10 +40,11 @@ from holon_actors.util.user_errors import add_note
 
 COORDINATOR = "coordinator"
 REPLY_TIMEOUT_S = 10.0
-FIND_S = 30.0
-AGAIN_S = 0.05  # before a question is repeated
-SPARE_S = 2.0  # after a time limit, for the error of the coordinator, which reports more
-_WARNINGS_MAX = 1_000  # that are remembered, so that each is logged once
+FIND_S = 30.0  # How long a client waits for a leader by default.
+AGAIN_S = 0.05  # The pause before a question is repeated.
+# A client waits this long beyond a job's timeout, because the coordinator's error has more detail.
+SPARE_S = 2.0
+_WARNINGS_MAX = 1_000  # This many warnings are remembered, so that each is logged once.
 
 _log = logging.getLogger("holon_actors")
 
@@ -43,17 +53,18 @@ class Contact:
     """The coordinator that leads, and the jobs of this client."""
 
     def __init__(self, rng: Callable[[], RandomSource]) -> None:
-        self._rng = rng  # known once the system runs
+        self._rng = rng  # A function, because the random source exists only once the system runs.
         self.leader: ActorRef[Any] | None = None
-        self.protocol = messages.PROTOCOL  # of the leader
+        self.protocol = messages.PROTOCOL  # The leader's version of the protocol.
         self.actor: ActorRef[Any] | None = None
-        self.found = asyncio.Event()
+        self.leader_found = asyncio.Event()  # `stop` sets it too, to wake all waiters.
         self.is_stopped = False
-        self.jobs: dict[str, OpenedJob] = {}  # that have not ended
-        self._ended: WeakValueDictionary[str, OpenedJob] = WeakValueDictionary()  # in use still
-        self.unreachable: dict[str, str] = {}
-        self.busy: set[str] = set()  # addresses of coordinators that run, but have not responded
-        self._asking: dict[asyncio.Timeout, None] = {}  # ends the asks of a former leader
+        self.jobs: dict[str, OpenedJob] = {}  # The jobs that have not ended, by id.
+        self._ended: WeakValueDictionary[str, OpenedJob] = WeakValueDictionary()
+        self.unreachable: dict[str, str] = {}  # Why a coordinator has no link, by its address.
+        self.busy: set[str] = set()  # The addresses of coordinators that run but do not respond.
+        # Each wait for the leader has a timeout here, which `change_leader` makes expire.
+        self._leader_waits: dict[asyncio.Timeout, None] = {}
 
     def new_id(self) -> str:
         """Return an id for a job."""
@@ -85,13 +96,14 @@ class Contact:
         """Wait until `may_send`. Raises as `wait_changed` does."""
         opened = job.opened
         is_short = not opened.durable and opened.timeout_s is not None and opened.timeout_s < FIND_S
+        find_timeout = opened.timeout_s if is_short else None
         while not self.may_send:
             try:
-                async with asyncio.timeout_at(job.until):
-                    await self.find(opened.timeout_s if is_short else None)
+                async with asyncio.timeout_at(job.deadline):
+                    await self.find(find_timeout)
                     assert self.leader is not None
-                    await self._of_leader(wait_capacity(self.leader))
-                    await asyncio.sleep(0)  # if the link is lost, the actor hears of it
+                    await self._unless_leader_changes(wait_capacity(self.leader))
+                    await asyncio.sleep(0)  # This lets the actor learn of a lost link.
             except TimeoutError:
                 raise JobTimeout(opened.overdue()) from None
 
@@ -99,11 +111,13 @@ class Contact:
         """Wait until a coordinator leads. Raises `CoordinatorUnreachable` after `timeout`, or
         without one after `FIND_S` unless a coordinator is busy.
         """
-        while not self.found.is_set():  # a leader may be lost before this task wakes up
+        limit_s = FIND_S if timeout is None else timeout
+        # A leader may be lost again before this task wakes up, so the wait is a loop.
+        while not self.leader_found.is_set():
             try:
-                async with asyncio.timeout(FIND_S if timeout is None else timeout):
-                    while not self.found.is_set():
-                        await self.found.wait()
+                async with asyncio.timeout(limit_s):
+                    while not self.leader_found.is_set():
+                        await self.leader_found.wait()
             except TimeoutError:
                 if timeout is not None or not self.busy:
                     raise self._unreachable() from None
@@ -121,14 +135,14 @@ class Contact:
         """
         if current_nesting.get() is not None:
             await waiting_for_job(self._wait_changed(job))
-        elif job.until is None and self.is_found:
+        elif job.deadline is None and self.is_found:
             await job.changed.wait()
         else:
             await self._wait_changed(job)
 
     async def _wait_changed(self, job: OpenedJob) -> None:
         try:
-            async with asyncio.timeout_at(job.until):
+            async with asyncio.timeout_at(job.deadline):
                 if not self.is_found:
                     await self.find()
                 await job.changed.wait()
@@ -136,21 +150,21 @@ class Contact:
             raise JobTimeout(job.opened.overdue()) from None
 
     def lose_leader(self) -> None:
-        """Wait for the next coordinator that leads. Those who wait for a job wake up for that."""
+        """Forget the leader, and wake the tasks that wait for a job, to wait for a new leader."""
         self.leader = None
-        self.found.clear()
+        self.leader_found.clear()
         for job in self.jobs.values():
             job.changed.set()
 
     @property
     def is_found(self) -> bool:
         """Whether a coordinator leads, as far as this client knows."""
-        return self.found.is_set() and not self.is_stopped
+        return self.leader_found.is_set() and not self.is_stopped
 
     def stop(self) -> None:
         """End all waiting, as no more replies will come. Jobs that were submitted go on."""
         self.is_stopped = True
-        self.found.set()
+        self.leader_found.set()
         error = describe(_stopped())
         for job in list(self.jobs.values()):
             job.on_ended(messages.JobEnded(job.opened.id, "unknown", error=error))
@@ -163,37 +177,38 @@ class Contact:
             leader = self.leader
             assert leader is not None
             try:
-                reply = await self._of_leader(leader.ask(question, timeout))
+                reply = await self._unless_leader_changes(leader.ask(question, timeout))
             except (ActorStopped, NodeUnreachable):
                 reply = NotLeading()
             if not isinstance(reply, NotLeading):
                 return reply
-            await asyncio.sleep(AGAIN_S)  # the client's actor hears of it too
+            await asyncio.sleep(AGAIN_S)  # Meanwhile the client's actor learns of the change too.
 
-    async def _of_leader(self, waiting: Awaitable[Any]) -> Any:
+    async def _unless_leader_changes(self, waiting: Awaitable[Any]) -> Any:
         """Return the result of `waiting`, or `NotLeading` as soon as another coordinator leads. The
         former leader may be busy, and then its link stays up.
         """
         limit = asyncio.timeout(None)
         try:
             async with limit:
-                self._asking[limit] = None
+                self._leader_waits[limit] = None
                 return await waiting
         except TimeoutError:
             if not limit.expired():
                 raise
             return NotLeading()
         finally:
-            self._asking.pop(limit, None)
+            self._leader_waits.pop(limit, None)
 
     def change_leader(self, leader: ActorRef[Any]) -> None:
         """Send everything to this coordinator from now on."""
         if leader != self.leader:
-            asking, self._asking = self._asking, {}
-            for limit in asking:
+            waits = self._leader_waits
+            self._leader_waits = {}
+            for limit in waits:
                 limit.reschedule(asyncio.get_running_loop().time())
         self.leader = leader
-        self.found.set()
+        self.leader_found.set()
 
     def job(self, job_id: str) -> OpenedJob | None:
         """Return a job that this client knows."""
@@ -208,14 +223,17 @@ class Contact:
         """Start a job, or follow one that was started elsewhere. Raises `JobError` if the leader
         would ignore one of its options.
         """
-        if self.protocol < messages.PROTOCOL and (error := _unknown_option(job.opened)) is not None:
-            raise error
+        if self.protocol < messages.PROTOCOL:
+            error = _unknown_option(job.opened)
+            if error is not None:
+                raise error
         self.jobs[job.opened.id] = job
         job.held_from = None
-        job.may_run = self.leader is not None
-        self.send(
-            job.opened if job.opened.flow else messages.FollowJob(job.opened.id, messages.PROTOCOL)
-        )
+        job.may_have_run = self.leader is not None
+        if job.opened.flow:
+            self.send(job.opened)
+        else:  # `JobApi.job` knows only the id.
+            self.send(messages.FollowJob(job.opened.id, messages.PROTOCOL))
 
     def follow(self, job: OpenedJob) -> None:
         """Read the results of a durable job from the first one."""
@@ -228,11 +246,11 @@ class Contact:
         self.send(messages.CancelJob(job.opened.id))
 
     def close(self, job: OpenedJob) -> None:
-        """Read no more of a job. It ends with that, unless it is durable and accepted."""
+        """Stop reading a job. That cancels the job, unless it is durable and accepted."""
         if self.jobs.get(job.opened.id) is not job:
-            return  # it has ended, or was never opened
+            return  # The job has ended, or was never opened.
         del self.jobs[job.opened.id]
-        job.changed.set()  # for a second `submit` with its id
+        job.changed.set()  # A second `submit` with the same id may be waiting.
         if job.ended is None:
             self.send(messages.CancelJob(job.opened.id, withdrawn=True))
 
@@ -255,11 +273,11 @@ def _stopped() -> CoordinatorUnreachable:
 
 
 class LocalReplaced:
-    """The local coordinator has a new actor. No message for the wire."""
+    """Tells the client that the local coordinator has a new actor. It never crosses a link."""
 
 
 class ClientActor(Actor):
-    """Listens to coordinators. `local` is one in the same system."""
+    """Receives the messages of coordinators. `local` is a coordinator in the same system."""
 
     def __init__(
         self, contact: Contact, coordinators: Sequence[str], local: Component | None = None
@@ -279,7 +297,7 @@ class ClientActor(Actor):
         self._dial(self._coordinators)
 
     def stopped(self) -> None:
-        """Lose the leader: it drops this actor's jobs, and the next actor opens them again."""
+        """Forget the leader, which drops this actor's jobs. The next actor opens them again."""
         self._on_gone(self._contact.leader)
 
     def _dial(self, urls: Sequence[str]) -> None:
@@ -311,17 +329,25 @@ class ClientActor(Actor):
                 contact.busy.discard(url)
                 self._greet(ref)
             case NotLinked(url=url, reason=reason, busy=busy):
-                contact.unreachable[url] = reason
-                (contact.busy.add if busy else contact.busy.discard)(url)
+                self._on_not_linked(url, reason, is_busy=busy)
             case messages.CoordinatorAddresses(urls=urls):
-                if self._local is None:  # a coordinator's own client knows them
+                if self._local is None:  # A coordinator's own client has all addresses already.
                     self._dial(urls)
             case messages.Leading() if sender is not None:
                 self._on_leading(message, sender)
-            case Terminated() | NotLeading():
-                self._on_gone(message.ref if isinstance(message, Terminated) else sender)
+            case Terminated():
+                self._on_gone(message.ref)
+            case NotLeading():
+                self._on_gone(sender)
             case _:
                 self.unhandled(message)
+
+    def _on_not_linked(self, url: str, reason: str, *, is_busy: bool) -> None:
+        self._contact.unreachable[url] = reason
+        if is_busy:
+            self._contact.busy.add(url)
+        else:
+            self._contact.busy.discard(url)
 
     def _warn(self, text: str) -> None:
         if text not in self._warnings:
@@ -337,11 +363,15 @@ class ClientActor(Actor):
     def _on_leading(self, leading: messages.Leading, sender: ActorRef[Any]) -> None:
         """Follow the leader of the newest epoch. That leader may be linked at two addresses."""
         epoch = leading.epoch
-        is_known = epoch == self._epoch and self._contact.found.is_set()
-        if epoch >= self._epoch and (not is_known or sender == self._contact.leader):
-            is_new = epoch > self._epoch or sender != self._contact.leader
-            self._epoch, self._contact.protocol = epoch, leading.protocol
-            self._follow(sender, is_new=is_new)
+        if epoch < self._epoch:
+            return
+        has_leader_of_epoch = epoch == self._epoch and self._contact.leader_found.is_set()
+        if has_leader_of_epoch and sender != self._contact.leader:
+            return  # This is the same leader at its other address.
+        is_new = epoch > self._epoch or sender != self._contact.leader
+        self._epoch = epoch
+        self._contact.protocol = leading.protocol
+        self._follow(sender, is_new=is_new)
 
     def _on_job(
         self, job: OpenedJob, message: messages.Results | messages.JobOpened | messages.JobEnded
@@ -361,7 +391,8 @@ class ClientActor(Actor):
             results = replace(results, results=owned(value))
         try:
             job.on_results(results)
-        except CodecError as error:  # a submitted job goes on, for clients that can read it
+        except CodecError as error:
+            # Withdrawing leaves a submitted job running, for clients that can decode its results.
             self._contact.send(messages.CancelJob(results.job, withdrawn=True))
             self._on_job(
                 job, messages.JobEnded(results.job, "failed", 0, describe(error), results.start)
@@ -369,31 +400,35 @@ class ClientActor(Actor):
 
     def _on_opened(self, job: OpenedJob, message: messages.JobOpened) -> None:
         if message.opened is not None:
-            job.opened, job.total = message.opened, message.total
+            job.opened = message.opened
+            job.total = message.total
         elif not job.opened.durable:
             job.slots = message.slots
         elif not job.is_accepted and not message.is_followed:
             self._contact.send(messages.FollowJob(job.opened.id, messages.PROTOCOL))
         if message.opened is not None or message.is_followed:
             job.is_confirmed = True
-        job.is_accepted = job.was_opened = True
+        job.is_accepted = True
+        job.was_opened = True
         job.changed.set()
 
     def _follow(self, leader: ActorRef[Any], *, is_new: bool) -> None:
         """Send a new leader what it does not know of the jobs here."""
         contact = self._contact
         if leader != contact.leader:
-            self.watch(leader)  # the reference that was dialled is another one
+            self.watch(leader)  # `_greet` has watched the dialled reference, not this one.
         contact.change_leader(leader)
         for job in list(contact.jobs.values()):
-            if is_new and job.may_run and not job.opened.repeatable and not job.opened.durable:
+            if is_new and job.may_have_run and not job.opened.repeatable and not job.opened.durable:
+                # The former leader may have run its tasks, and they must not run twice.
                 error = describe(OutcomeUnknown(job.opened.flow))
                 self._on_job(job, messages.JobEnded(job.opened.id, "failed", error=error))
                 continue
-            if is_new and job.may_run:
+            if is_new and job.may_have_run:
                 job.opened = replace(job.opened, seen=True)
-            job.may_run = True
-            if job.opened.durable and (job.is_accepted or not job.opened.flow):
+            job.may_have_run = True
+            exists_at_coordinator = job.is_accepted or not job.opened.flow
+            if job.opened.durable and exists_at_coordinator:
                 contact.send(messages.FollowJob(job.opened.id, messages.PROTOCOL))
                 if job.is_cancelled:
                     contact.send(messages.CancelJob(job.opened.id))
@@ -406,6 +441,6 @@ class ClientActor(Actor):
             contact.open(job)
             for piece in job.unfinished_input():
                 contact.send(piece)
-        except (CodecError, JobError) as error:  # the new leader runs an older release
+        except (CodecError, JobError) as error:  # The new leader runs an older release.
             contact.send(messages.CancelJob(job.opened.id, withdrawn=True))
             self._on_job(job, messages.JobEnded(job.opened.id, "failed", error=describe(error)))

@@ -1,4 +1,11 @@
-"""Sends the items of a map as fast as results are read, and yields the results."""
+"""Cuts the input of a job into messages, and paces the input of a map.
+
+A *piece* is the input of consecutive tasks that travels in one message. A *part* is the results of
+consecutive tasks. The functions here choose the size of pieces and encode them.
+
+The items of a map may be endless, and its caller may read slowly. So `Feeder` sends items only as
+fast as results are read, but far enough ahead to keep every slot of the workers busy.
+"""
 
 from __future__ import annotations
 
@@ -20,24 +27,23 @@ from holon_actors.distributed.table_slices import library_of
 from holon_actors.util.user_errors import add_note
 
 PIECE_BYTES_MAX = 4 * 2**20
-_PIECES = 256  # of a sequence, if it is long enough
-_SAMPLE = 16
-_TABLE_SAMPLE = 64  # rows
-_TABLE_PIECE_BYTES = 2**17  # at least, as encoding a table takes a millisecond however small it is
+_PIECES = 256  # A sequence that is long enough is cut into this many pieces.
+_SAMPLE = 16  # This many elements are encoded to estimate the size of one.
+_TABLE_SAMPLE_ROWS = 64
+# Encoding a table takes a millisecond however small it is, so its pieces have a minimum size.
+_TABLE_PIECE_BYTES_MIN = 2**17
 
-BYTES_AHEAD = 64 * 2**20  # of input without a result, and of results that nobody has read
-_PIECES_AHEAD = 12  # more cost more, fewer let workers wait
-_PIECE_MOST = 1_000
-_PIECE_BYTES = 2**20
-_RESULT_BYTES = 200  # that a result takes in memory, at least
-
-
-# Cuts input into pieces that are sent one after the other.
+# Limits both the input that has no result yet, and the results that the caller has not read.
+BYTES_AHEAD = 64 * 2**20
+_PIECES_AHEAD = 12  # More pieces in flight cost more, and with fewer the workers wait for input.
+_MAP_PIECE_ITEMS_MAX = 1_000
+_MAP_PIECE_BYTES = 2**20
+_RESULT_BYTES_MIN = 200  # Even a tiny result takes this much memory.
 
 
 def slice_size(data: Any, count: int, flow: str = "") -> tuple[int, int]:
-    """Return how many elements make a piece, and the size of one in bytes, about. Raises
-    `CodecError` for a table with a column that cannot be sent.
+    """Return how many elements make a piece, and the approximate size of an element in bytes.
+    Raises `CodecError` for a table with a column that cannot be sent.
     """
     if library_of(data) is not None:
         try:
@@ -51,20 +57,26 @@ def slice_size(data: Any, count: int, flow: str = "") -> tuple[int, int]:
         try:
             size = size_of(pack(sample, any_class=True)) * count // max(1, len(sample))
         except CodecError:
-            size = 0  # the sender of the data names the element
-    element = size // max(1, count)
-    most = PIECE_BYTES_MAX // max(1, element)
-    return max(1, min(most, ceil(count / _PIECES))), element
+            size = 0  # Sending the data raises the error again, and names the element.
+    element_bytes = size // max(1, count)
+    elements_max = PIECE_BYTES_MAX // max(1, element_bytes)
+    return max(1, min(elements_max, ceil(count / _PIECES))), element_bytes
 
 
 def _table_slice_size(table: Any, count: int) -> tuple[int, int]:
     check_table(table)
-    rows = min(count, _TABLE_SAMPLE)
+    sample_rows = min(count, _TABLE_SAMPLE_ROWS)
+    one_row_table_bytes = size_of(pack(sliced(table, 0, 1)))
+    sample_bytes = size_of(pack(sliced(table, 0, sample_rows)))
+    if sample_rows > 1:
+        row_bytes = max(1, (sample_bytes - one_row_table_bytes) // (sample_rows - 1))
+    else:
+        row_bytes = max(1, one_row_table_bytes)
     # Each piece repeats the names and types of the columns, and the categories.
-    one, sample = (size_of(pack(sliced(table, 0, stop))) for stop in (1, rows))
-    row = max(1, (sample - one) // (rows - 1) if rows > 1 else one)
-    least = max(_TABLE_PIECE_BYTES, 4 * (one - row)) // row
-    return max(1, least, min(PIECE_BYTES_MAX // row, ceil(count / _PIECES))), row
+    header_bytes = one_row_table_bytes - row_bytes
+    rows_min = max(_TABLE_PIECE_BYTES_MIN, 4 * header_bytes) // row_bytes
+    rows = min(PIECE_BYTES_MAX // row_bytes, ceil(count / _PIECES))
+    return max(1, rows_min, rows), row_bytes
 
 
 def packed_items(
@@ -82,13 +94,13 @@ def packed_items(
         raise
 
 
-def packed_others(others: dict[str, Any], flow: str, *, any_class: bool = False) -> Packed:
+def packed_others(parameters: dict[str, Any], flow: str, *, any_class: bool = False) -> Packed:
     """Encode the parameters that go with each slice. Raises `CodecError`."""
     try:
-        return pack(others, any_class=any_class)
+        return pack(parameters, any_class=any_class)
     except CodecError as error:
         add_note(
-            error, f"parameters of flow {flow!r} other than the partition: {', '.join(others)}"
+            error, f"parameters of flow {flow!r} other than the partition: {', '.join(parameters)}"
         )
         raise
 
@@ -109,26 +121,29 @@ class Feeder:
         self._check = check
         self._is_complete = False
         self._input_error: Exception | None = None
-        self._read = 0  # results that the caller has
-        self._unread: dict[int, int] = {}  # the bytes of each part, by its first task
+        self._yielded_count = 0
+        self._unread: dict[int, int] = {}  # The bytes of each unread part, by its first task.
         self._unread_bytes = 0
-        self._stop = 0  # after the last task that has a result
+        self._results_stop = 0  # One more than the highest task that has a result.
 
     async def results(self, *, ordered: bool) -> AsyncGenerator[Any, None]:
         """Yield all results."""
         job = self._job
         while True:
             job.changed.clear()
-            while (part := self._next_part(ordered=ordered)) is not None:
+            while True:
+                part = self._next_part(ordered=ordered)
+                if part is None:
+                    break
                 self._feed(reader_waits=False)
                 for result in part:
-                    self._read += 1
+                    self._yielded_count += 1
                     yield result
-                part = result = None  # they may be large
+                part = result = None  # Large results should not stay in memory during the wait.
             self._feed(reader_waits=True)
             if job.is_over:
                 if job.ended is not None and job.ended.task is not None:
-                    job.check()  # of an earlier item
+                    job.check()  # The failed task precedes the invalid input, so its error wins.
                 if self._input_error is not None:
                     raise self._input_error
                 job.check()
@@ -136,89 +151,98 @@ class Feeder:
             await self._contact.wait_changed(job)
 
     def _next_part(self, *, ordered: bool) -> list[Any] | None:
-        """Remove and return results that are there, or None."""
-        results = self._job.results
-        start = self._read if ordered else next(iter(results), None)
+        """Remove and return the next part to yield, or None if it has not arrived."""
+        results: dict[int, tuple[int, list[Any]]] = self._job.results
+        start = self._yielded_count if ordered else next(iter(results), None)
         if start not in results:
             return None
         self._unread_bytes -= self._unread.pop(start)
         self._hold_or_release()
-        part: list[Any] = results.pop(start)[1]
+        _, part = results.pop(start)
         return part
 
     def on_part(self, start: int, stop: int, size: int) -> None:
-        """Count results that have come."""
+        """Record that the results of tasks `start` to `stop` have arrived, with `size` bytes."""
         self._unread[start] = size
         self._unread_bytes += size
-        self._stop = max(self._stop, stop)
+        self._results_stop = max(self._results_stop, stop)
         self._hold_or_release()
 
     def _hold_or_release(self) -> None:
-        """Stop the tasks that were sent while results were small, if too many large ones wait. The
-        tasks before the last result go on: the reader may need them first.
+        """Tell the coordinator to hold back tasks while too many bytes of results are unread.
+
+        Results may turn out larger than they were when the input was sent. Tasks before the last
+        result are not held, because the reader of an ordered map needs them first.
         """
         job = self._job
-        is_full = self._unread_bytes > BYTES_AHEAD and len(self._unread) > (job.slots or 0) + 1
-        start = self._stop if is_full else None
+        slots = job.slots or 0
+        is_full = self._unread_bytes > BYTES_AHEAD and len(self._unread) > slots + 1
+        start = self._results_stop if is_full else None
         if start != job.held_from and self._contact.protocol:
             job.held_from = start
             self._contact.send(HoldJob(job.opened.id, start))
 
     def _feed(self, *, reader_waits: bool) -> None:
-        """Send items until there are enough for all workers, or none are there."""
+        """Send items until there are enough for all workers, or the source has none ready."""
         job = self._job
         while not self._is_complete and job.ended is None:
-            free = self._capacity(reader_waits=reader_waits)
+            free = self._sendable_count(reader_waits=reader_waits)
             if free <= 0:
                 return
-            before = job.sent
+            sent_before = job.sent
             try:
-                self._send(self._source.take(min(self._piece(), free)))
-            except Exception as error:  # noqa: BLE001  # of the source, or of an item
+                self._send(self._source.take(min(self._piece_length(), free)))
+            except Exception as error:  # noqa: BLE001  # `results` raises the error later.
                 self._input_error = error
             self._is_complete = self._input_error is not None or self._source.is_exhausted
             if self._is_complete:
                 self._contact.send(job.input_of(None, 0, complete=True))
-            elif job.sent == before:
+            elif job.sent == sent_before:
                 return
 
     def _send(self, items: list[Any]) -> None:
         """Send items, up to the first that is invalid. Raises its error."""
         job = self._job
         invalid = None if self._check is None else self._check.first_invalid(items, job.sent)
-        valid = items if invalid is None else items[: invalid[0]]
+        valid = items if invalid is None else items[: invalid.position]
         for value, count in packed_items(
             valid, job.sent, job.opened.flow, any_class=self._check is None
         ):
             self._contact.send_input(job, value, count)
         if invalid is not None:
-            raise invalid[1]
+            raise invalid.error
 
-    def _piece(self) -> int:
+    def _piece_length(self) -> int:
         """Return how many items to send in one piece. A worker gets whole pieces, though it may
         need only a part.
         """
         job = self._job
         if not job.sent:
-            return 1  # its size is not known yet
-        by_size = _PIECE_BYTES // max(1, job.sent_bytes // job.sent)
-        return max(1, min(_PIECE_MOST, by_size, self._ahead() // _PIECES_AHEAD))
+            return 1  # The size of an item is not known yet.
+        by_size = _MAP_PIECE_BYTES // max(1, job.sent_bytes // job.sent)
+        return max(1, min(_MAP_PIECE_ITEMS_MAX, by_size, self._items_ahead() // _PIECES_AHEAD))
 
-    def _ahead(self) -> int:
+    def _items_ahead(self) -> int:
+        """Return how many items should be in flight, so that no worker waits for input."""
         return max(self._job.wanted, 2 * _PIECES_AHEAD, 2 * (self._job.slots or 0))
 
-    def _capacity(self, *, reader_waits: bool) -> int:
+    def _sendable_count(self, *, reader_waits: bool) -> int:
         """Return how many items may be sent."""
         job = self._job
-        slots, received = job.slots, job.received.count
+        slots = job.slots or 0
+        received = job.received.count
         unfinished = job.sent - received
-        if job.input_bytes >= BYTES_AHEAD and unfinished > (slots or 0):
+        if job.input_bytes >= BYTES_AHEAD and unfinished > slots:
             return 0
-        if not received:  # the size of results is not known yet
-            return (2 if slots is None else 2 * slots or self._ahead()) - job.sent
-        most = max(
-            (slots or 0) + 1, BYTES_AHEAD // max(_RESULT_BYTES, job.result_bytes // received)
-        )
-        unread = job.sent - self._read
+        if not received:
+            # The size of results is not known yet, so each slot gets only two items.
+            if job.slots is None:
+                return 2 - job.sent
+            first_items = 2 * slots or self._items_ahead()
+            return first_items - job.sent
+        result_bytes = max(_RESULT_BYTES_MIN, job.result_bytes // received)
+        unread_max = max(slots + 1, BYTES_AHEAD // result_bytes)
+        unread = job.sent - self._yielded_count
         # Results that wait behind a slow task of an ordered map count by their size only.
-        return min(most - unread, self._ahead() - (unfinished if reader_waits else unread))
+        in_flight = unfinished if reader_waits else unread
+        return min(unread_max - unread, self._items_ahead() - in_flight)

@@ -1,11 +1,15 @@
-"""Rejects arguments and input that cannot work, before they are sent."""
+"""Rejects arguments and input that cannot work, before they are sent.
+
+The caller then gets the error at once, and not from a worker or never. The `check_*` functions
+check the options of a job. `InputCheck` checks the input against the parameters of the flow.
+"""
 
 from __future__ import annotations
 
 import math
 import sys
 from functools import cached_property
-from typing import Any
+from typing import Any, NamedTuple
 
 from holon_transports import CodecError
 
@@ -24,19 +28,20 @@ from holon_actors.typed_values.hint_checks import runs_own_code
 from holon_actors.typed_values.setting_checks import check_encodable, check_seconds, require
 from holon_actors.util.user_errors import add_note
 
-_ID_MAX = 255  # all clients see it in the list of jobs
-_SAMPLE = 16  # elements of a partition: the workers check all
+_ID_MAX = 255  # An id is kept short, because all clients see it in the list of jobs.
+_SAMPLE = 16  # The client checks this many elements of a partition. The workers check all.
 
 
 def check_opening(opening: OpenJob) -> None:
     """Check the user's arguments for a job. Raises `ConfigError`, and `CodecError` for a context
     that cannot be sent: a coordinator would drop the message, and the client wait for ever.
     """
-    timeout: Any = opening.timeout_s  # users may have passed anything
+    timeout: Any = opening.timeout_s  # Users may have passed a value of any type.
     priority: Any = opening.priority
     hash_key: Any = opening.hash_key
     is_float = isinstance(timeout, float) and not math.isnan(timeout)
-    is_number = is_float or (isinstance(timeout, int) and abs(timeout) <= sys.float_info.max)
+    is_int_in_range = isinstance(timeout, int) and abs(timeout) <= sys.float_info.max
+    is_number = is_float or is_int_in_range
     require("timeout", timeout, timeout is None or is_number, "a number of seconds or None")
     is_integer = isinstance(priority, int) and -(2**63) <= priority < 2**63
     require("priority", priority, is_integer, "a 64-bit integer")
@@ -45,7 +50,7 @@ def check_opening(opening: OpenJob) -> None:
     identity: Any = opening.id
     is_id = isinstance(identity, str) and identity.isprintable() and len(identity) <= _ID_MAX
     require("id", identity, is_id, f"a printable string of at most {_ID_MAX} characters")
-    if opening.context and opening.code is None:  # a backend pickles it
+    if opening.context and opening.code is None:  # A backend pickles the context instead.
         try:
             pack(opening.context)
         except CodecError as error:
@@ -76,8 +81,15 @@ def check_reduce(reduce: Any, partition: str | None, *, each: bool = False) -> N
         raise ConfigError("reduce= combines the results of slices, so it needs partition=")
 
 
+class InvalidItem(NamedTuple):
+    """An item that the flow does not accept, with its position in the list that was checked."""
+
+    position: int
+    error: FlowInputError
+
+
 class InputCheck:
-    """Knows what a flow takes. Of one that is known by its name only the workers know it."""
+    """Checks input against a flow. A job that only names its flow is checked by the workers."""
 
     def __init__(self, flow: Flow[Any, Any], *, validates: bool = True) -> None:
         self._flow = flow
@@ -85,29 +97,35 @@ class InputCheck:
 
     @cached_property
     def while_waiting(self) -> InputCheck:
-        """The check for a client that waits for the result, and so learns of a worker's error. It
-        leaves an input with the application's validators to the worker, so that they run once.
+        """The check for a client that waits for the result, and so sees a worker's error anyway.
+
+        If the input has validators of the application, only the worker validates, so that those
+        validators run once.
         """
-        bodies = (stage.body for stage in stages_of(entry_of(self._flow)))
-        hints = (body.contract.hints for body in bodies if isinstance(body, FunctionBody))
-        inputs = (hint for each in hints for name, hint in each.items() if name != "return")
-        return InputCheck(self._flow, validates=not any(map(runs_own_code, inputs)))
+        input_hints: list[Any] = []
+        for stage in stages_of(entry_of(self._flow)):
+            if isinstance(stage.body, FunctionBody):
+                hints = stage.body.contract.hints
+                input_hints += [hint for name, hint in hints.items() if name != "return"]
+        return InputCheck(self._flow, validates=not any(map(runs_own_code, input_hints)))
 
     def items(self, items: list[Any], first: int) -> None:
         """Check the items of a map. Raises `FlowInputError`, which names the task."""
         invalid = self.first_invalid(items, first)
         if invalid is not None:
-            raise invalid[1]
+            raise invalid.error
 
-    def first_invalid(self, items: list[Any], first: int) -> tuple[int, FlowInputError] | None:
+    def first_invalid(self, items: list[Any], first: int) -> InvalidItem | None:
         """Return the index and the error of the first invalid item, if there is one."""
+        if not self._validates:
+            return None
         flow = self._flow
-        for index, item in enumerate(items if self._validates else ()):
+        for index, item in enumerate(items):
             try:
                 coerce_input(flow, item)
             except FlowInputError as error:
                 add_note(error, f"input of task {first + index} of flow {flow.meta.name!r}")
-                return index, error
+                return InvalidItem(index, error)
         return None
 
     def arguments(self, item: Any) -> tuple[dict[str, Any], tuple[Any, ...]] | None:
@@ -124,24 +142,25 @@ class InputCheck:
         named |= {name: body.contract.defaults[name] for name in omitted}
         return named, rest
 
-    def partition(self, name: str, data: Any, others: dict[str, Any] | None) -> None:
+    def partition(self, name: str, data: Any, other_arguments: dict[str, Any] | None) -> None:
         """Check the parameter that gets slices. Raises `FlowInputError`."""
         body = entry_of(self._flow).body
         if not isinstance(body, FunctionBody):
             return
         parameters = body.parameters
         if name not in parameters.names and not parameters.takes_any_keyword:
-            there = ", ".join(parameters.names) or "none"
-            text = f"partition={name!r}: the flow has no such parameter; parameters: {there}"
+            available = ", ".join(parameters.names) or "none"
+            text = f"partition={name!r}: the flow has no such parameter; parameters: {available}"
             raise FlowInputError(self._flow.meta.name, None, text)
         if not self._validates:
             return
         sample = sliced(data, 0, _SAMPLE)
-        coerce_input(self._flow, input_of_slice(self._flow, name, sample, others or {}))
+        coerce_input(self._flow, input_of_slice(self._flow, name, sample, other_arguments or {}))
 
     def by_name(self, call: Args) -> dict[str, Any]:
         """Return arguments by the names of their parameters. Raises `FlowInputError`."""
-        name, parameters = self._flow.meta.name, parameters_of(self._flow.signature)
+        name = self._flow.meta.name
+        parameters = parameters_of(self._flow.signature)
         named, rest = by_parameter(parameters, bind_input(name, parameters, call))
         if rest:
             raise FlowInputError(name, parameters.rest, "takes no arguments beside a partition")

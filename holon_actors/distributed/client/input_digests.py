@@ -1,5 +1,8 @@
 """Digests of a job's input, by which a client detects that an id is reused for another input.
 
+The client decides, not the coordinator. For a known id, a coordinator of any release returns the
+stored `OpenJob`, which has the digests unless an older release has handled the job.
+
 The one rule: equal inputs are never reported as different. So the digests ignore the order of keys,
 the kind of a sequence and the type of a number, and an input that they cannot describe has none.
 
@@ -27,9 +30,10 @@ from holon_actors.distributed.messages import OpenJob
 from holon_actors.flows.inputs import NO_INPUT
 from holon_actors.serving.errors import KeyReused
 
-_GIVEN = "given"  # the input as the caller has passed it
-_STRUCTURE = "structure"  # its types and keys
-_VALIDATED = "validated"  # the arguments that the flow gets; only a client with the flow knows them
+# An input has up to three digests, with these keys.
+_GIVEN = "given"  # Covers the input as the caller has passed it.
+_STRUCTURE = "structure"  # Covers only the input's types and keys.
+_VALIDATED = "validated"  # Covers the validated arguments. A client needs the flow to compute it.
 
 # A larger input has no digests, because computing them would block the event loop.
 _VALUES_MAX = 100_000
@@ -38,11 +42,12 @@ _BYTES_PER_VALUE = 100
 
 def digests_of(data: Any, check: InputCheck | None, *, each: bool) -> dict[str, str] | None:
     """Return the digests of an input, or None if it cannot be compared. It reads no iterator."""
+    value = None if data is NO_INPUT else data
     try:
-        given = _Describer().describe(None if data is NO_INPUT else data)
+        description = _Describer().describe(value)
     except (_NotComparable, RecursionError):
         return None
-    digests = {_GIVEN: _hash(given.content), _STRUCTURE: _hash(given.structure)}
+    digests = {_GIVEN: _hash(description.content), _STRUCTURE: _hash(description.structure)}
     if check is not None:
         validated = _validated(data, check, each=each)
         # Validation may add what differs each time, such as a random default.
@@ -55,22 +60,25 @@ def inputs_differ(first: Mapping[str, str] | None, second: Mapping[str, str] | N
     """Return whether the inputs with these digests are known to differ."""
     if first is None or second is None:
         return False
-    equal = {key: first[key] == second[key] for key in first.keys() & second.keys()}
+    common_keys = first.keys() & second.keys()
+    equal = {key: first[key] == second[key] for key in common_keys}
     if equal.get(_GIVEN, True):
         return False
     if _VALIDATED in equal:
         return not equal[_VALIDATED]
-    # With another structure they may be the same arguments, such as a list and a dict of them.
+    # Inputs of different structure, such as a list and a dict, may make the same arguments.
     return equal.get(_STRUCTURE, False)
 
 
 def _validated(data: Any, check: InputCheck, *, each: bool) -> str | None:
+    """Return the digest of the validated arguments, or None if there is none."""
+    inputs = data if each else [data]
     try:
-        arguments = [check.arguments(item) for item in (data if each else [data])]
+        arguments = [check.arguments(task_input) for task_input in inputs]
         if None in arguments:
             return None
         return _hash(_Describer().describe(arguments).content)
-    except Exception:  # noqa: BLE001  # validators raise anything; sending the input reports it
+    except Exception:  # noqa: BLE001  # Sending the input reports a validator's error.
         return None
 
 
@@ -139,6 +147,7 @@ class _Describer:
         if _is_instance(value, "pydantic", "BaseModel"):
             return self._mapping((vars(value) | (value.model_extra or {})).items())
         if _is_instance(value, "numpy", "ndarray") or _is_instance(value, "numpy", "generic"):
+            # Booleans, integers and floats are comparable, except for the long double, "g".
             is_numeric = value.dtype.kind in "biuf" and value.dtype.char != "g"
             if not is_numeric or value.size > self._values_left:
                 raise _NotComparable
@@ -180,37 +189,34 @@ def _scalar(value: Any) -> tuple[str, str]:
     raise _NotComparable
 
 
-# Detects that `submit` was given the id of a job with another flow or input.
-#
-# The client decides, not the coordinator. For a known id, a coordinator of any release returns the
-# stored `OpenJob`, which has the digests unless an older release has handled it.
-
-
-async def check_not_reused(contact: Contact, wanted: OpenJob, job: OpenedJob) -> None:
-    """Raise `KeyReused` if the accepted job is known to have another flow or input than `wanted`.
+async def check_not_reused(contact: Contact, requested: OpenJob, job: OpenedJob) -> None:
+    """Raise `KeyReused` if `job` is known to have another flow or input than `requested`.
     The job itself is not affected.
     """
-    while not job.is_confirmed and job.ended is None and contact.jobs.get(wanted.id) is job:
+    while not job.is_confirmed and job.ended is None and contact.jobs.get(requested.id) is job:
         job.changed.clear()
         await contact.wait_changed(job)
     stored = job.opened
-    if _flows_differ(wanted, stored) or inputs_differ(wanted.input_digests, stored.input_digests):
-        error = KeyReused(wanted.id)
-        error.args = (f"the job id {wanted.id!r} is used for another flow or input",)
+    has_other_flow = _flows_differ(requested, stored)
+    if has_other_flow or inputs_differ(requested.input_digests, stored.input_digests):
+        error = KeyReused(requested.id)
+        error.args = (f"the job id {requested.id!r} is used for another flow or input",)
         raise error
 
 
 def _flows_differ(first: OpenJob, second: OpenJob) -> bool:
     """Return whether the flows are known to differ. As in a store, versions do not count."""
     if not first.flow or not second.flow:
-        return False  # `job(id)` has opened it, and knows nothing of it yet
+        return False  # `job(id)` has opened the job, and does not know its flow yet.
     has_composition = bool(first.leaves or second.leaves)
-    is_by_name = any(not each.leaves and not each.own_code for each in (first, second))
+    is_by_name = any(not opened.leaves and not opened.own_code for opened in (first, second))
     if has_composition and is_by_name:
-        return False  # workers may serve that composition under this name
+        return False  # Workers may serve the composition under that name.
     return _flow_names(first) != _flow_names(second)
 
 
 def _flow_names(opened: OpenJob) -> set[str]:
     """Return the names of a job's flows. The `flow` of a composition is only a description."""
-    return {name for name, _ in opened.leaves or ()} or {opened.flow}
+    if opened.leaves:
+        return {name for name, _ in opened.leaves}
+    return {opened.flow}

@@ -1,4 +1,8 @@
-"""A job that was submitted, and the requests about one job."""
+"""`Job`, the handle that users get for a submitted job, and the requests about one job.
+
+The handle reads the `OpenedJob` that the client's actor keeps up to date. `describe_job` and
+`cancel_job` need only an id, so they also work for the jobs of other clients.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +20,7 @@ from holon_actors.distributed.messages import CancelJob
 from holon_actors.distributed.reports import DescribeJob, JobDetails
 from holon_actors.jobs import JobInfo, JobNotFound, JobStatus, Progress
 
-CANCEL_S = 0.05  # between two attempts
+CANCEL_S = 0.05  # The pause between two attempts to cancel a job.
 
 
 class Job:
@@ -27,7 +31,8 @@ class Job:
     def __init__(self, contact: Contact, opened: OpenedJob) -> None:
         self._contact = contact
         self._opened = opened
-        self._result: tuple[()] | tuple[Any] = ()  # once it is known
+        # The tuple is empty until the result is known, because None is a valid result.
+        self._result: tuple[()] | tuple[Any] = ()
 
     @property
     def id(self) -> str:
@@ -55,8 +60,10 @@ class Job:
         return _Cancellation(self._contact, self.id)
 
     async def _cancel_or_report(self) -> JobInfo:
-        """Cancel the job and return its summary. If no coordinator has one, return what this
-        client knows: the blocking `cancel` has never raised for that, or waited for a leader.
+        """Cancel the job and return its summary, for the blocking `cancel`.
+
+        That method neither waits for a leader nor raises if no coordinator has a summary. In those
+        cases the summary is what this client knows.
         """
         cancellation = self.cancel()
         if not self._contact.is_found:
@@ -64,7 +71,9 @@ class Job:
         try:
             return await cancellation
         except JobNotFound:
-            return self._summary("unknown" if self.status == "running" else self.status)
+            if self.status == "running":
+                return self._summary("unknown")
+            return self._summary(self.status)
         except (CoordinatorUnreachable, AskTimeout):
             return self._summary(self.status)
 
@@ -111,21 +120,21 @@ def check_id(job_id: object) -> None:
 async def describe_job(contact: Contact, job_id: str, log_from: int = 0) -> JobDetails:
     """Return a job's details, with its log from the line `log_from` on. Raises `JobNotFound`."""
     check_id(job_id)
-    found: JobDetails | None = await contact.ask(DescribeJob(job_id, log_from))
-    if found is None:
+    details: JobDetails | None = await contact.ask(DescribeJob(job_id, log_from))
+    if details is None:
         raise JobNotFound(f"no job {job_id!r} is known to the coordinator")
-    return found
+    return details
 
 
 async def cancel_job(contact: Contact, job_id: str) -> JobInfo:
     """Cancel a job, and return its summary once it has finished. Raises `JobNotFound`."""
-    found = (await describe_job(contact, job_id)).info
-    while found.status == "running":
+    summary = (await describe_job(contact, job_id)).info
+    while summary.status == "running":
         contact.send(CancelJob(job_id))
         try:
-            found = (await describe_job(contact, job_id)).info
-        except JobNotFound:  # it was not durable
-            return replace(found, status="cancelled")
-        if found.status == "running":  # the outcome is not stored yet, or the leader has died
+            summary = (await describe_job(contact, job_id)).info
+        except JobNotFound:  # A job that is not durable is forgotten when it ends.
+            return replace(summary, status="cancelled")
+        if summary.status == "running":  # The outcome is not stored yet, or the leader has died.
             await asyncio.sleep(CANCEL_S)
-    return found
+    return summary

@@ -1,4 +1,9 @@
-"""A job as its client sees it: input that was sent, and results that have come."""
+"""A job as its client sees it: the input that was sent, and the results that have arrived.
+
+The tasks of a job are numbered from 0, and a range of them is `start` up to, but without, `stop`. A
+*piece* is the input of such a range, and a *part* is its results. The client's actor records what
+arrives and sets `OpenedJob.changed`, which wakes the user's tasks.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +24,7 @@ from holon_actors.util.failed_task import FailedTask, set_failed_task
 
 @dataclass(frozen=True, slots=True)
 class AtWorker:
-    """Stands for a result that is read once it is needed."""
+    """Stands for a result that its worker keeps until the client fetches it."""
 
     start: int
     stop: int
@@ -33,27 +38,31 @@ class OpenedJob:
 
     def __init__(self, opened: OpenJob, reduce: Reduce | None = None) -> None:
         self.opened = opened
-        self.reduce = reduce  # joins the results of slices
-        self.is_accepted = False  # or it has ended
-        self.was_opened = False  # a coordinator has accepted it
-        self.is_confirmed = False  # `opened` is what the coordinator has stored for this id
+        self.reduce = reduce  # Combines the results of slices.
         self.changed = asyncio.Event()
-        self.sent = 0  # tasks whose input is on its way or there
-        self.sent_bytes = 0  # of their input
-        self.total: int | None = None
-        self.wanted = 0
-        self.slots: int | None = None  # of its workers, once the coordinator has accepted it
-        self.input_bytes = 0  # of what has no result yet
-        self.result_bytes = 0  # of all that have come
-        self.received = Spans()
-        self.results: dict[int, tuple[int, Any]] = {}  # by first task: the next task, and results
-        self.on_part: Callable[[int, int, int], None] | None = None  # its tasks, and its bytes
-        self.held_from: int | None = None  # as sent with `HoldJob`
+
+        self.may_have_run = False  # The job was sent to a coordinator.
+        self.was_opened = False  # A coordinator has accepted the job.
+        self.is_accepted = False  # Like `was_opened`, but also true once the job has ended.
+        self.is_confirmed = False  # `opened` is what the coordinator has stored for this id.
+        self.is_cancelled = False  # This client has cancelled; the coordinator may not know yet.
         self.ended: JobEnded | None = None
-        self.is_cancelled = False  # here; the coordinator may not know yet
-        self.may_run = False  # a coordinator has had it
-        self.until: float | None = None  # when the client waits no longer, by its event loop
-        self._input: dict[int, AddInput] = {}
+        self.deadline: float | None = None  # When the client stops waiting, by its loop's clock.
+
+        self.sent = 0  # The number of tasks whose input was sent.
+        self.sent_bytes = 0
+        self.total: int | None = None  # The number of all tasks, once that is known.
+        self.input_bytes = 0  # The size of the pieces that still lack results.
+        self._input: dict[int, AddInput] = {}  # Those pieces, by their first task.
+        self.wanted = 0  # How many tasks the coordinator would like to have at hand.
+        self.slots: int | None = None  # How many slots can run the job, once it is accepted.
+        self.held_from: int | None = None  # The `start` of the last `HoldJob`.
+
+        self.received = Spans()  # The tasks whose results have arrived.
+        self.result_bytes = 0
+        self.results: dict[int, tuple[int, Any]] = {}  # Maps `start` to `(stop, part)`.
+        # A map sets this, to be called with the start, stop and bytes of each new part.
+        self.on_part: Callable[[int, int, int], None] | None = None
 
     def input_of(self, value: Packed | None, count: int, *, complete: bool) -> AddInput:
         """Return the message with the input of the next tasks."""
@@ -71,46 +80,49 @@ class OpenedJob:
 
     def unfinished_input(self) -> list[AddInput]:
         """Return what another coordinator needs to finish the job."""
-        return [part for piece in self._input.values() for part in self._unfinished(piece)]
+        pieces: list[AddInput] = []
+        for piece in self._input.values():
+            pieces += self._unfinished(piece)
+        return pieces
 
     def _unfinished(self, piece: AddInput) -> list[AddInput]:
+        """Cut a piece down to the ranges of tasks that have no result."""
         missing = self.received.missing(piece.start, piece.stop)
         if piece.value is None or missing == [(piece.start, piece.stop)]:
             return [piece]
         data = unpack(piece.value)
-        at = piece.start
-        parts = [
-            AddInput(
-                piece.job, first, last, pack(sliced(data, first - at, last - at), any_class=True)
-            )
-            for first, last in missing
-        ]
+        remainders = []
+        for start, stop in missing:
+            inputs = sliced(data, start - piece.start, stop - piece.start)
+            remainders.append(AddInput(piece.job, start, stop, pack(inputs, any_class=True)))
         if piece.complete:
-            parts.append(AddInput(piece.job, piece.stop, piece.stop, complete=True))
-        return parts
+            remainders.append(AddInput(piece.job, piece.stop, piece.stop, complete=True))
+        return remainders
 
     def take_back(self, piece: AddInput) -> None:
         """Forget the last input, which could not be sent."""
         assert piece.value is not None
         del self._input[piece.start]
-        self.sent, self.total = piece.start, None
+        self.sent = piece.start
+        self.total = None
         self.input_bytes -= size_of(piece.value)
 
     def on_results(self, message: Results) -> None:
-        """Take in results. Those that are there already are left out."""
+        """Store results, except for tasks that have a result already."""
         value: Any = None
         size = 0
         if message.results is not None:
-            value, size = unpack(message.results), size_of(message.results)
+            value = unpack(message.results)
+            size = size_of(message.results)
             self.result_bytes += size
         is_slice = self.opened.slice_of is not None
         for start, stop in message.fresh:
             for first, last in self.received.add(start, stop):
                 part: Any = AtWorker(message.start, message.stop)
                 if not message.is_kept:
-                    part = (
-                        value if is_slice else value[first - message.start : last - message.start]
-                    )
+                    part = value
+                    if not is_slice:  # A slice has one result for all its tasks.
+                        part = value[first - message.start : last - message.start]
                 self.results[first] = (last, part)
                 self._forget_input(first, last)
                 if self.on_part is not None:
@@ -120,6 +132,7 @@ class OpenedJob:
         self.changed.set()
 
     def _forget_input(self, start: int, stop: int) -> None:
+        """Drop the pieces that overlap this range of tasks and now have all their results."""
         for first, piece in list(self._input.items()):
             if first >= stop:
                 break
@@ -127,19 +140,19 @@ class OpenedJob:
                 if piece.value is not None:
                     self.input_bytes -= size_of(piece.value)
                 del self._input[first]
-                if piece.complete:  # the next coordinator still has to know the end
+                if piece.complete:  # A new leader still has to learn where the input ends.
                     self._input[piece.stop] = AddInput(
                         piece.job, piece.stop, piece.stop, None, True
                     )
 
     def start_over(self) -> None:
-        """Forget the results of a durable job: it runs again, as some were lost."""
+        """Forget the results of a durable job that runs again because results were lost."""
         self.received = Spans()
         self.results = {}
         self.ended = None
 
     def on_ended(self, message: JobEnded) -> None:
-        """Take in that there will be no more results."""
+        """Record that there will be no more results."""
         self.ended = message
         self._input = {}
         if message.status == "done":
@@ -149,11 +162,15 @@ class OpenedJob:
 
     @property
     def is_over(self) -> bool:
-        """Whether no more results will come. A coordinator that took over a job that ends with its
-        client knows only the tasks that were left.
+        """Whether no more results will come.
+
+        For a job that is not durable the client counts the results itself, because a coordinator
+        that has taken over the job knows only the tasks that were left.
         """
         has_all = self.total is not None and self.received.count == self.total
-        return self.ended is not None or (has_all and not self.opened.durable)
+        if self.ended is not None:
+            return True
+        return has_all and not self.opened.durable
 
     def check(self) -> None:
         """Raise the error of the job, if it has failed."""

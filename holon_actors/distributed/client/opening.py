@@ -1,4 +1,9 @@
-"""Starts a job whose input is all there, and sends the input."""
+"""Opens a job of `execute` or `submit`, whose whole input is at hand, and sends that input.
+
+The input takes one of three forms. With `partition=`, one argument is cut into slices, and the
+other arguments go with every slice. With `each=True`, every item is a task. Otherwise the input is
+a single task. Large input is sent in *pieces*, one message each, whose size `feeder` chooses.
+"""
 
 from __future__ import annotations
 
@@ -32,18 +37,19 @@ async def send_job(
     if partition is not None:
         return await _send_slices(contact, job, _by_name(data, partition, check), partition, check)
     if job.opened.each:
-        return await _send_items(contact, job, None if data is NO_INPUT else data, check)
+        items = None if data is NO_INPUT else data
+        return await _send_items(contact, job, items, check)
     if check is not None:
         check.items([data], 0)
     if data is NO_INPUT:
         job.opened = replace(job.opened, no_input=True)
-        # An older worker cannot read `Args`. That is better than to replace a default with None.
+        # An older worker fails on `Args`, which is better than silently passing None for a default.
         data = Args() if check is not None and check.needs_defaults else None
     ((value, _),) = packed_items([data], 0, job.opened.flow, any_class=check is None)
-    known = await _open(contact, job)
-    if known is job:
-        contact.send_input(job, _own(job, value), 1, complete=True)
-    return known
+    job_with_id = await _open(contact, job)
+    if job_with_id is job:
+        contact.send_input(job, _safe_from_changes(job, value), 1, complete=True)
+    return job_with_id
 
 
 def _by_name(data: Any, partition: str, check: InputCheck | None) -> Any:
@@ -63,14 +69,14 @@ async def _open(contact: Contact, job: OpenedJob) -> OpenedJob:
     while True:
         if not contact.may_send:
             await contact.wait_to_send(job)
-        known = contact.jobs.get(job.opened.id)
-        if known is None:
+        job_with_id = contact.jobs.get(job.opened.id)
+        if job_with_id is None:
             contact.open(job)
             return job
-        if known.is_accepted:
-            return known
-        known.changed.clear()
-        await contact.wait_changed(known)
+        if job_with_id.is_accepted:
+            return job_with_id
+        job_with_id.changed.clear()
+        await contact.wait_changed(job_with_id)
 
 
 async def _send_items(
@@ -81,41 +87,43 @@ async def _send_items(
     items = data if type(data) is list else list(map(snapshot, data))
     if check is not None:
         check.items(items, 0)
-    size, _ = slice_size(items, len(items), job.opened.flow) if items else (1, 0)
-    return await _send_pieces(contact, job, items, len(items), size, any_class=check is None)
+    piece_length, _ = slice_size(items, len(items), job.opened.flow) if items else (1, 0)
+    return await _send_pieces(
+        contact, job, items, len(items), piece_length, any_class=check is None
+    )
 
 
 async def _send_slices(
     contact: Contact, job: OpenedJob, data: Any, partition: str, check: InputCheck | None
 ) -> OpenedJob:
-    whole, others = data, None
+    whole_input = data
+    other_arguments = None
     if isinstance(data, dict) and partition in data:
-        others = {name: value for name, value in data.items() if name != partition}
+        other_arguments = {name: value for name, value in data.items() if name != partition}
         data = data[partition]
     count = check_partitionable(data, partition)
     if check is not None:
-        check.partition(partition, data, others)
+        check.partition(partition, data, other_arguments)
     if not count and job.reduce is None and library_of(data) is not None:
-        return await send_job(contact, job, whole, None, check)  # for the result's columns
-    size, task_bytes = slice_size(data, count, job.opened.flow) if count else (1, 0)
-    packed = packed_others(others, job.opened.flow, any_class=check is None) if others else None
-    job.opened = replace(
-        job.opened,
-        slice_of=partition,
-        others=None if packed is None else _own(job, packed),
-        task_bytes=task_bytes,
-    )
-    return await _send_pieces(contact, job, data, count, size, any_class=check is None)
+        # The flow runs once on an empty table, so that the result has its columns.
+        return await send_job(contact, job, whole_input, None, check)
+    piece_length, task_bytes = slice_size(data, count, job.opened.flow) if count else (1, 0)
+    packed = None
+    if other_arguments:
+        packed = packed_others(other_arguments, job.opened.flow, any_class=check is None)
+        packed = _safe_from_changes(job, packed)
+    job.opened = replace(job.opened, slice_of=partition, others=packed, task_bytes=task_bytes)
+    return await _send_pieces(contact, job, data, count, piece_length, any_class=check is None)
 
 
 async def _send_pieces(
-    contact: Contact, job: OpenedJob, data: Any, count: int, size: int, *, any_class: bool
+    contact: Contact, job: OpenedJob, data: Any, count: int, piece_length: int, *, any_class: bool
 ) -> OpenedJob:
-    known = await _open(contact, job)
-    if known is not job:
-        return known
-    for start in range(0, count, size):
-        while _is_ahead(job, size):
+    job_with_id = await _open(contact, job)
+    if job_with_id is not job:
+        return job_with_id
+    for start in range(0, count, piece_length):
+        while _is_ahead(job, piece_length):
             job.changed.clear()
             await contact.wait_changed(job)
         if job.ended is not None:
@@ -123,20 +131,20 @@ async def _send_pieces(
         if not contact.may_send:
             await contact.wait_to_send(job)
         for value, length in packed_items(
-            sliced(data, start, start + size), start, job.opened.flow, any_class=any_class
+            sliced(data, start, start + piece_length), start, job.opened.flow, any_class=any_class
         ):
-            contact.send_input(job, _own(job, value), length)
+            contact.send_input(job, _safe_from_changes(job, value), length)
     contact.send(job.input_of(None, 0, complete=True))
     return job
 
 
-def _is_ahead(job: OpenedJob, piece: int) -> bool:
+def _is_ahead(job: OpenedJob, piece_length: int) -> bool:
     """Return whether enough input is on its way. A submitted job starts only once it has all."""
     if job.opened.durable or job.ended is not None or job.input_bytes <= BYTES_AHEAD:
         return False
-    return job.sent - job.received.count > piece * (job.slots or 0)
+    return job.sent - job.received.count > piece_length * (job.slots or 0)
 
 
-def _own(job: OpenedJob, value: Packed) -> Packed:
+def _safe_from_changes(job: OpenedJob, value: Packed) -> Packed:
     """Return input that the caller of `submit` cannot change afterwards."""
     return detached(value) if value.buffers and job.opened.durable else value

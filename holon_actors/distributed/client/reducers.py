@@ -1,4 +1,9 @@
-"""Functions that join the results of slices, and those of them that other clients know by name."""
+"""Applies the `reduce=` function of a job, which combines the results of its slices.
+
+The client applies the function, and the coordinator stores only its name. Another client that
+awaits the job can look the name up if it is one of the standard functions listed here. Any other
+function has to be passed again.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +17,7 @@ from holon_actors.jobs import JobError
 
 Reduce = Callable[..., Any]
 
-_OF_A_LIST: tuple[Reduce, ...] = (
+_TAKE_A_LIST: tuple[Reduce, ...] = (
     all,
     any,
     len,
@@ -26,7 +31,7 @@ _OF_A_LIST: tuple[Reduce, ...] = (
     math.fsum,
     math.prod,
 )
-_OF_TWO: tuple[Reduce, ...] = (
+_TAKE_TWO_VALUES: tuple[Reduce, ...] = (
     operator.add,
     operator.and_,
     operator.concat,
@@ -37,7 +42,7 @@ _OF_TWO: tuple[Reduce, ...] = (
     math.gcd,
     math.lcm,
 )
-_UNKNOWN = "?"  # prefixes the name of a function that only the submitting client has
+_UNKNOWN = "?"  # Prefixes the name of a function that only the submitting client has.
 
 
 def _full_name(function: Reduce) -> str:
@@ -46,7 +51,7 @@ def _full_name(function: Reduce) -> str:
     return name if module == "builtins" else f"{module.lstrip('_')}.{name}"
 
 
-_KNOWN = {_full_name(function): function for function in (*_OF_A_LIST, *_OF_TWO)}
+_KNOWN = {_full_name(function): function for function in (*_TAKE_A_LIST, *_TAKE_TWO_VALUES)}
 
 
 def name_of(function: Reduce | None) -> str:
@@ -77,6 +82,6 @@ def applied(function: Reduce, parts: list[Any]) -> Any:
     """Return the parts as one value. Functions of two values, such as `operator.add`, get them one
     after the other.
     """
-    if function in _OF_TWO and parts:
+    if function in _TAKE_TWO_VALUES and parts:
         return fold(function, parts)
     return function(parts)

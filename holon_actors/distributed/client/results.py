@@ -1,9 +1,14 @@
-"""Puts the results of a job together."""
+"""Waits for a job to end, and combines its parts into the result that the caller gets.
+
+A *part* holds the results of consecutive tasks. Some parts stay at their workers, and are fetched
+here once the job has ended. If such a part was lost, the job runs again and the wait starts over.
+"""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping
+from itertools import chain
 from math import inf
 from typing import Any
 
@@ -30,25 +35,29 @@ async def result_of(
             if changed is not None and job.received.count != before:
                 changed()
         job.check()
-        kept = [first for first, (_, part) in job.results.items() if type(part) is AtWorker]
-        if not kept:
+        at_workers = [first for first, (_, part) in job.results.items() if type(part) is AtWorker]
+        if not at_workers:
             break
-        for first in kept:
-            if _is_kept(job, first):  # else the job runs again, or another task has fetched it
+        for first in at_workers:
+            # During an earlier fetch the job may have started over, or another waiter fetched this.
+            if _is_at_worker(job, first):
                 await _fetch(contact, job, first)
     parts = [part for _, (_, part) in sorted(job.results.items())]
     if job.opened.gives_list:
-        return [result for part in parts for result in part]
+        return list(chain.from_iterable(parts))
     if job.opened.slice_of is None:
-        return parts[0][0]  # one task, with the whole input
+        return parts[0][0]  # The job has a single task, which got the whole input.
     reduce = job.reduce or known_by_name(job.opened.reduce, job.opened.id)
     if reduce is not None:
         return applied(reduce, parts)
     return await joined(parts, job.opened.flow)
 
 
-def _is_kept(job: OpenedJob, first: int) -> bool:
-    return first in job.results and isinstance(job.results[first][1], AtWorker)
+def _is_at_worker(job: OpenedJob, first: int) -> bool:
+    if first not in job.results:
+        return False
+    _, part = job.results[first]
+    return isinstance(part, AtWorker)
 
 
 async def _fetch(contact: Contact, job: OpenedJob, first: int) -> None:
@@ -56,21 +65,26 @@ async def _fetch(contact: Contact, job: OpenedJob, first: int) -> None:
     stop, part = job.results[first]
     results = await contact.ask(ReadKept(job.opened.id, part.start, part.stop), inf)
     if job.results.get(first) != (stop, part):
-        return  # another task has fetched it, or has found it lost
+        return  # Another waiter has fetched the part, or has found that it is lost.
     if results is None:
         job.start_over()
         contact.follow(job)
         return
     value = unpack(results)
-    is_slice = job.opened.slice_of is not None
-    job.results[first] = stop, value if is_slice else value[first - part.start : stop - part.start]
+    if job.opened.slice_of is None:
+        value = value[first - part.start : stop - part.start]
+    job.results[first] = (stop, value)
 
 
 async def joined(parts: list[Any], flow: str) -> Any:
     """Return the results of all slices in order, as one. Raises `JobError` if they are no lists."""
     for part in parts:
-        is_named = isinstance(part, tuple) and hasattr(part, "_fields")
-        if not hasattr(part, "__len__") or isinstance(part, Mapping | set | frozenset) or is_named:
+        is_named_tuple = isinstance(part, tuple) and hasattr(part, "_fields")
+        if (
+            not hasattr(part, "__len__")
+            or isinstance(part, Mapping | set | frozenset)
+            or is_named_tuple
+        ):
             raise JobError(
                 f"flow {flow!r} returns a {type(part).__name__} for each slice: specify how to"
                 " combine the results, for example with reduce=sum"
@@ -81,4 +95,4 @@ async def joined(parts: list[Any], flow: str) -> Any:
             next(steps)
         except StopIteration as end:
             return end.value
-        await asyncio.sleep(0)  # links would go down if a gigabyte was copied at once
+        await asyncio.sleep(0)  # Copying a gigabyte without yielding would let the links time out.

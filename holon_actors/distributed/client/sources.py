@@ -1,4 +1,9 @@
-"""The items of a map, read as far as they are wanted and without waiting for more."""
+"""Gives the sync and async iterables of a map one interface, `Source`.
+
+The `Feeder` has to keep yielding results while the next item is slow to come. So `take` returns the
+items that are ready instead of waiting for a full piece. Items of a generator are copied as they
+are read, because the generator may change an object after yielding it.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +13,7 @@ from typing import Any, Protocol
 
 from holon_actors.util.values.item_copies import snapshot
 
-_READ_S = 0.01  # then what was read is sent, and results are taken
+_READ_S = 0.01  # `take` returns after this long, so that the feeder can attend to results.
 
 
 class Source(Protocol):
@@ -38,24 +43,27 @@ def source_of(items: Iterable[Any] | AsyncIterable[Any], changed: asyncio.Event)
 
 
 class _Source:
-    """Items that are there at once, or block."""
+    """Reads an ordinary iterable on the event loop, which a slow iterable blocks."""
 
     def __init__(self, items: Iterable[Any]) -> None:
         self._items = iter(items)
         self._clock = asyncio.get_running_loop().time
-        self._copies = type(items) not in (list, tuple, range)
-        self._error: Exception | None = None  # for the next `take`
+        self._copies_items = type(items) not in (list, tuple, range)
+        self._error: Exception | None = None  # The next `take` raises this error.
         self.is_exhausted = False
 
     def take(self, most: int) -> list[Any]:
         if self._error is not None:
             raise self._error
         taken: list[Any] = []
-        until, copies = self._clock() + _READ_S, self._copies
+        deadline = self._clock() + _READ_S
         try:
             for item in self._items:
-                taken.append(snapshot(item) if copies else item)
-                if len(taken) == most or self._clock() > until:
+                if self._copies_items:
+                    taken.append(snapshot(item))
+                else:
+                    taken.append(item)
+                if len(taken) == most or self._clock() > deadline:
                     return taken
         except Exception as error:
             if not taken:
@@ -70,47 +78,49 @@ class _Source:
 
 
 class _AsyncSource:
-    """Items that may take long to come, and may depend on results that the caller has to get first.
-    A task reads them.
+    """Reads an async iterable into a buffer, in a task of its own.
+
+    An item may take long to come, and may depend on results that the caller has to get first.
     """
 
     def __init__(self, items: AsyncIterable[Any], changed: asyncio.Event) -> None:
         self._changed = changed
-        self._read: list[Any] = []
-        self._most = 1
-        self._capacity = asyncio.Event()
+        self._buffer: list[Any] = []
+        self._buffer_max = 1
+        self._has_room = asyncio.Event()
         self._reading = asyncio.get_running_loop().create_task(self._read_all(items))
         self._reading.add_done_callback(lambda _task: changed.set())
 
     @property
     def is_exhausted(self) -> bool:
         ended = self._reading.done() and not self._reading.cancelled()
-        return ended and not self._read and self._reading.exception() is None
+        return ended and not self._buffer and self._reading.exception() is None
 
     async def _read_all(self, items: AsyncIterable[Any]) -> None:
         iterator = aiter(items)
         try:
             async for item in iterator:
-                self._read.append(snapshot(item))
+                self._buffer.append(snapshot(item))
                 self._changed.set()
-                while len(self._read) >= self._most:
-                    self._capacity.clear()
-                    await self._capacity.wait()
+                while len(self._buffer) >= self._buffer_max:
+                    self._has_room.clear()
+                    await self._has_room.wait()
         finally:
             close = getattr(iterator, "aclose", None)
             if close is not None:
                 await close()
 
     def take(self, most: int) -> list[Any]:
-        if not self._read and self._reading.done():
-            self._reading.result()  # raises its error
-        self._most = most
-        taken, self._read = self._read[:most], self._read[most:]
-        self._capacity.set()
+        if not self._buffer and self._reading.done():
+            self._reading.result()  # This raises the iterable's error, if there is one.
+        self._buffer_max = most
+        taken = self._buffer[:most]
+        self._buffer = self._buffer[most:]
+        self._has_room.set()
         return taken
 
     async def aclose(self) -> None:
         self._reading.cancel()
         await asyncio.wait([self._reading])
         if not self._reading.cancelled():
-            self._reading.exception()  # it was raised, or nobody reads any more
+            self._reading.exception()  # Retrieving the error keeps asyncio from logging it.
