@@ -1,4 +1,10 @@
-"""Keeps up the connection to a cluster, and presents its capacity to a coordinator."""
+"""Keeps up the connection to a Dask or Ray cluster, and presents its capacity to a coordinator.
+
+`BackendActor` polls the cluster for its workers, and divides their slots into *shares* (see
+`capacity`). It keeps one `ClusterWorker` for each share, which the coordinator takes for an
+ordinary worker. Each poll also tells the cluster's autoscaler how many slots are missing. After a
+failure the actor stops its workers, and the next poll connects again.
+"""
 
 from __future__ import annotations
 
@@ -26,13 +32,15 @@ class _Poll:
 
 
 @dataclass(frozen=True, slots=True)
-class _Found:
+class _Polled:
+    """The result of a poll: the cluster's workers by name."""
+
     workers: Mapping[str, Capacity]
 
 
 class BackendActor(Actor):
-    """Has a `ClusterWorker` for each share of the slots, and reports to the coordinator why
-    there is none. `demand` returns the number of batches that wait, by the labels that they need.
+    """Has a `ClusterWorker` for each share of the slots, and tells the coordinator when the cluster
+    is unreachable. `demand` returns the number of batches that wait, by the labels that they need.
     """
 
     def __init__(
@@ -47,8 +55,8 @@ class BackendActor(Actor):
         self._submitter = Submitter(cluster)
         self._workers: dict[tuple[Labels, int], ActorRef[Any]] = {}
         self._slots: Mapping[Labels, int] = {}
-        self._waited: Mapping[Labels, int] = {}  # the demand at the last poll
-        self._is_connected = True  # `Coordinator.start` has done it
+        self._waiting_at_last_poll: Mapping[Labels, int] = {}
+        self._is_connected = True  # `Coordinator.start` has connected already.
 
     def started(self) -> None:
         """Look for workers."""
@@ -60,32 +68,35 @@ class BackendActor(Actor):
             case _Poll():
                 self._submitter.values.forget()
                 self.pipe_to_self(self._poll())
-            case _Found(workers=workers):
-                self._on_found(workers)
+            case _Polled(workers=workers):
+                self._on_polled(workers)
                 self.schedule(POLL_S, _Poll())
             case PipeFailed(error=error):
                 self._on_failure(error)
                 self.schedule(POLL_S, _Poll())
             case Terminated(ref=ref):
-                self._workers = {key: each for key, each in self._workers.items() if each != ref}
+                self._workers = {
+                    share: worker for share, worker in self._workers.items() if worker != ref
+                }
             case _:
                 self.unhandled(message)
 
-    async def _poll(self) -> _Found:
+    async def _poll(self) -> _Polled:
         if not self._is_connected:
             await self._cluster.connect()
             self._is_connected = True
             self._coordinator.tell(Linked(self._cluster.url, self.ref), self.ref)
         workers = await self._cluster.poll()
         slots = slots_by_labels(workers.values())
-        waiting = {  # new slots are not in use yet, and will take some
-            labels: count - max(0, slots_with(labels, slots) - slots_with(labels, self._slots))
-            for labels, count in self._demand().items()
-        }
-        batch_s = self._submitter.batch_s
-        await self._cluster.request(missing_slots(waiting, self._waited, slots, batch_s))
-        self._waited = waiting
-        return _Found(workers)
+        waiting = {}
+        for labels, count in self._demand().items():
+            # Slots that are new since the last poll are still idle, and will take some batches.
+            new_slots = slots_with(labels, slots) - slots_with(labels, self._slots)
+            waiting[labels] = count - max(0, new_slots)
+        missing = missing_slots(waiting, self._waiting_at_last_poll, slots, self._submitter.batch_s)
+        await self._cluster.request(missing)
+        self._waiting_at_last_poll = waiting
+        return _Polled(workers)
 
     def _on_failure(self, error: BaseException) -> None:
         self._is_connected = False
@@ -94,22 +105,25 @@ class BackendActor(Actor):
         self._submitter.values.clear()
         for worker in self._workers.values():
             worker.stop()
-        self._workers, self._slots = {}, {}
+        self._workers = {}
+        self._slots = {}
 
-    def _on_found(self, workers: Mapping[str, Capacity]) -> None:
+    def _on_polled(self, workers: Mapping[str, Capacity]) -> None:
         self._submitter.workers = workers
         self._slots = slots_by_labels(workers.values())
         shares = shares_of(workers.values())
-        for key in self._workers.keys() - shares.keys():
-            self._workers.pop(key).tell(Resize(0))
-        for key, slots in shares.items():
-            if key in self._workers:
-                self._workers[key].tell(Resize(slots))
+        for share in self._workers.keys() - shares.keys():
+            self._workers.pop(share).tell(Resize(0))
+        for share, slots in shares.items():
+            if share in self._workers:
+                self._workers[share].tell(Resize(slots))
                 continue
-            labels, number = key
+            labels, number = share
             name = f"{self._cluster.url}#{number}"
             if labels:
                 name += f" ({', '.join(sorted(labels))})"
-            arguments = self._submitter, self._coordinator, name, labels, slots
-            worker = self._workers[key] = self.spawn(ClusterWorker, *arguments)
+            worker = self.spawn(
+                ClusterWorker, self._submitter, self._coordinator, name, labels, slots
+            )
+            self._workers[share] = worker
             self.watch(worker)

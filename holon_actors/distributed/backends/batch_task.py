@@ -37,13 +37,13 @@ from holon_actors.serving.lifecycle import flow_server
 # Called in the task's thread while a batch runs. Returns False to cancel the batch.
 Watch = Callable[[Status], bool]
 
-WATCH_S = 0.2  # between two calls
-_CONCURRENCY = 10_000  # the cluster limits how many batches come at a time
+WATCH_S = 0.2  # The pause between two calls of a `Watch`.
+_CONCURRENCY = 10_000  # No real limit: the cluster decides how many batches come at a time.
 _CLOSE_S = 30.0
-_FLOWS_MAX = 64  # that are kept loaded
-_ENGINES_MAX = 4  # programs in different directories each get one
-_LINES_MAX = 500  # in a `Status`
-_REPLACED_S = 30.0  # in which code that was replaced does not replace its successor
+_FLOWS_MAX = 64  # This many flows stay loaded.
+_ENGINES_MAX = 4  # Programs in different directories each need an engine.
+_LINES_MAX = 500  # A `Status` has at most this many lines of the log.
+_REPLACED_S = 30.0  # For this long, code that was unloaded may not unload its successor.
 
 _starting = Lock()
 
@@ -52,15 +52,15 @@ def run_batch(
     batch: RunBatch, code: Packed, others: Packed, *values: Packed, watch: Watch = lambda _: True
 ) -> Outcome:
     """Run a batch, whose values come separately. Blocks until it is done."""
-    batch = replace(
-        batch,
-        input=[replace(each, value=value) for each, value in zip(batch.input, values, strict=True)],
-        others=None if batch.others is None else others,
-        version=None,
-    )
+    pieces = [replace(piece, value=value) for piece, value in zip(batch.input, values, strict=True)]
+    other_arguments = None if batch.others is None else others
+    batch = replace(batch, input=pieces, others=other_arguments, version=None)
     with _starting:
         host = _host()
-    return host.run(batch, code, watch) or host.spares.run(batch, code, watch)
+    outcome = host.run(batch, code, watch)
+    if outcome is None:
+        return host.spares.run(batch, code, watch)
+    return outcome
 
 
 def run_here(batch: RunBatch, code: Packed, watch: Watch) -> Outcome:
@@ -88,16 +88,16 @@ class _Host:
         self.spares = SpareProcesses()
         self._loop = asyncio.new_event_loop()
         Thread(target=self._loop.run_forever, name="holon-tasks", daemon=True).start()
-        self._engines: list[Engine] = []  # new flows get the last one
-        self._engine_path: list[str] = []  # the `sys.path` that its processes have
+        self._engines: list[Engine] = []  # New flows use the last engine.
+        self._engine_path: list[str] = []  # The `sys.path` of the last engine's processes.
         atexit.register(self._close)
         self._capture = LogCapture()
         self._capture.install()
         self._lock = Lock()
         self._modules = InstalledModules()
-        self._flows: OrderedDict[bytes, _Served] = OrderedDict()  # by their code
-        self._running: set[object] = set()
-        self._replaced: set[bytes] = set()  # the flows that were unloaded last
+        self._flows: OrderedDict[bytes, _Served] = OrderedDict()  # The key is the flow's code.
+        self._running: set[object] = set()  # Holds a token for each running batch.
+        self._replaced: set[bytes] = set()  # The keys of the flows that were unloaded last.
         self._replaced_at = -math.inf
 
     def _close(self) -> None:
@@ -121,6 +121,7 @@ class _Host:
             self._running.discard(token)
 
     def _load(self, name: str, code: Packed, *, is_alone: bool) -> _Served | None:
+        """Return the flow, or None if it needs other versions of modules that have to stay."""
         key = b"".join((code.content, *(code.buffers or ())))
         if key in self._flows and not self._modules.is_outdated():
             self._flows.move_to_end(key)
@@ -128,10 +129,14 @@ class _Host:
         sources = sources_in(code)
         if not self._modules.add(sources):
             # Two programs that take turns would otherwise open their resources for each batch.
-            is_back = key in self._replaced and time.monotonic() < self._replaced_at + _REPLACED_S
-            if not is_alone and (self._running or is_back):
+            was_just_replaced = (
+                key in self._replaced and time.monotonic() < self._replaced_at + _REPLACED_S
+            )
+            modules_must_stay = bool(self._running) or was_just_replaced
+            if modules_must_stay and not is_alone:
                 return None
-            self._replaced, self._replaced_at = set(self._flows), time.monotonic()
+            self._replaced = set(self._flows)
+            self._replaced_at = time.monotonic()
             self._unload()
             self._modules.clear(sources)
             self._modules.add(sources)
@@ -139,7 +144,8 @@ class _Host:
         engine = self._engine()
         catalog = Catalog({name: loaded.flow})
         server = flow_server(catalog, engine, self._loop, keeps_keys=False, timeout=math.inf)
-        served = self._flows[key] = _Served(loaded, server)
+        served = _Served(loaded, server)
+        self._flows[key] = served
         if len(self._flows) > _FLOWS_MAX:
             self._flows.popitem(last=False)
         return served
@@ -157,9 +163,10 @@ class _Host:
     def _unload(self) -> None:
         """Drop the flows, with their resources and the processes of their stages."""
         self._flows.clear()
-        closing = [engine.shutdown(0.0) for engine in self._engines]
+        shutdowns = [engine.shutdown(0.0) for engine in self._engines]
         self._engines.clear()
-        wait([asyncio.run_coroutine_threadsafe(each, self._loop) for each in closing], _CLOSE_S)
+        futures = [asyncio.run_coroutine_threadsafe(shutdown, self._loop) for shutdown in shutdowns]
+        wait(futures, _CLOSE_S)
 
 
 async def _started_engine() -> Engine:
@@ -194,7 +201,7 @@ class _Run:
                     return Outcome([])
                 self._loop.call_soon_threadsafe(self._give_back)
             self._done.result()
-        finally:  # Ray interrupts the thread
+        finally:  # Ray cancels a task by raising an exception in this thread.
             if not self._done.done():
                 self._loop.call_soon_threadsafe(self._runner.cancel)
         return Outcome(self._replies, self._status(self._log.take()))
@@ -203,7 +210,7 @@ class _Run:
         try:
             self._loaded.register_classes()
             self._runner.start()
-        except Exception as error:  # noqa: BLE001  # nothing else would end the wait
+        except Exception as error:  # noqa: BLE001  # Otherwise `outcome` would wait for ever.
             self._done.set_exception(error)
 
     def _give_back(self) -> None:
@@ -211,6 +218,7 @@ class _Run:
             self._returned = self._runner.give_back() or self._returned
 
     def _collect(self, reply: BatchReply) -> None:
+        """Keep a reply of the runner. Only a `BatchDone` without `took_s` is followed by more."""
         if isinstance(reply, BatchDone) and reply.log:
             self._status(reply.log)
             reply = replace(reply, log=None)
@@ -219,6 +227,7 @@ class _Run:
             self._done.set_result(None)
 
     def _status(self, new_lines: list[LogLine] | None) -> Status:
+        """Add lines to the log, and return the current status. Both threads call this."""
         with self._lines_lock:
             self._lines += new_lines or ()
             self._logged += len(new_lines or ())

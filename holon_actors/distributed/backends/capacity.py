@@ -1,4 +1,9 @@
-"""Decisions about the capacity of a cluster. Pure."""
+"""Pure decisions about the capacity of a Dask or Ray cluster.
+
+A *slot* runs one batch at a time. Its *labels* are the resources that it has, such as "gpu". A
+*share* is a group of slots with the same labels, which the coordinator sees as one worker. The
+functions count slots, form shares, choose a worker for a `hash_key`, and size autoscaling requests.
+"""
 
 from __future__ import annotations
 
@@ -9,39 +14,44 @@ from math import ceil
 
 from holon_actors.distributed.backends.cluster import Capacity, Labels
 
-_BACKLOG_S = 5.0  # in which the backlog should be done; Dask's default too
-_SHARES_MAX = 16  # for each set of labels
-_REQUEST_MAX = 256  # slots at a time, as each is a task at the cluster
+_BACKLOG_S = 5.0  # A request aims to finish the backlog in this time, which is Dask's default too.
+_SHARES_MAX = 16  # The limit holds for each set of labels.
+_REQUEST_MAX = 256  # Each requested slot costs a placeholder task at the cluster.
 
 
 def slots_by_labels(workers: Iterable[Capacity]) -> dict[Labels, int]:
     """Return the number of slots with each set of labels. A worker with eight threads and one GPU
     has one slot with that label, and seven without.
     """
-    return Counter(
-        frozenset(label for label, amount in worker.resources.items() if amount >= slot + 1)
-        for worker in workers
-        for slot in range(worker.slots)
-    )
+    slots: Counter[Labels] = Counter()
+    for worker in workers:
+        for slot in range(worker.slots):
+            resources = worker.resources.items()
+            labels = frozenset(label for label, amount in resources if amount >= slot + 1)
+            slots[labels] += 1
+    return slots
 
 
 def slots_with(labels: Labels, slots: Mapping[Labels, int]) -> int:
     """Return how many of the slots have at least these labels."""
-    return sum(number for has, number in slots.items() if labels <= has)
+    return sum(count for slot_labels, count in slots.items() if labels <= slot_labels)
 
 
 def shares_of(workers: Collection[Capacity]) -> dict[tuple[Labels, int], int]:
-    """Divide the slots into the workers that a coordinator sees, by their labels and a number.
+    """Divide the slots into shares. Returns the size of each, by its labels and its number.
 
-    With a single one, the whole cluster would be idle while a task that may have crashed workers
-    runs alone, and a slow batch could get no copy.
+    With a single share, the whole cluster would be idle while a task that may have crashed workers
+    runs alone, and a slow batch could not be copied to another worker.
     """
-    owners = Counter(labels for worker in workers for labels in slots_by_labels([worker]))
+    worker_counts: Counter[Labels] = Counter()
+    for worker in workers:
+        worker_counts.update(slots_by_labels([worker]).keys())
     shares = {}
     for labels, slots in slots_by_labels(workers).items():
-        parts = min(owners[labels], _SHARES_MAX)
-        for number in range(parts):
-            shares[labels, number + 1] = slots // parts + (number < slots % parts)
+        share_count = min(worker_counts[labels], _SHARES_MAX)
+        size, remainder = divmod(slots, share_count)
+        for index in range(share_count):
+            shares[labels, index + 1] = size + 1 if index < remainder else size
     return shares
 
 
@@ -53,7 +63,8 @@ def worker_of_key(key: str, labels: Labels, workers: Mapping[str, Capacity]) -> 
     def weight(name: str) -> bytes:
         return blake2b(f"{name} {key}".encode(errors="replace"), digest_size=8).digest()
 
-    return max((name for name in workers if workers[name].has(labels)), key=weight, default=None)
+    suitable = [name for name, capacity in workers.items() if capacity.has(labels)]
+    return max(suitable, key=weight, default=None)
 
 
 def missing_slots(
@@ -62,7 +73,8 @@ def missing_slots(
     slots: Mapping[Labels, int],
     batch_s: float,
 ) -> dict[Labels, int]:
-    """Return how many more slots to request, for the batches that wait now and at the last poll.
+    """Return how many more slots to request. `waiting` counts the batches that wait now, `waited`
+    those at the last poll, and `batch_s` is the typical time of a batch.
 
     A backlog that has not lasted requests nothing, unless no slot has its labels. A lasting one may
     at least double the cluster, because a map shows only the items that it has read ahead.
@@ -71,7 +83,8 @@ def missing_slots(
     for labels, count in waiting.items():
         present = slots_with(labels, slots)
         lasting = min(count, waited.get(labels, 0)) if present else count
-        wanted = min(lasting, max(present, ceil(lasting * batch_s / _BACKLOG_S)), _REQUEST_MAX)
-        if wanted > 0:
-            missing[labels] = wanted
+        needed_for_backlog = ceil(lasting * batch_s / _BACKLOG_S)
+        request = min(lasting, max(present, needed_for_backlog), _REQUEST_MAX)
+        if request > 0:
+            missing[labels] = request
     return missing

@@ -1,4 +1,7 @@
-"""Finds the cluster that an address means."""
+"""Turns the `backend=` address of a coordinator into a `Cluster`, and connects to it.
+
+Dask and Ray are optional, so the module for either is imported only when an address names it.
+"""
 
 from __future__ import annotations
 
@@ -15,25 +18,26 @@ def cluster_at(url: str) -> Cluster:
     Raises `ConfigError` if the address is none of these, and `MissingExtra` if the cluster's own
     package is not installed.
     """
-    scheme, separator, place = url.partition("://")
-    if not separator or not place or scheme not in ("dask", "ray"):
+    scheme, separator, address = url.partition("://")
+    if not separator or not address or scheme not in ("dask", "ray"):
         raise ConfigError(
             f"backend={url!r}: expected 'dask://HOST:PORT', 'ray://auto' or 'ray://HOST:PORT'"
         )
-    if find_spec("distributed" if scheme == "dask" else "ray") is None:
+    package = "distributed" if scheme == "dask" else "ray"
+    if find_spec(package) is None:
         raise MissingExtra(scheme, f"backend={url!r}")
     if scheme == "dask":
         from holon_actors.distributed.backends.dask_cluster import DaskCluster  # noqa: PLC0415
 
-        return DaskCluster(url, place)
+        return DaskCluster(url, address)
     from holon_actors.distributed.backends.ray_cluster import RayCluster  # noqa: PLC0415
 
-    return RayCluster(url, place)
+    return RayCluster(url, address)
 
 
 async def connect(cluster: Cluster) -> None:
     """Connect for the first time. Raises `NoWorkers`."""
     try:
         await cluster.connect()
-    except Exception as error:  # the cluster's package has errors of its own
+    except Exception as error:  # Dask and Ray raise errors of their own classes.
         raise NoWorkers(f"{cluster.url}: {type(error).__name__}: {error}") from error

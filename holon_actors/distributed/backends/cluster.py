@@ -1,4 +1,11 @@
-"""What a backend needs of a cluster."""
+"""`Cluster`, the interface that Dask and Ray are adapted to, and the values that cross it.
+
+A coordinator sends a *batch*, which is a range of a job's tasks. Here a batch becomes one `Task` of
+the cluster, which reports a `Status` while it runs and ends with an `Outcome`. A *label* is a
+resource that a batch requires, such as "gpu".
+
+Both adapters use `reply_of` or `in_thread` for calls that a lost cluster may never answer.
+"""
 
 from __future__ import annotations
 
@@ -19,9 +26,6 @@ T = TypeVar("T")
 REPLY_S = 30
 
 Labels = frozenset[str]
-
-
-# Waits for the replies of a cluster.
 
 
 async def reply_of(request: Awaitable[T]) -> T:
@@ -47,7 +51,7 @@ def in_thread(call: Callable[[], T]) -> Future[T]:
     def run() -> None:
         try:
             future.set_result(call())
-        except Exception as error:  # noqa: BLE001  # for the awaiting caller
+        except Exception as error:  # noqa: BLE001  # The future passes it to the caller.
             future.set_exception(error)
 
     Thread(target=run, name="holon-backend", daemon=True).start()
@@ -64,10 +68,10 @@ class NotStarted(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Capacity:
-    """What a worker of a cluster can run at a time."""
+    """What a worker of a cluster can run at a time. A batch takes 1 of each resource it needs."""
 
     slots: int
-    resources: Mapping[str, float] = field(default_factory=dict)  # a batch takes 1 of each label
+    resources: Mapping[str, float] = field(default_factory=dict)
 
     def has(self, labels: Labels) -> bool:
         """Return whether the worker can run a batch that requires these labels."""
@@ -78,9 +82,11 @@ class Capacity:
 class Task:
     """A batch for a cluster."""
 
-    batch: RunBatch  # without its values
-    values: list[Any]  # for `run_batch`: each is a `Packed`, or what `Cluster.put` has returned
-    worker: str | None = None  # the only one that may run it; otherwise the cluster chooses
+    batch: RunBatch  # Its code and input are left out, and travel in `values`.
+    values: list[Any]  # Arguments of `run_batch`: each is a `Packed` or a result of `Cluster.put`.
+    worker: str | None = (
+        None  # The only worker that may run the batch. None lets the cluster choose.
+    )
 
     @property
     def labels(self) -> Labels:
@@ -90,12 +96,12 @@ class Task:
 
 @dataclass(frozen=True, slots=True)
 class Status:
-    """The state of a running batch. A later one replaces it, so one may be skipped."""
+    """The state of a running batch. Each status is complete, so a reader may miss some."""
 
-    log: tuple[LogLine, ...] = ()  # the last lines
-    logged: int = 0  # the number of all lines
-    is_waiting: bool = False  # for other jobs, and so without a slot
-    returned: TasksReturned | None = None
+    log: tuple[LogLine, ...] = ()  # The last lines that the batch has logged.
+    logged: int = 0  # The number of all lines so far.
+    is_waiting: bool = False  # The batch is waiting, as for a nested job, and uses no slot.
+    returned: TasksReturned | None = None  # The tasks that the batch has given back unstarted.
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,11 +110,11 @@ class Outcome:
 
     answers: list[BatchReply]
     status: Status = Status()
-    worker: str = ""  # where it ran
+    worker: str = ""  # The name of the worker that ran the batch.
 
 
 class Cluster(Protocol):
-    """A cluster of another engine. Its errors are of any type."""
+    """A Dask or Ray cluster. Its methods may raise errors of any type."""
 
     url: str
 
@@ -128,7 +134,7 @@ class Cluster(Protocol):
 
     async def put(self, value: Packed) -> Any:
         """Put a large value where all workers find it. Returns what to use in `Task.values`. The
-        value is removed when nothing refers to that any more.
+        value is removed when nothing refers to the returned object any more.
         """
         ...
 

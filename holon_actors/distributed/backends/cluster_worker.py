@@ -1,4 +1,9 @@
-"""The actor that a coordinator sees as a worker: a share of a cluster's slots."""
+"""The actor that a coordinator sees as a worker: a share of a Dask or Ray cluster's slots.
+
+It speaks the protocol of Holon's own workers, so the coordinator needs no special case. It passes
+each `RunBatch` to the `Submitter`, and turns the batch's statuses and outcome into a worker's
+replies. A *lease* is the number by which the coordinator identifies a batch that it has handed out.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +29,7 @@ from holon_actors.distributed.scheduling.worker import ANY_FLOW
 
 @dataclass(frozen=True, slots=True)
 class Resize:
-    """The number of slots now. With none, the actor stops after its batches."""
+    """Sets a worker's number of slots. With none, the worker stops after its running batches."""
 
     slots: int
 
@@ -37,9 +42,11 @@ class _Ended:
 
 @dataclass(slots=True)
 class _InFlight:
+    """A running batch, and what the coordinator has been told about it."""
+
     task: asyncio.Task[Any] | None = None
-    logged: int = 0  # lines that the coordinator was sent
-    returned: messages.TasksReturned | None = None  # likewise
+    logged: int = 0  # The number of log lines that were passed on.
+    returned: messages.TasksReturned | None = None  # The last such message that was passed on.
 
     def new_lines(self, status: Status) -> list[LogLine]:
         """Return the lines that no earlier call has returned."""
@@ -72,8 +79,8 @@ class ClusterWorker(Actor):
         self._name = name
         self._labels = labels
         self._slots = slots
-        self._running: dict[int, _InFlight] = {}  # by lease
-        self._waiting: set[int] = set()  # the leases that use no slot
+        self._running: dict[int, _InFlight] = {}  # The key is the lease.
+        self._waiting: set[int] = set()  # The leases of batches that wait, and so use no slot.
 
     def started(self) -> None:
         """Accept batches of any flow."""
@@ -104,13 +111,17 @@ class ClusterWorker(Actor):
         self._coordinator.tell(message, self.ref)
 
     def _offer(self) -> None:
-        flows, labels = [[*ANY_FLOW, True]], sorted(self._labels)
-        ready = messages.WorkerReady(self._name, self._slots, flows, __version__, labels=labels)
-        self._tell(ready if self._slots else messages.WorkerLeaving())
+        """Tell the coordinator how many slots this worker has now."""
+        if not self._slots:
+            self._tell(messages.WorkerLeaving())
+            return
+        flows = [[*ANY_FLOW, True]]
+        labels = sorted(self._labels)
+        self._tell(messages.WorkerReady(self._name, self._slots, flows, __version__, labels=labels))
 
     async def _run(self, batch: messages.RunBatch) -> _Ended:
         lease = batch.lease
-        if lease not in self._running:
+        if lease not in self._running:  # The batch was cancelled before this task started.
             return _Ended(lease, Outcome([]))
         self._running[lease].task = asyncio.current_task()
         try:
@@ -119,7 +130,7 @@ class ClusterWorker(Actor):
             outcome = Outcome([messages.BatchCrashed(lease, str(error))])
         except NotStarted as error:
             outcome = Outcome([messages.BatchRefused(lease, str(error))])
-        except Exception as error:  # noqa: BLE001  # of the cluster, or of loading the flow there
+        except Exception as error:  # noqa: BLE001  # The cluster, or loading the flow, has failed.
             failed = messages.BatchDone(lease, batch.start, batch.start, None, describe(error), 0.0)
             outcome = Outcome([failed])
         return _Ended(lease, outcome)
@@ -127,7 +138,8 @@ class ClusterWorker(Actor):
     def _report(self, lease: int, status: Status) -> None:
         running = self._running.get(lease)
         if running is not None:
-            if lines := running.new_lines(status):
+            lines = running.new_lines(status)
+            if lines:
                 self._tell(messages.BatchLogged(lease, lines))
             self._note_returned(running, status)
             self._note_waiting(lease, is_waiting=status.is_waiting)
@@ -138,9 +150,13 @@ class ClusterWorker(Actor):
             self._tell(status.returned)
 
     def _note_waiting(self, lease: int, *, is_waiting: bool) -> None:
-        if is_waiting != (lease in self._waiting):
-            self._waiting ^= {lease}
-            self._tell(messages.SlotsChanged(0, len(self._waiting)))
+        if is_waiting == (lease in self._waiting):
+            return
+        if is_waiting:
+            self._waiting.add(lease)
+        else:
+            self._waiting.remove(lease)
+        self._tell(messages.SlotsChanged(0, len(self._waiting)))
 
     def _cancel(self, lease: int) -> None:
         running = self._running.pop(lease, None)
@@ -151,7 +167,7 @@ class ClusterWorker(Actor):
     def _finish(self, lease: int, outcome: Outcome) -> None:
         running = self._running.pop(lease, None)
         if running is None:
-            return  # it was cancelled
+            return  # The batch was cancelled.
         self._note_waiting(lease, is_waiting=False)
         self._note_returned(running, outcome.status)
         lines = running.new_lines(outcome.status)
@@ -162,4 +178,4 @@ class ClusterWorker(Actor):
                 if lines:
                     self._tell(messages.BatchLogged(lease, lines))
                 self._tell(reply)
-            lines = []
+            lines = []  # Only the first reply carries the log.

@@ -1,7 +1,10 @@
-"""A Dask cluster. Nothing of Dask is imported before `connect`.
+"""Adapts a Dask cluster to `Cluster`. Nothing of Dask is imported before `connect`.
 
 Dask's scheduler places the batches. `dask_plugin` makes sure that each starts at most once, so that
-the coordinator decides about retries.
+the coordinator decides about retries. The plugin's record of this client is the *session*.
+
+Each poll asks `dask_moves` about the tasks that make no progress. Such a task is first *recalled*,
+which ensures that it never starts, and then submitted again or handed back to the coordinator.
 """
 
 from __future__ import annotations
@@ -35,7 +38,7 @@ from holon_actors.distributed.packed import Packed
 from holon_actors.util.loops.asyncio_private import quiet_shield, retrieve_exception
 
 CONNECT_S = 10.0
-_WORKER_WAIT_S = 2.0  # of `scatter`, for a worker to exist
+_WORKER_WAIT_S = 2.0  # How long `scatter` waits for a worker to exist.
 _LOST = "the connection to the scheduler was lost"
 
 
@@ -47,32 +50,34 @@ class _NoReply(Exception):
 class _Submitted:
     task: Task
     report: Callable[[Status], None]
-    # Polls that may see it unstarted. It doubles with each move, as fetching its input takes time.
+    # After this many more polls, an unstarted task is overdue. The allowance doubles with each
+    # move, because fetching the task's input takes time.
     polls_left: int
+    # `poll` sets this future when it decides to move the task or to give it up.
     step: asyncio.Future[Move | GiveUp] = field(default_factory=asyncio.Future)
 
 
 class DaskCluster:
-    """The cluster of the Dask scheduler at `place`."""
+    """The cluster of the Dask scheduler at `address`."""
 
-    def __init__(self, url: str, place: str) -> None:
+    def __init__(self, url: str, address: str) -> None:
         self.url = url
-        self._place = place
+        self._address = address
         self._client: Any = None
-        self._stream: Any = None  # of the client, while its session is known to exist
-        self._submitted: dict[str, _Submitted] = {}  # by key
-        self._placeholders: dict[Labels, list[Any]] = {}  # their futures
+        self._stream: Any = None  # The client's connection, while its session is known to exist.
+        self._submitted: dict[str, _Submitted] = {}  # The tasks in flight, by Dask's key.
+        self._placeholders: dict[Labels, list[Any]] = {}  # The futures of placeholder tasks.
 
     async def connect(self) -> None:
         """Connect to the scheduler. Raises `OSError`, and `ImportError` if it has no Holon."""
-        import dask  # noqa: PLC0415  # slow to import, as the next
+        import dask  # noqa: PLC0415  # Dask is slow to import.
         from distributed import Client  # noqa: PLC0415
 
         from holon_actors.distributed.backends.dask_plugin import Claims  # noqa: PLC0415
 
         await self.close()
         protocol = "tls" if dask.config.get("distributed.comm.require-encryption") else "tcp"
-        address = f"{protocol}://{self._place}"
+        address = f"{protocol}://{self._address}"
         client = Client(address, asynchronous=True, set_as_default=False, timeout=CONNECT_S)
         try:
             await client
@@ -81,11 +86,12 @@ class DaskCluster:
         except BaseException:
             await client.close()
             raise
-        self._client, self._stream = client, client.scheduler_comm
+        self._client = client
+        self._stream = client.scheduler_comm
 
     @property
     def _has_session(self) -> bool:
-        """Dask's client reconnects by itself, but its session is gone then."""
+        """Whether the session exists. Dask's client reconnects by itself, but loses the session."""
         stream = self._stream
         return stream is not None and self._client.scheduler_comm is stream and not stream.closed()
 
@@ -94,22 +100,25 @@ class DaskCluster:
         if not self._has_session:
             raise ConnectionError(_LOST)
         client = self._client
-        found = await reply_of(
+        reply = await reply_of(
             client.scheduler.holon_poll(client=client.id, keys=[*self._submitted])
         )
-        if found is None:
+        if reply is None:
             raise ConnectionError(_LOST)
-        for key, status in found["statuses"].items():
+        for key, status in reply["statuses"].items():
             if key in self._submitted:
-                self._submitted[key].report(pickle.loads(status))  # noqa: S301  # as all of Dask
-        workers = {name: WorkerLoad(*load) for name, load in sorted(found["workers"].items())}
-        for key, state in found["tasks"].items():
-            each = self._submitted.get(key)
-            if each is not None and not each.step.done():
-                is_overdue, each.polls_left = each.polls_left <= 0, each.polls_left - 1
-                step = next_step(each.task, TaskState(*state), workers, is_overdue=is_overdue)
-                if step is not None:
-                    each.step.set_result(step)
+                # Everything in a Dask cluster already trusts pickles.
+                self._submitted[key].report(pickle.loads(status))  # noqa: S301
+        workers = {name: WorkerLoad(*load) for name, load in sorted(reply["workers"].items())}
+        for key, state in reply["tasks"].items():
+            submitted = self._submitted.get(key)
+            if submitted is None or submitted.step.done():
+                continue
+            is_overdue = submitted.polls_left <= 0
+            submitted.polls_left -= 1
+            step = next_step(submitted.task, TaskState(*state), workers, is_overdue=is_overdue)
+            if step is not None:
+                submitted.step.set_result(step)
         return {name: worker.capacity for name, worker in workers.items()}
 
     async def request(self, slots: Mapping[Labels, int]) -> None:
@@ -129,24 +138,27 @@ class DaskCluster:
         """Put a value in the memory of a worker. If that fails, it is sent with each task."""
         try:
             return await self._client.scatter(value, hash=False, timeout=_WORKER_WAIT_S)
-        except Exception:  # noqa: BLE001  # a lasting cause shows in the task
+        except Exception:  # noqa: BLE001  # If the cause lasts, the task will report it.
             return value
 
     async def run(self, task: Task, report: Callable[[Status], None]) -> Outcome:
         """Run a batch where Dask chooses, or at `task.worker`."""
-        client, worker = self._client, task.worker
+        client = self._client
+        worker = task.worker
         moves = count()
         while True:
             if not self._has_session or client is not self._client:
                 raise NotStarted(_LOST)
-            key = f"{task.batch.flow}-{uuid4().hex}"  # Dask's dashboard shows the first part
+            key = f"{task.batch.flow}-{uuid4().hex}"  # Dask's dashboard shows the flow's name.
             future = _submit(client, key, task, worker)
-            submitted = self._submitted[key] = _Submitted(task, report, 2 ** next(moves))
+            submitted = _Submitted(task, report, polls_left=2 ** next(moves))
+            self._submitted[key] = submitted
             try:
                 result = await _settled(client, key, future, submitted)
             except _NoReply as error:
                 if client is self._client:
-                    self._stream = None  # or each retry would count as another death
+                    # Give up the session, or each retry would count as another dead worker.
+                    self._stream = None
                 raise WorkerDied(_LOST) from error
             finally:
                 del self._submitted[key]
@@ -157,7 +169,9 @@ class DaskCluster:
 
     async def close(self) -> None:
         """Disconnect."""
-        client, self._client, self._stream = self._client, None, None
+        client = self._client
+        self._client = None
+        self._stream = None
         self._placeholders.clear()
         if client is not None:
             await client.close()
@@ -171,20 +185,17 @@ def _submit(client: Any, key: str, task: Task, worker: str | None) -> Any:
 
         from holon_actors.distributed.backends.dask_task import run_claimed  # noqa: PLC0415
 
-        return run_claimed(*pickle.loads(arguments), *shared)  # noqa: S301  # as all of Dask
+        return run_claimed(*pickle.loads(arguments), *shared)  # noqa: S301  # Dask trusts pickles.
 
-    shared = [each for each in task.values if not isinstance(each, Packed)]
-    if any(each.status != "finished" for each in shared):
+    # Values from `put` are Dask's futures. They have to be arguments, for Dask to resolve them.
+    shared = [value for value in task.values if not isinstance(value, Packed)]
+    if any(future.status != "finished" for future in shared):
         raise NotStarted("its input was lost with a worker")
-    values = [each if isinstance(each, Packed) else None for each in task.values]
-    return client.submit(
-        run,
-        pickle.dumps((client.id, key, task.batch, values)),
-        *shared,
-        key=key,
-        workers=None if worker is None else [worker],
-        resources=dict.fromkeys(task.labels, 1) or None,
-    )
+    inline = [value if isinstance(value, Packed) else None for value in task.values]
+    arguments = pickle.dumps((client.id, key, task.batch, inline))
+    workers = None if worker is None else [worker]
+    resources = dict.fromkeys(task.labels, 1) or None
+    return client.submit(run, arguments, *shared, key=key, workers=workers, resources=resources)
 
 
 async def _settled(client: Any, key: str, future: Any, submitted: _Submitted) -> Outcome | Move:
@@ -192,7 +203,7 @@ async def _settled(client: Any, key: str, future: Any, submitted: _Submitted) ->
     # Dask's client fetches several results in one request, which a cancellation would end for all.
     # The wait ends when the future is released.
     fetching = asyncio.ensure_future(_result_of(future))
-    fetching.add_done_callback(retrieve_exception)  # it may have no reader
+    fetching.add_done_callback(retrieve_exception)  # Nothing may be left to await it.
     result = quiet_shield(fetching)
     try:
         while True:
@@ -207,15 +218,18 @@ async def _settled(client: Any, key: str, future: Any, submitted: _Submitted) ->
                 if isinstance(step, Move):
                     return step
                 raise NotStarted(step.reason)
-            if result.done() and isinstance(ended := result.result(), GiveUp):
-                raise WorkerDied(ended.reason)
-            submitted.step = asyncio.Future()  # it has started meanwhile
+            # The recall has failed, so the batch has started meanwhile.
+            if result.done():
+                ending = result.result()
+                if isinstance(ending, GiveUp):
+                    raise WorkerDied(ending.reason)
+            submitted.step = asyncio.Future()
     finally:
         result.cancel()
 
 
 async def _result_of(future: Awaitable[Outcome | None]) -> Outcome | GiveUp:
-    from distributed.client import FutureCancelledError  # noqa: PLC0415  # see `connect`
+    from distributed.client import FutureCancelledError  # noqa: PLC0415  # Dask is slow to import.
     from distributed.comm import CommClosedError  # noqa: PLC0415
     from distributed.scheduler import KilledWorker, NoValidWorkerError  # noqa: PLC0415
 
@@ -226,10 +240,10 @@ async def _result_of(future: Awaitable[Outcome | None]) -> Outcome | GiveUp:
 
 
 async def _recall(client: Any, key: str) -> bool:
-    """Return True if a batch has not started. It then never will. Raises `_NoReply`."""
+    """Keep a batch from starting. Returns False if it has started. Raises `_NoReply`."""
     try:
         return bool(
             await reply_of(client.scheduler.holon_claim(client=client.id, key=key, worker=""))
         )
-    except Exception as error:  # a closed client raises errors of many types
+    except Exception as error:  # A closed client raises errors of many types.
         raise _NoReply from error

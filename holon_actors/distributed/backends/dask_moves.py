@@ -1,7 +1,8 @@
-"""Decides what to do about Dask tasks that make no progress. Pure.
+"""Pure decisions about Dask tasks that make no progress.
 
 Dask assigns a task to a worker early. It often leaves the task there when that worker pauses, or is
-busy with a long task, although another worker is idle.
+busy with a long task, although another worker is idle. `next_step` decides whether to wait, to
+move the task to another worker, or to give it up so that the coordinator schedules it again.
 """
 
 from __future__ import annotations
@@ -28,31 +29,34 @@ class WorkerLoad:
 
     def has_capacity(self, labels: Labels) -> bool:
         """Return whether a task with these labels would start at once."""
-        return self.used_threads < self.threads and all(
-            self.used_resources.get(each, 0) + 1 <= self.resources.get(each, 0) for each in labels
+        if self.used_threads >= self.threads:
+            return False
+        return all(
+            self.used_resources.get(label, 0) + 1 <= self.resources.get(label, 0)
+            for label in labels
         )
 
     def take(self, labels: Labels) -> None:
         """Count one more task."""
         self.used_threads += 1
-        for each in labels:
-            self.used_resources[each] = self.used_resources.get(each, 0) + 1
+        for label in labels:
+            self.used_resources[label] = self.used_resources.get(label, 0) + 1
 
 
 @dataclass(frozen=True, slots=True)
 class TaskState:
     """A task as the scheduler sees it."""
 
-    state: str  # Dask's name
-    worker: str | None  # to which it is assigned
-    owner: str | None  # the worker that has started its batch
+    state: str  # Dask's name for the state, such as "processing".
+    worker: str | None  # The worker to which Dask has assigned the task.
+    owner: str | None  # The worker that has started the task's batch.
 
 
 @dataclass(frozen=True, slots=True)
 class Move:
     """Submit the batch again, unless it has started."""
 
-    worker: str | None  # None lets Dask choose
+    worker: str | None  # None lets Dask choose.
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,16 +68,17 @@ class GiveUp:
 
 
 def next_step(
-    task: Task, seen: TaskState, workers: Mapping[str, WorkerLoad], *, is_overdue: bool
+    task: Task, scheduled: TaskState, workers: Mapping[str, WorkerLoad], *, is_overdue: bool
 ) -> Move | GiveUp | None:
     """Return what to do about a task, or None to wait. `is_overdue` means that it has had time to
     start. A move is counted in `workers`.
     """
-    if seen.state in ("memory", "erred"):
+    if scheduled.state in ("memory", "erred"):  # The task has ended.
         return None
-    if seen.owner:
-        is_lost = seen.worker != seen.owner
-        return GiveUp(f"worker {seen.owner} was lost", has_started=True) if is_lost else None
+    if scheduled.owner:
+        if scheduled.worker != scheduled.owner:
+            return GiveUp(f"worker {scheduled.owner} was lost", has_started=True)
+        return None
     suitable = [
         name
         for name, worker in workers.items()
@@ -81,11 +86,14 @@ def next_step(
     ]
     if not suitable:
         return GiveUp("no running worker can take it")
-    is_stuck = seen.state == "no-worker" or seen.worker not in (None, *workers)
-    if task.worker is not None or not (is_stuck or (is_overdue and seen.worker)):
+    if task.worker is not None:  # A task that is bound to a worker is never moved.
+        return None
+    is_stuck = scheduled.state == "no-worker" or scheduled.worker not in (None, *workers)
+    is_queued_too_long = is_overdue and scheduled.worker is not None
+    if not is_stuck and not is_queued_too_long:
         return None
     for name in suitable:
-        if name != seen.worker and workers[name].has_capacity(task.labels):
+        if name != scheduled.worker and workers[name].has_capacity(task.labels):
             workers[name].take(task.labels)
             return Move(name)
     return Move(None) if is_stuck else None

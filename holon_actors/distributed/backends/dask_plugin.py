@@ -13,15 +13,19 @@ from typing import Any
 import dask
 from distributed import SchedulerPlugin
 
-BACKLOG = "holon-backlog"  # the name of placeholder tasks, and of a resource that no worker has
+# Placeholder tasks show an adaptive cluster how many slots are missing. They have this name, and
+# require a resource of this name that no worker has, so they never run.
+BACKLOG = "holon-backlog"
 
 
 @dataclass(slots=True)
 class _Session:
     """What belongs to the connection of one coordinator."""
 
-    owners: dict[str, str] = field(default_factory=dict)  # by key: a worker, or "" if recalled
-    statuses: dict[str, bytes] = field(default_factory=dict)  # by key: since the last poll
+    # The worker that has claimed each task, by the task's key. It is "" if the coordinator has.
+    owners: dict[str, str] = field(default_factory=dict)
+    # The pickled statuses that were posted since the last poll, by the task's key.
+    statuses: dict[str, bytes] = field(default_factory=dict)
 
 
 class Claims(SchedulerPlugin):  # type: ignore[misc]  # Dask has no types here
@@ -53,15 +57,15 @@ class Claims(SchedulerPlugin):  # type: ignore[misc]  # Dask has no types here
         self._sessions.setdefault(client, _Session())
 
     def claim(self, client: str, key: str, worker: str) -> bool:
-        """Return whether this is the first claim of a task. The client passes no worker."""
+        """Return whether this is the first claim of a task. A coordinator claims as worker ""."""
         session = self._sessions.get(client)
         if session is None or key in session.owners:
             return False
         scheduler = self._scheduler
         if worker and key not in scheduler.tasks:
-            return False  # it was cancelled
+            return False  # The task was cancelled.
         if worker and scheduler.workers.get(worker) not in scheduler.running:
-            return False  # an adaptive cluster may be about to close the worker
+            return False  # An adaptive cluster may be about to close the worker.
         session.owners[key] = worker
         return True
 
@@ -81,12 +85,11 @@ class Claims(SchedulerPlugin):  # type: ignore[misc]  # Dask has no types here
         for key in session.owners.keys() - keys:
             if key not in tasks:
                 del session.owners[key]
-        statuses, session.statuses = session.statuses, {}
-        return {
-            "workers": {each.address: _load_of(each) for each in self._scheduler.running},
-            "tasks": {key: _state_of(tasks[key], session) for key in keys if key in tasks},
-            "statuses": statuses,
-        }
+        statuses = session.statuses
+        session.statuses = {}
+        loads = {worker.address: _load_of(worker) for worker in self._scheduler.running}
+        states = {key: _state_of(tasks[key], session) for key in keys if key in tasks}
+        return {"workers": loads, "tasks": states, "statuses": statuses}
 
 
 def _load_of(worker: Any) -> list[Any]:

@@ -1,4 +1,8 @@
-"""The part of the backend that runs in a thread of a Dask worker."""
+"""The part of the backend that runs in a thread of a Dask worker.
+
+A task first claims its key at the scheduler (see `dask_plugin`), so that its batch starts at most
+once. While the batch runs, the task posts its status there for the coordinator's next poll.
+"""
 
 from __future__ import annotations
 
@@ -25,12 +29,15 @@ def run_claimed(
     task = _DaskTask(client, key)
     if not task.claim():
         return None
-    rest = iter(shared)
-    outcome = run_batch(batch, *(each or next(rest) for each in values), watch=task.watch)
+    shared_values = iter(shared)
+    all_values = [value or next(shared_values) for value in values]
+    outcome = run_batch(batch, *all_values, watch=task.watch)
     return replace(outcome, worker=task.worker.address)
 
 
 class _DaskTask:
+    """The calls that a running task makes to its worker and to the scheduler."""
+
     def __init__(self, client: str, key: str) -> None:
         self.worker = get_worker()
         self._client = client
@@ -45,9 +52,10 @@ class _DaskTask:
             return False
 
     def watch(self, status: Status) -> bool:
+        """Post a status that has changed. Returns False if the task was cancelled."""
         if status.is_waiting and not self._has_seceded:
             self._has_seceded = True
-            secede()
+            secede()  # Dask gives this thread's slot to another task.
         if status != self._posted:
             with suppress(OSError):
                 self._call("holon_post", status=pickle.dumps(status))

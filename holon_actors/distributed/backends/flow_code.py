@@ -1,4 +1,9 @@
-"""The code of a flow, for clusters that have only Holon and the flow's libraries."""
+"""Sends the code of a flow to a cluster that has only Holon and the flow's libraries.
+
+In the program, `FlowCode.of` packs three things: the identity of the sending process, the source of
+the program's own modules (see `own_modules`), and the pickled flow. In the cluster, `sources_in`
+returns the modules, which have to be made importable before `load_flow` unpickles the flow.
+"""
 
 from __future__ import annotations
 
@@ -43,17 +48,18 @@ class FlowCode:
         """
         if isinstance(served, str):
             raise ConfigError(f"{served!r}: a backend has no flows by name; pass the flow itself")
-        made = served if isinstance(served, Flow) else flow(served)
-        allow_hinted_classes(made)
-        if isinstance(made.body, ResultBody) and made.meta.name == made.body.kind:
-            body = replace(made.body, takes_invalid_input=True)  # so an invalid item fails alone
-            made = type(made)(body, made.given_meta, made.settings)
+        sent_flow = served if isinstance(served, Flow) else flow(served)
+        allow_hinted_classes(sent_flow)
+        if isinstance(sent_flow.body, ResultBody) and sent_flow.meta.name == sent_flow.body.kind:
+            # With `flow.result()`, an invalid item must fail alone, and not the whole job.
+            body = replace(sent_flow.body, takes_invalid_input=True)
+            sent_flow = type(sent_flow)(body, sent_flow.given_meta, sent_flow.settings)
         try:
-            code, named = _pickled((_script_classes(), made))
-            return cls(pack([this_process(), _compressed(sources_of(named)), code]))
-        except Exception as error:  # code of users may run while it is pickled
+            code, module_names = _pickled((_script_classes(), sent_flow))
+            return cls(pack([this_process(), _compressed(sources_of(module_names)), code]))
+        except Exception as error:  # Pickling may run the user's code, which can raise anything.
             reason = f"{type(error).__name__}: {error}"
-            raise UnpicklableFlow(made.meta.name, type(made).__name__, reason) from error
+            raise UnpicklableFlow(sent_flow.meta.name, type(sent_flow).__name__, reason) from error
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +67,7 @@ class LoadedFlow:
     """A flow in a process of the cluster."""
 
     flow: Flow[Any, Any]
-    classes: list[tuple[str, type]]  # of the main script, by wire name
+    classes: list[tuple[str, type]]  # The main script's message classes, with their wire names.
 
     def register_classes(self) -> None:
         """Let values be decoded as these classes. Another script may have used the same names."""
@@ -74,30 +80,32 @@ def sources_in(packed: Packed) -> tuple[Source, ...]:
     """Return the modules that must be importable before `load_flow`. The process that has sent the
     code needs none.
     """
-    sender, sources, _ = unpack(packed)
+    sender, compressed, _ = unpack(packed)
     if sender == this_process():
         return ()
-    # It comes from the program with the coordinator, which may run anything here.
-    found: tuple[Source, ...] = pickle.loads(zlib.decompress(sources))  # noqa: S301
-    return found
+    # The pickle comes from the coordinator's program, which may run any code here anyway.
+    sources: tuple[Source, ...] = pickle.loads(zlib.decompress(compressed))  # noqa: S301
+    return sources
 
 
 def load_flow(packed: Packed) -> LoadedFlow:
     """Return the flow. Raises any error of importing its modules."""
     _, _, code = unpack(packed)
-    classes, made = pickle.loads(code)  # noqa: S301  # as in `sources_in`
-    loaded = LoadedFlow(made, classes)
+    # The pickle comes from the coordinator's program, which may run any code here anyway.
+    classes, sent_flow = pickle.loads(code)  # noqa: S301
+    loaded = LoadedFlow(sent_flow, classes)
     loaded.register_classes()
     return loaded
 
 
 def _script_classes() -> list[tuple[str, type]]:
-    found = ((name, REGISTRY.find(name)) for name in REGISTRY.names())
-    return [
-        (name, each)
-        for name, each in found
-        if each is not None and each.__module__ == "__main__" and "<" not in each.__qualname__
-    ]
+    """Return the main script's message classes, except local ones, with their wire names."""
+    classes = []
+    for name in REGISTRY.names():
+        cls = REGISTRY.find(name)
+        if cls is not None and cls.__module__ == "__main__" and "<" not in cls.__qualname__:
+            classes.append((name, cls))
+    return classes
 
 
 @lru_cache(maxsize=16)
@@ -112,20 +120,22 @@ def _pickled(value: Any) -> tuple[bytes, set[str]]:
     pickler.imports = set()
     pickler.dump(value)
     code = file.getvalue()
-    strings = {each for _, each, _ in pickletools.genops(code) if isinstance(each, str)}
+    # Any string in the pickle that names a loaded module may be a reference to that module.
+    strings = {argument for _, argument, _ in pickletools.genops(code) if isinstance(argument, str)}
     return code, (strings & sys.modules.keys()) | pickler.imports
 
 
 @cache
 def _pickler() -> Any:
     class FlowPickler(code_pickler()):  # type: ignore[misc]  # cloudpickle has no types
-        imports: set[str]  # of the functions that are pickled by value
+        imports: set[str]  # What the functions that are pickled by value import.
 
         def reducer_override(self, value: Any) -> Any:
             if isinstance(value, CodeType):
                 self.imports.update(_imports_of(value))
             elif isinstance(value, str) and type(value).__module__ == module_places.__name__:
-                return str, (str(value),)  # the module has this name there, but may have moved
+                # Send the plain name: in the cluster, the module may be in another place.
+                return str, (str(value),)
             return super().reducer_override(value)
 
     return FlowPickler
@@ -133,11 +143,13 @@ def _pickler() -> Any:
 
 @lru_cache(maxsize=1_024)
 def _imports_of(code: CodeType) -> tuple[str, ...]:
-    found, module = [], ""
+    """Return the dotted names that a function's own `import` statements mention."""
+    names = []
+    module = ""
     for instruction in dis.get_instructions(code):
         if instruction.opname == "IMPORT_NAME":
             module = instruction.argval
-            found.append(module)
+            names.append(module)
         elif instruction.opname == "IMPORT_FROM":
-            found.append(f"{module}.{instruction.argval}")
-    return tuple(found)
+            names.append(f"{module}.{instruction.argval}")
+    return tuple(names)

@@ -31,12 +31,12 @@ class Source:
     """A module as the program has it."""
 
     name: str
-    root: str  # the directory that contains its top-level package
-    file: str  # relative to `root`; a directory for a package without `__init__.py`
-    text: bytes | None  # None for a directory
-    is_placed: bool = field(compare=False)  # it is in `PLACES`
+    root: str  # The directory that contains the module's top-level package.
+    file: str  # The path from `root`. It is a directory for a package without `__init__.py`.
+    text: bytes | None  # A directory has None.
+    is_placed: bool = field(compare=False)  # `PLACES` says where to import the module from.
     is_flow_file: bool = field(compare=False)
-    is_root_on_path: bool = field(compare=False)
+    is_root_on_path: bool = field(compare=False)  # The program has `root` in `sys.path`.
 
     @property
     def top(self) -> str:
@@ -45,16 +45,18 @@ class Source:
 
 
 @dataclass(frozen=True, slots=True)
-class _Read:
+class _Scan:
+    """A module's source, what it imports, and how to tell whether both are still current."""
+
     source: Source
-    imports: frozenset[str]  # names that may be modules
-    imports_by_call: bool
-    spec: object  # of the module if it was loaded; a reload replaces it
-    stamp: object  # of the file
+    imports: frozenset[str]  # Some of these names are attributes, and not modules.
+    imports_by_call: bool  # The module calls `import_module` or `__import__`.
+    spec: object  # The `__spec__` of the module if it is loaded. A reload replaces the object.
+    stamp: object  # The result of `stamp_of` for the file.
 
 
-# By module name. Like `sys.modules`, which it describes, there is one in each process.
-_read: dict[str, _Read] = {}
+# The modules that were read, by name. Like `sys.modules`, this cache belongs to the process.
+_scans: dict[str, _Scan] = {}
 # The modules that this process was sent. A task that starts jobs passes them on unchanged.
 RECEIVED: dict[str, Source] = {}
 
@@ -63,23 +65,26 @@ def sources_of(names: Iterable[str]) -> tuple[Source, ...]:
     """Return the own modules among `names`, and those that they import, sorted by name. Imports in
     functions count too. A module whose file cannot be read is left out.
     """
-    found: dict[str, Source] = {}
-    seen: set[str] = set()
-    waiting = list(names)
-    while waiting:
-        name = waiting.pop()
-        if name in seen:
+    sources: dict[str, Source] = {}
+    visited: set[str] = set()
+    pending = list(names)
+    while pending:
+        name = pending.pop()
+        if name in visited:
             continue
-        seen.add(name)
-        waiting.append(name.rpartition(".")[0])
-        read = _current(name)
-        if read is not None:
-            found[name] = read.source
-            waiting += read.imports
-            if read.imports_by_call:  # the names may be computed
-                prefix = f"{read.source.top}."
-                waiting += [each for each in list(sys.modules) if each.startswith(prefix)]
-    return tuple(found[name] for name in sorted(found))
+        visited.add(name)
+        parent_package, _, _ = name.rpartition(".")
+        pending.append(parent_package)
+        scan = _current_scan(name)
+        if scan is None:
+            continue
+        sources[name] = scan.source
+        pending += scan.imports
+        if scan.imports_by_call:
+            # The imported names may be computed, so every loaded module of the package counts.
+            prefix = f"{scan.source.top}."
+            pending += [loaded for loaded in list(sys.modules) if loaded.startswith(prefix)]
+    return tuple(sources[name] for name in sorted(sources))
 
 
 def stamp_of(path: Path) -> tuple[int, int] | None:
@@ -91,28 +96,31 @@ def stamp_of(path: Path) -> tuple[int, int] | None:
     return status.st_mtime_ns, status.st_size
 
 
-def _current(name: str) -> _Read | None:
+def _current_scan(name: str) -> _Scan | None:
+    """Return the scan of an own module, from the cache if possible, or None for other modules."""
     top = name.partition(".")[0]
     if not top or top in _NEVER_SENT or top in _MAIN:
         return None
     spec = getattr(sys.modules.get(name), "__spec__", None)
-    known = _read.get(name)
-    if known is not None and spec is not None and known.spec is spec:
-        return known
+    cached = _scans.get(name)
+    if cached is not None and spec is not None and cached.spec is spec:
+        return cached
     path = _path_of(name)
-    if path is None or not (top in PLACES or _is_own(path)):
+    if path is None:
+        return None
+    if top not in PLACES and not _is_own(path):
         return None
     stamp = stamp_of(path)
-    is_same_file = known is not None and Path(known.source.root, known.source.file) == path
-    if known is not None and is_same_file and known.stamp == stamp:
-        read = _Read(known.source, known.imports, known.imports_by_call, spec, stamp)
+    is_same_file = cached is not None and Path(cached.source.root, cached.source.file) == path
+    if cached is not None and is_same_file and cached.stamp == stamp:
+        scan = _Scan(cached.source, cached.imports, cached.imports_by_call, spec, stamp)
     else:
         try:
-            read = _read_module(name, path, spec, stamp)
+            scan = _scan_module(name, path, spec, stamp)
         except OSError:
             return None
-    _read[name] = read
-    return read
+    _scans[name] = scan
+    return scan
 
 
 def _path_of(name: str) -> Path | None:
@@ -121,14 +129,16 @@ def _path_of(name: str) -> Path | None:
     """
     module = sys.modules.get(name)
     if module is not None and getattr(module, "__name__", None) != name:
-        return None  # an alias
+        return None  # The name is only an alias of another module.
     file = getattr(module, "__dict__", {}).get("__file__")
     if isinstance(file, str):
         return _absolute(file) if file.endswith(".py") else None
     for place in _candidates(name):
         if (place / "__init__.py").is_file():
             return place / "__init__.py"
-        if (place.is_dir() and name in PLACES) or (place.suffix == ".py" and place.is_file()):
+        if place.is_dir() and name in PLACES:
+            return place
+        if place.suffix == ".py" and place.is_file():
             return place
     return None
 
@@ -145,30 +155,34 @@ def _candidates(name: str) -> list[Path]:
     if loaded is None:
         directories = _candidates(package)
     else:
-        directories = [
-            _absolute(each) for each in getattr(loaded, "__dict__", {}).get("__path__", ())
-        ]
+        package_path = getattr(loaded, "__dict__", {}).get("__path__", ())
+        directories = [_absolute(entry) for entry in package_path]
     if package.partition(".")[0] not in PLACES:
-        directories = [each for each in directories if _is_own(each)]
-    return [each / entry for each in directories for entry in (last, f"{last}.py")]
+        directories = [directory for directory in directories if _is_own(directory)]
+    candidates = []
+    for directory in directories:
+        candidates += [directory / last, directory / f"{last}.py"]
+    return candidates
 
 
 @cache
 def _absolute(path: str) -> Path:
-    return Path(os.path.abspath(path))  # noqa: PTH100  # a link keeps its place in its package
+    # `Path.resolve` would follow a link, and so take a linked file out of its package.
+    return Path(os.path.abspath(path))  # noqa: PTH100
 
 
 @cache
 def _is_own(path: Path) -> bool:
     standard = {sysconfig.get_path("stdlib"), sysconfig.get_path("platstdlib")}
-    standard |= {os.path.realpath(each) for each in standard}
+    standard |= {os.path.realpath(directory) for directory in standard}
     is_standard = any(map(path.is_relative_to, standard))
     return INSTALL_DIRECTORIES.isdisjoint(path.parts) and not is_standard
 
 
-def _read_module(name: str, path: Path, spec: object, stamp: object) -> _Read:
+def _scan_module(name: str, path: Path, spec: object, stamp: object) -> _Scan:
     is_package = path.name == "__init__.py"
-    root = path.parents[min(name.count(".") + is_package, len(path.parents) - 1)]
+    depth = name.count(".") + int(is_package)
+    root = path.parents[min(depth, len(path.parents) - 1)]
     text = None if path.is_dir() else path.read_bytes()
     place = PLACES.get(name)
     source = Source(
@@ -183,19 +197,24 @@ def _read_module(name: str, path: Path, spec: object, stamp: object) -> _Read:
     nodes = list(ast.walk(_tree_of(source, path)))
     source = RECEIVED.get(name, source)
     package = name if is_package else name.rpartition(".")[0]
-    imports = {each for node in nodes for each in _imported(node, package)}
-    return _Read(source, frozenset(imports), any(map(_is_import_call, nodes)), spec, stamp)
+    imports: set[str] = set()
+    for node in nodes:
+        imports.update(_imported(node, package))
+    imports_by_call = any(map(_is_import_call, nodes))
+    return _Scan(source, frozenset(imports), imports_by_call, spec, stamp)
 
 
 def _tree_of(source: Source, path: Path) -> ast.AST:
     text = source.text or b""
     try:
-        return (with_neighbours(text, path) if source.top in PLACES else None) or ast.parse(text)
-    except (SyntaxError, ValueError):  # the worker reports it, if it imports the module
+        tree = with_neighbours(text, path) if source.top in PLACES else None
+        return tree or ast.parse(text)
+    except (SyntaxError, ValueError):  # The worker reports the error if it imports the module.
         return ast.Module([], [])
 
 
 def _imported(node: ast.AST, package: str) -> Iterator[str]:
+    """Yield the absolute names that a node imports. Relative imports start from `package`."""
     match node:
         case ast.Import(names=names):
             yield from (alias.name for alias in names)
@@ -205,7 +224,10 @@ def _imported(node: ast.AST, package: str) -> Iterator[str]:
             yield base
             yield from (f"{base}.{alias.name}" for alias in names)
         case ast.Call(args=[ast.Constant(value=str(name)), *_]) if _is_import_call(node):
-            yield f"{package}{name}" if name.startswith(".") else name
+            if name.startswith("."):
+                yield f"{package}{name}"
+            else:
+                yield name
 
 
 def _is_import_call(node: ast.AST) -> bool:

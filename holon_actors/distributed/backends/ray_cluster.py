@@ -1,7 +1,10 @@
-"""A Ray cluster. Nothing of Ray is imported before `connect`.
+"""Adapts a Ray cluster to `Cluster`. Nothing of Ray is imported before `connect`.
 
 A batch is a task with one CPU, and Ray chooses where it runs. Ray does not retry it: the
-coordinator decides that. Each CPU of a node counts as a worker, named NODE/NUMBER.
+coordinator decides that. Each CPU of a node counts as a worker, named NODE/NUMBER. A batch with a
+`hash_key` and no labels runs in a Ray actor instead, so that a key stays with one process.
+
+Ray's functions block, so `RayCluster` calls them in threads, through `_Ray`.
 """
 
 from __future__ import annotations
@@ -32,9 +35,9 @@ from holon_actors.util.loops.asyncio_private import quiet_shield, retrieve_excep
 
 T = TypeVar("T")
 
-_NO_LABELS = ("CPU", "memory", "object_store_memory")
-_ORPHAN_POLLS = 10  # that find no node with the labels of a task, before it counts as lost
-_KEYED_THREADS = 4  # of an actor: a batch, cancelled ones that are ending, and `cancel`
+_NO_LABELS = ("CPU", "memory", "object_store_memory")  # Ray's other resources count as labels.
+_ORPHAN_POLLS = 10  # A task is lost once this many polls in a row find no node with its labels.
+_KEYED_THREADS = 4  # An actor needs threads for a batch, for cancelled batches, and for `cancel`.
 
 
 @dataclass(slots=True)
@@ -47,24 +50,26 @@ class _Submitted:
 
 @dataclass(frozen=True, slots=True)
 class _Call:
+    """A task that Ray has accepted."""
+
     result: Future[Outcome]
     cancel: Callable[[], object]
 
 
 class RayCluster:
-    """The Ray cluster at `place`: "auto" for that of this machine, or that of this program."""
+    """The Ray cluster at `address`. "auto" means the cluster of this program or machine."""
 
-    def __init__(self, url: str, place: str) -> None:
+    def __init__(self, url: str, address: str) -> None:
         self.url = url
-        self._place = place
-        self._prefix = f"{uuid4().hex}/"  # of the keys of tasks
+        self._address = address
+        self._prefix = f"{uuid4().hex}/"  # The keys of this coordinator's tasks start with it.
         self._numbers = count()
         self._ray: _Ray | None = None
-        self._submitted: dict[str, _Submitted] = {}  # by key
+        self._submitted: dict[str, _Submitted] = {}  # The tasks in flight, by key.
 
     async def connect(self) -> None:
         """Connect. Raises `ConnectionError`."""
-        self._ray = await asyncio.wrap_future(in_thread(partial(_Ray, self, self._place)))
+        self._ray = await asyncio.wrap_future(in_thread(partial(_Ray, self, self._address)))
 
     @property
     def _connected(self) -> _Ray:
@@ -75,37 +80,40 @@ class RayCluster:
     async def poll(self) -> Mapping[str, Capacity]:
         """Return a worker for each CPU."""
         prefix = self._prefix if self._submitted else None
-        workers, statuses = await _called(partial(self._connected.poll, prefix))
+        workers, statuses = await _call_in_thread(partial(self._connected.poll, prefix))
         for key, status in statuses.items():
             if key in self._submitted:
                 self._submitted[key].report(status)
-            else:  # its process has died
+            else:  # The task's process has died without removing its status.
                 in_thread(partial(self._connected.drop_status, key))
-        for each in self._submitted.values():
-            has_node = any(worker.has(each.task.labels) for worker in workers.values())
-            each.orphan_polls = 0 if has_node else each.orphan_polls + 1
-            if each.orphan_polls >= _ORPHAN_POLLS and not each.is_lost.done():
-                each.is_lost.set_result(None)
+        for submitted in self._submitted.values():
+            if any(worker.has(submitted.task.labels) for worker in workers.values()):
+                submitted.orphan_polls = 0
+            else:
+                submitted.orphan_polls += 1
+            if submitted.orphan_polls >= _ORPHAN_POLLS and not submitted.is_lost.done():
+                submitted.is_lost.set_result(None)
         return workers
 
     async def request(self, slots: Mapping[Labels, int]) -> None:
         """Keep an empty task pending for each slot."""
         if slots or self._connected.placeholders:
-            await _called(partial(self._connected.request, slots))
+            await _call_in_thread(partial(self._connected.request, slots))
 
     async def put(self, value: Packed) -> Any:
         """Put a value in the object store. If that fails, it is sent with each task."""
         try:
             return await asyncio.wrap_future(in_thread(partial(self._connected.put, value)))
-        except Exception:  # noqa: BLE001  # a lasting cause shows in the task
+        except Exception:  # noqa: BLE001  # If the cause lasts, the task will report it.
             return value
 
     async def run(self, task: Task, report: Callable[[Status], None]) -> Outcome:
         """Run a batch where Ray chooses, or at `task.worker`."""
-        from ray import exceptions  # noqa: PLC0415  # slow to import
+        from ray import exceptions  # noqa: PLC0415  # Ray is slow to import.
 
         key = f"{self._prefix}{next(self._numbers)}"
-        submitted = self._submitted[key] = _Submitted(task, report)
+        submitted = _Submitted(task, report)
+        self._submitted[key] = submitted
         try:
             return await self._outcome(key, submitted)
         except exceptions.RayTaskError as error:
@@ -144,22 +152,22 @@ class RayCluster:
         """Disconnect, unless the program or another coordinator uses the connection."""
         connected, self._ray = self._ray, None
         if connected is not None:
-            with suppress(TimeoutError):  # the head is unreachable
-                await _called(connected.close)
+            with suppress(TimeoutError):  # The head node may be unreachable.
+                await _call_in_thread(connected.close)
 
 
 class _Ray:
     """The calls of Ray. They block, except for `submit`."""
 
-    def __init__(self, user: object, place: str) -> None:
-        import ray  # noqa: PLC0415  # slow to import
+    def __init__(self, user: object, address: str) -> None:
+        import ray  # noqa: PLC0415  # Ray is slow to import.
 
         from holon_actors.distributed.backends import ray_connection, ray_task  # noqa: PLC0415
 
-        ray_connection.acquire(user, place)
+        ray_connection.acquire(user, address)
         self._ray: Any = ray
         self._release = partial(ray_connection.release, user)
-        self._check = ray_connection.check_connected
+        self._check_connected = ray_connection.check_connected
         self._is_client = ray_connection.is_client()
         self._read_statuses = ray_task.read_statuses
         self._drop_status = ray_task.drop_status
@@ -167,23 +175,30 @@ class _Ray:
         self._task = ray.remote(ray_task.run_task)
         self._placeholder = ray.remote(ray_task.placeholder)
         self._keyed = ray.remote(ray_task.KeyedWorker)
-        self.actors: dict[str, Any] = {}  # by worker; Ray stops one that nothing refers to
+        # The `KeyedWorker` of each worker. Ray stops an actor when nothing refers to it.
+        self.actors: dict[str, Any] = {}
         self.placeholders: dict[Labels, list[Any]] = {}
 
     def poll(self, prefix: str | None) -> tuple[dict[str, Capacity], dict[str, Status]]:
-        self._check()
-        workers = dict(each for node in self._ray.nodes() if node["Alive"] for each in _cpus(node))
-        return workers, {} if prefix is None else self._read_statuses(prefix)
+        """Return the workers, and the statuses of the tasks whose keys start with `prefix`."""
+        self._check_connected()
+        workers: dict[str, Capacity] = {}
+        for node in self._ray.nodes():
+            if node["Alive"]:
+                workers.update(_cpus(node))
+        if prefix is None:
+            return workers, {}
+        return workers, self._read_statuses(prefix)
 
     def drop_status(self, key: str) -> None:
-        self._check()
+        self._check_connected()
         self._drop_status(key)
 
     def request(self, slots: Mapping[Labels, int]) -> None:
-        self._check()
+        self._check_connected()
         for labels in self.placeholders.keys() | slots.keys():
             pending = self.placeholders.pop(labels, [])
-            if pending:
+            if pending:  # Drop the placeholders that have run meanwhile.
                 _, pending = self._ray.wait(pending, num_returns=len(pending), timeout=0)
             while len(pending) > slots.get(labels, 0):
                 self._ray.cancel(pending.pop())
@@ -193,11 +208,11 @@ class _Ray:
                 self.placeholders[labels] = pending
 
     def put(self, value: Packed) -> Any:
-        self._check()
+        self._check_connected()
         return self._ray.put(value)
 
     def submit(self, key: str, task: Task) -> Future[_Call]:
-        if self._is_client:  # it waits for the server
+        if self._is_client:  # With Ray Client, submitting waits for the server.
             return in_thread(partial(self._submit, key, task))
         submission: Future[_Call] = Future()
         submission.set_result(self._submit(key, task))
@@ -207,7 +222,7 @@ class _Ray:
         from ray.util.scheduling_strategies import NodeAffinitySchedulingStrategy  # noqa: PLC0415
 
         try:
-            self._check()
+            self._check_connected()
         except ConnectionError as error:
             raise NotStarted(str(error)) from error
         options = _options(task.labels)
@@ -215,7 +230,8 @@ class _Ray:
             node = task.worker.partition("/")[0]
             options["scheduling_strategy"] = NodeAffinitySchedulingStrategy(node, soft=True)
         arguments = key, task.batch, *task.values
-        if task.worker is None or task.labels:  # an idle actor would keep the labels' resources
+        # A batch with labels never runs in an actor, which would keep their resources while idle.
+        if task.worker is None or task.labels:
             reference = self._task.options(name=task.batch.flow, **options).remote(*arguments)
             cancel = partial(self._if_connected, self._ray.cancel, reference)
         else:
@@ -235,7 +251,7 @@ class _Ray:
         return self.actors[worker]
 
     def _if_connected(self, call: Callable[[Any], object], argument: Any) -> None:
-        self._check()
+        self._check_connected()
         call(argument)
 
     def close(self) -> None:
@@ -243,17 +259,19 @@ class _Ray:
             with suppress(ConnectionError):
                 self.request({})
                 while self.actors:
-                    self._ray.kill(self.actors.popitem()[1])
+                    _, actor = self.actors.popitem()
+                    self._ray.kill(actor)
         finally:
             self._release()
 
 
 def _cpus(node: Mapping[str, Any]) -> Iterator[tuple[str, Capacity]]:
-    amounts = {
-        "gpu" if name == "GPU" else name: amount
-        for name, amount in node["Resources"].items()
-        if name not in _NO_LABELS and not name.startswith("node:")
-    }
+    """Yield a worker for each CPU of a node. A resource with amount N goes to the first N CPUs."""
+    amounts = {}
+    for name, amount in node["Resources"].items():
+        if name not in _NO_LABELS and not name.startswith("node:"):
+            label = "gpu" if name == "GPU" else name
+            amounts[label] = amount
     for number in range(int(node["Resources"].get("CPU", 0))):
         resources = {label: 1 for label, amount in amounts.items() if amount >= number + 1}
         yield f"{node['NodeID']}/{number}", Capacity(1, resources)
@@ -268,12 +286,12 @@ def _options(labels: Labels) -> dict[str, Any]:
     }
 
 
-async def _called(call: Callable[[], T]) -> T:
+async def _call_in_thread(call: Callable[[], T]) -> T:
     return await reply_of(asyncio.wrap_future(in_thread(call)))
 
 
 def _shielded(future: Future[T]) -> asyncio.Future[T]:
-    """Return a future whose cancellation does not reach Ray's. Ray Client would still set that."""
+    """Wrap a future of Ray so that cancelling leaves it alone: Ray Client sets its result later."""
     wrapped = asyncio.wrap_future(future)
     wrapped.add_done_callback(retrieve_exception)
     shielded = quiet_shield(wrapped)
@@ -282,5 +300,8 @@ def _shielded(future: Future[T]) -> asyncio.Future[T]:
 
 
 def _cancel_unfinished(submission: Future[_Call]) -> None:
-    if submission.exception() is None and not submission.result().result.done():
-        in_thread(submission.result().cancel)
+    if submission.exception() is not None:
+        return
+    call = submission.result()
+    if not call.result.done():
+        in_thread(call.cancel)

@@ -19,13 +19,13 @@ from holon_actors.distributed.backends.ray_private import client_address
 class _Shared:
     lock: Lock = field(default_factory=Lock)
     users: set[object] = field(default_factory=set)
-    opened: object = None  # the identity of the connection, if a coordinator has opened it
+    opened: object = None  # The connection's `_identity`, if a coordinator has opened it.
 
 
 _shared = _Shared()
 
 
-def acquire(user: object, place: str) -> None:
+def acquire(user: object, address: str) -> None:
     """Connect to "auto" or to the HOST:PORT of Ray Client, unless that is done. Raises
     `ConnectionError`, also if the program is connected to another address.
     """
@@ -34,9 +34,10 @@ def acquire(user: object, place: str) -> None:
             if _shared.opened is not None:
                 _shared.opened = None
                 _forget_broken_client()
-            ray.init(address=place if place == "auto" else f"ray://{place}")
+            ray_address = "auto" if address == "auto" else f"ray://{address}"
+            ray.init(address=ray_address)
             _shared.opened = _identity()
-        elif place not in ("auto", client_address()):
+        elif address not in ("auto", client_address()):
             present = f"ray://{client_address()}" if is_client() else "a Ray cluster directly"
             raise ConnectionError(
                 f"this program is already connected to {present}, and Ray has one connection for"
@@ -51,10 +52,11 @@ def release(user: object) -> None:
         _shared.users.discard(user)
         if _shared.users or _shared.opened is None:
             return
-        opened, _shared.opened = _shared.opened, None
+        opened = _shared.opened
+        _shared.opened = None
         if not ray.is_initialized():
             _forget_broken_client()
-        elif _identity() == opened:  # else the program has replaced it
+        elif _identity() == opened:  # Otherwise the program has opened its own connection since.
             ray.shutdown()
 
 
@@ -75,6 +77,7 @@ def _forget_broken_client() -> None:
 
 
 def _identity() -> object:
+    """Return a value that tells the current connection from a later one."""
     if is_client():
         return ray_client.get_context().client_worker
     return ray.get_runtime_context().get_job_id()

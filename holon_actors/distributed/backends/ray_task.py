@@ -1,4 +1,8 @@
-"""The part of the backend that runs in Ray's worker processes."""
+"""The part of the backend that runs in Ray's worker processes.
+
+A batch runs in `run_task`, or in a `KeyedWorker` if it has to stay with one process. While it runs,
+it posts its status to Ray's key-value store, where the coordinator calls `read_statuses`.
+"""
 
 from __future__ import annotations
 
@@ -67,22 +71,26 @@ class _RayTask:
         return replace(outcome, worker=f"{ray.util.get_node_ip_address()}-{os.getpid()}")
 
     def _watch(self, status: Status) -> bool:
+        """Post a status that has changed. Returns False if the batch was cancelled."""
         if status != self._posted:
             self._posted = status
             kv_put(self._key, pickle.dumps(status), namespace=_NAMESPACE)
-        if status.is_waiting and (nested := list(IN_FLIGHT.values())):
-            ray.wait(nested, timeout=_BLOCK_S)  # meanwhile Ray lets other tasks use this CPU
+        if status.is_waiting:
+            nested_batches = list(IN_FLIGHT.values())
+            if nested_batches:
+                # While a task blocks in `ray.wait`, Ray lets other tasks use its CPU.
+                ray.wait(nested_batches, timeout=_BLOCK_S)
         return self._key not in self._cancelled
 
 
 def read_statuses(prefix: str) -> dict[str, Status]:
     """Return the statuses that running tasks have posted, by their keys."""
-    found = {}
+    statuses = {}
     for key in kv_list(prefix, namespace=_NAMESPACE):
         status = kv_get(key, namespace=_NAMESPACE)
         if status:
-            found[key.decode()] = pickle.loads(status)  # noqa: S301  # as all of Ray
-    return found
+            statuses[key.decode()] = pickle.loads(status)  # noqa: S301  # Ray trusts pickles.
+    return statuses
 
 
 def drop_status(key: str) -> None:

@@ -1,4 +1,9 @@
-"""Child processes of a cluster's worker, for batches that need other versions of its modules."""
+"""Child processes of a cluster's worker, for batches that need other versions of its modules.
+
+A process can have only one version of a module, so `batch_task` sends a batch here when it cannot
+unload the version that it has. The parent sends the batch over a socket pair. The child runs
+`serve`, which replies with statuses and then the outcome. An idle child is kept for a minute.
+"""
 
 from __future__ import annotations
 
@@ -18,8 +23,8 @@ from holon_actors.distributed.packed import Packed
 
 _Watch = Callable[[Status], bool]
 
-_IDLE_S = 60.0  # then a process exits
-_EXIT_S = 10.0  # for closing its resources
+_IDLE_S = 60.0  # A process that is idle for this long is stopped.
+_EXIT_S = 10.0  # A stopping process gets this long to close its resources.
 _POLL_S = 0.2
 _BOOT = (
     "import json, sys; sys.path[:] = json.loads(sys.argv[2]);"
@@ -32,7 +37,7 @@ class SpareProcesses:
     """Starts processes as they are needed. Each runs one batch at a time."""
 
     def __init__(self) -> None:
-        self._path = list(map(str, sys.path))  # before any module was sent
+        self._path = list(map(str, sys.path))  # This is the path before any module was installed.
         self._lock = Lock()
         self._idle: dict[_Process, Timer] = {}
 
@@ -59,8 +64,8 @@ class SpareProcesses:
     def _take(self, code: Packed) -> _Process | None:
         """Return an idle process, if possible one that has loaded the code."""
         with self._lock:
-            alive = [each for each in self._idle if each.is_alive()]
-            process = max(alive, key=lambda each: each.code == code.content, default=None)
+            alive = [idle for idle in self._idle if idle.is_alive()]
+            process = max(alive, key=lambda idle: idle.code == code.content, default=None)
             if process is not None:
                 self._idle.pop(process).cancel()
             return process
@@ -79,31 +84,33 @@ class SpareProcesses:
 
 
 class _Process:
+    """One child process, and the parent's end of the connection to it."""
+
     def __init__(self, path: list[str]) -> None:
-        self.code = b""  # of its last batch
-        ours, theirs = socket.socketpair()
-        with theirs:
-            self._process = subprocess.Popen(  # noqa: S603  # our own interpreter and program
-                [sys.executable, "-c", _BOOT, str(theirs.fileno()), json.dumps(path)],
+        self.code = b""  # The code of the last batch, which the process still has loaded.
+        parent_end, child_end = socket.socketpair()
+        with child_end:
+            self._process = subprocess.Popen(  # noqa: S603  # The command has no user input.
+                [sys.executable, "-c", _BOOT, str(child_end.fileno()), json.dumps(path)],
                 stdin=subprocess.DEVNULL,
-                pass_fds=(theirs.fileno(),),
+                pass_fds=(child_end.fileno(),),
             )
-        self._link = Connection(ours.detach())
+        self._link = Connection(parent_end.detach())
 
     def is_alive(self) -> bool:
         return self._process.poll() is None
 
     def run(self, batch: RunBatch, code: Packed, watch: _Watch) -> Outcome | None:
-        """Return None if the batch was cancelled."""
+        """Run a batch and return its outcome, or None if `watch` has cancelled it."""
         self.code = code.content
         self._link.send((batch, code))
-        news: Status | Outcome = Status()
+        latest: Status | Outcome = Status()
         while True:
             if self._link.poll(_POLL_S):
-                news = self._link.recv()
-            if isinstance(news, Outcome):
-                return news
-            if not watch(news):
+                latest = self._link.recv()
+            if isinstance(latest, Outcome):
+                return latest
+            if not watch(latest):
                 return None
 
     def stop(self, grace_s: float) -> None:
@@ -126,9 +133,9 @@ def serve(descriptor: int, run: Callable[[RunBatch, Packed, _Watch], Outcome]) -
             batch, code = link.recv()
             try:
                 outcome = run(batch, code, watch)
-            except Exception as error:  # noqa: BLE001  # of loading the flow
-                start = batch.start
-                outcome = Outcome(
-                    [BatchDone(batch.lease, start, start, None, describe(error), 0.0)]
+            except Exception as error:  # noqa: BLE001  # Loading the flow can raise anything.
+                failed = BatchDone(
+                    batch.lease, batch.start, batch.start, None, describe(error), 0.0
                 )
+                outcome = Outcome([failed])
             link.send(outcome)

@@ -1,4 +1,9 @@
-"""Turns batches into tasks of a cluster."""
+"""Turns the batches of a coordinator into tasks of a Dask or Ray cluster.
+
+A batch's code and input travel apart from the batch itself. A large value is put into the cluster
+once, and shared by all batches that need it. A batch with a `hash_key` goes to the worker for that
+key, and waits here until that worker has a free slot.
+"""
 
 from __future__ import annotations
 
@@ -23,25 +28,25 @@ from holon_actors.distributed.messages import PROTOCOL, BatchDone, RunBatch
 from holon_actors.distributed.packed import Packed, size_of
 from holon_actors.serving import FlowNotServed
 
-SHARED_MIN = 2**20  # bytes: smaller values are sent with each batch, as that saves a round trip
+SHARED_MIN = 2**20  # A value with fewer bytes is sent with each batch, which saves a round trip.
 
 _NOTHING = Packed(b"")
-_UNKNOWN_S = 0.5  # the assumed time of a batch, before one has finished
+_UNKNOWN_S = 0.5  # The assumed time of a batch, until the first has finished.
 
 
 @dataclass(slots=True)
 class _Shared:
-    value: Packed  # kept, so that no other value gets its id
-    lock: asyncio.Lock = field(default_factory=asyncio.Lock)  # several batches may need it at once
+    value: Packed  # Holding the value keeps any other object from getting its `id`.
+    lock: asyncio.Lock = field(default_factory=asyncio.Lock)  # Only one batch puts the value.
     reference: Any = None
 
 
 class SharedValues:
-    """Puts each value there once, and forgets those that no batch has needed for a while."""
+    """Puts each large value into the cluster once, and forgets it when batches stop using it."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
-        self._recent: dict[int, _Shared] = {}  # by the id of the value
+        self._recent: dict[int, _Shared] = {}  # The values used since the last `forget`, by `id`.
         self._older: dict[int, _Shared] = {}
 
     async def get(self, value: Packed) -> Any:
@@ -74,9 +79,11 @@ class Submitter:
         self._cluster = cluster
         self.values = SharedValues(cluster)
         self.workers: Mapping[str, Capacity] = {}
-        self.batch_s = _UNKNOWN_S  # a moving average
-        self._turns: dict[str, asyncio.Semaphore] = {}  # of the workers that have batches with keys
-        self._keyed: Counter[str] = Counter()
+        self.batch_s = _UNKNOWN_S  # The moving average of the time that a batch takes.
+        # For each worker that has batches with a `hash_key`: its slots, and how many such batches
+        # run or wait there.
+        self._turns: dict[str, asyncio.Semaphore] = {}
+        self._keyed_counts: Counter[str] = Counter()
 
     async def run(self, batch: RunBatch, report: Callable[[Status], None]) -> Outcome:
         """Run a batch. Raises as `Cluster.run`."""
@@ -94,25 +101,27 @@ class Submitter:
     async def _turn_at(self, worker: str, report: Callable[[Status], None]) -> AsyncIterator[None]:
         """Wait for a slot of one worker. The cluster's other slots are free for other jobs."""
         turns = self._turns.setdefault(worker, asyncio.Semaphore(self.workers[worker].slots))
-        self._keyed[worker] += 1
+        self._keyed_counts[worker] += 1
         try:
             report(Status(is_waiting=turns.locked()))
             async with turns:
                 report(Status())
                 yield
         finally:
-            self._keyed[worker] -= 1
-            if not self._keyed[worker]:
-                del self._keyed[worker], self._turns[worker]
+            self._keyed_counts[worker] -= 1
+            if not self._keyed_counts[worker]:
+                del self._keyed_counts[worker], self._turns[worker]
 
     async def _run(
         self, batch: RunBatch, worker: str | None, report: Callable[[Status], None]
     ) -> Outcome:
         if not isinstance(batch.code, FlowCode):
             raise FlowNotServed(batch.flow, batch.version, ())
-        packed = batch.code.packed, batch.others or _NOTHING, *(each.value for each in batch.input)
-        values = [await self.values.get(each) for each in packed]
-        bare = replace(
+        # The order is that of the parameters of `run_batch`.
+        packed_values = [batch.code.packed, batch.others or _NOTHING]
+        packed_values += [piece.value for piece in batch.input]
+        values = [await self.values.get(value) for value in packed_values]
+        batch_without_values = replace(
             batch,
             input=[replace(piece, value=_NOTHING) for piece in batch.input],
             others=None if batch.others is None else _NOTHING,
@@ -121,9 +130,9 @@ class Submitter:
             protocol=PROTOCOL,
         )
         try:
-            outcome = await self._cluster.run(Task(bare, values, worker), report)
+            outcome = await self._cluster.run(Task(batch_without_values, values, worker), report)
         except Exception:
-            self.values.clear()  # they may have been lost with a worker
+            self.values.clear()  # The shared values may have been lost with a worker.
             raise
         for reply in outcome.answers:
             if isinstance(reply, BatchDone) and reply.took_s is not None:
