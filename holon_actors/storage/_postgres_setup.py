@@ -31,9 +31,14 @@ _NAMES = re.compile(
     r"'(holon_rows|holon_format)'(?=::regclass|\))"
     r"|(?<![.'\w])(holon_rows|holon_format)\b|(holon_\w+_\d+)\(\$1\b"
 )
-# Returns one JSON object. Its member `tables` says for each of the two tables whether the role sees
-# its rows. The functions are searched separately, because older releases created them at the start
-# of the search path, even if the tables were elsewhere.
+# Returns one JSON object, the *report*. Its main members:
+# - `schema`: the known schema, or else the first in the search path that has a store.
+# - `usual`: the first such schema in the search path that the connection has started with.
+# - `tables`: for each of the two tables that exists, whether the role sees its rows.
+# - `functions`: the schema of the functions. They are searched separately, because older releases
+#   created them at the start of the search path, even if the tables were elsewhere.
+# - `with_commit_many`: the schemas in which the role may call `holon_commit_many_1`.
+# - `stores`: all schemas that have a table `holon_rows`.
 _INSPECT = f"""-- Finds a Holon store.
 SELECT to_json(found) FROM pg_settings,
 LATERAL (SELECT coalesce({{schema}}, {first_store_in("setting")}) AS schema) chosen, LATERAL (
@@ -69,6 +74,7 @@ class KnownServer:
         # The time of the last read, by the server's clock.
         self.last_read_at: float | None = None
         self.is_read_only = False
+        # PostgreSQL's timeline, which rises each time that a replica is promoted.
         self._timeline: int | None = None
 
     def move_to(self, table: SharedTable, timeline: int | None) -> None:
@@ -84,9 +90,9 @@ class KnownServer:
         self._timeline = timeline
 
     def _is_copy(self, table: SharedTable, timeline: int | None) -> bool:
-        """Return whether a server took writes at another address while the known server did too.
-        That is no move: a store that an administrator moves keeps its address, or is made read-only
-        first.
+        """Return whether the server of `table` has a copy of the store: it took writes at another
+        address while the known server did too. A store that an administrator has moved is no copy,
+        as it keeps its address, or is made read-only first.
         """
         assert self.table is not None
         if self.is_read_only or table.address == self.table.address:
@@ -116,7 +122,7 @@ class Setup:
 
     def take_options(self, url: str) -> str:
         """Read Holon's own options, and return the URL for libpq. Raises `ConfigError`."""
-        _, place, query = _BEFORE_QUERY.split(url)
+        _, base_url, query = _BEFORE_QUERY.split(url)
         for_libpq = []
         for option in filter(None, query.split("&")):
             key, _, value = option.partition("=")
@@ -129,13 +135,15 @@ class Setup:
             self._place = _Place(checked_schema(schema), schema)
         if self._options["create"] not in ("true", "false", "all"):
             raise ConfigError("the option create of the store: expected true, false or all")
-        return f"{place}?{'&'.join([*for_libpq, 'client_encoding=UTF8'])}"
+        return f"{base_url}?{'&'.join([*for_libpq, 'client_encoding=UTF8'])}"
 
     def with_schema(self, url: str) -> str:
         """Return the URL by which another process finds the same store."""
-        _, place, query = _BEFORE_QUERY.split(url)
+        _, base_url, query = _BEFORE_QUERY.split(url)
         schema, functions, _ = self._place
-        return f"{place}?schema={quote(schema)}&{query}" if schema and schema == functions else url
+        return (
+            f"{base_url}?schema={quote(schema)}&{query}" if schema and schema == functions else url
+        )
 
     def qualified(self, statement: str) -> bytes:
         """Return a statement with the schema in its names, unless it starts with a comment."""

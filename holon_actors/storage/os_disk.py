@@ -1,7 +1,8 @@
 """A directory of the operating system as a `Disk`.
 
 Reads and writes go to the system's cache, on the caller's thread. Syncs wait for the device outside
-of the event loop. `store` and `fetch` have threads of their own.
+of the event loop. A *store* is a large durable write (`File.store`), and a *fetch* is a read in the
+background (`File.fetch`). Each of the two kinds has a thread of its own.
 
 A file is *poisoned* once a sync of it has failed. The system may then have dropped its changes and
 would call the next sync a success, so all later syncs of the file raise `SyncFailed`.
@@ -50,9 +51,9 @@ _Sync: TypeAlias = Callable[[int, Told], None]
 
 T = TypeVar("T")
 
-# Number of a file's running stores and fetches from which the next store is written while the
-# previous one is flushed. Syncs of other files have to wait for such writes too, so they overlap
-# only when the caller is evidently in a hurry.
+# If a file has this many stores and fetches running, its next store is written while the previous
+# one is flushed. Syncs of other files have to wait for such writes too, so they overlap only when
+# the caller is evidently in a hurry.
 _OVERLAPPING_FROM = 2
 
 
@@ -73,7 +74,8 @@ class DirectWriter:
     ) -> int:
         """Write bytes at an offset of a file. Returns 0 once the bytes are durable, or the `errno`
         of a failed flush. With `flushes=False` the caller flushes afterwards, and the data may not
-        be durable before. Raises `OSError` if a write fails.
+        be durable before. `keep` leaves the data in the page cache. Raises `OSError` if a write
+        fails.
         """
         if not keep:
             written = self._write_direct(fd, offset, data)
@@ -380,8 +382,8 @@ class OsDisk:
         loop = asyncio.get_running_loop()
         if self._flusher is None or self._flusher.loop is not loop:
             self._flusher = flusher_of(loop)
-        over = partial(_report_flushed, path, operation, ended)
-        self._flusher.begin(fd, operation == "sync_names", over)
+        on_flushed = partial(_report_flushed, path, operation, ended)
+        self._flusher.begin(fd, operation == "sync_names", on_flushed)
 
 
 class OsFile:
@@ -577,6 +579,8 @@ def _store(
     writer: DirectWriter, fd: int, path: str, offset: int, data: Buffer, keep: bool, flushes: bool
 ) -> None:
     with _storage_errors(path, "store"):
-        number = writer.store(fd, offset, memoryview(data).cast("B"), keep=keep, flushes=flushes)
-    if number:
-        raise SyncFailed(path, "sync", number)
+        error_number = writer.store(
+            fd, offset, memoryview(data).cast("B"), keep=keep, flushes=flushes
+        )
+    if error_number:
+        raise SyncFailed(path, "sync", error_number)

@@ -63,7 +63,7 @@ def simulated(
             # The line that repeats a run has to name a function that takes a simulation.
             run.__name__ = f"{scenario.__name__}.__wrapped__"
             chosen = _seeds(seeds)
-            # These runs all have one seed, so only their number leads to the failure again.
+            # Exhaustive runs share one seed, so a failure is repeated by the number of runs.
             is_counted = options.get("strategy") == "exhaustive" and isinstance(chosen, int)
             setting = f"{_SEEDS}={chosen}" if is_counted else f"{_SEED}={{seed}}"
             exploration = explore(run, chosen, again=_again(scenario, setting), **options)

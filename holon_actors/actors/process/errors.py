@@ -18,7 +18,7 @@ class ProcessDied(ActorError, RuntimeError):
     the exit, and notes if the machine may have run out of memory.
     """
 
-    # The traceback would show only the kernel's code, so the log leaves it out.
+    # The traceback would show only Holon's own code, so the log leaves it out.
     traceback_tells = False
 
     def __init__(

@@ -19,11 +19,12 @@ from holon_transports import Buffer
 from holon_actors.interprocess.processes import FrameReader, framed
 
 _READ_BYTES = 1 << 18
-# The send buffer to ask the kernel for, so that a large buffer takes few steps.
+# The send buffer to ask the operating system for, so that a large frame takes few writes.
 _SOCKET_BYTES = 1 << 20
 _PARTS_MAX = 512  # The parts in one `sendmsg`. Every operating system allows at least 1,024.
 _POLL_MAX_S = 1e6  # `poll` cannot wait much longer, so a longer timeout counts as none.
-_IN_PLACE_BYTES = 1 << 16  # If a frame lacks this much, it is read into place, without a copy.
+# If this many bytes of a frame are still to come, they are read straight into the frame's buffer.
+_IN_PLACE_BYTES = 1 << 16
 
 
 class Pipe:
@@ -72,7 +73,7 @@ class Pipe:
                 self._loop.add_writer(self._link, self._writable)
 
     def close(self) -> None:
-        """Close this end. Data that the kernel has accepted is still delivered."""
+        """Close this end. Data that the socket has accepted is still delivered."""
         if not self.is_open:
             return
         self.is_open = False

@@ -6,8 +6,8 @@ one that was dialled by a valid second name: in both, the peer advertises anothe
 one dialled. So a doubtful link is checked by a HELLO over a new connection, whose handshake is not
 completed. The link is ended only if another node replies, and the next message dials again.
 
-A link is doubtful if it leads to this node, or to a node that another link is for, or if its user
-has not found there what it expects.
+A link is doubtful if it leads to this node, or to a node that another link is for, or if `doubt`
+was called for it, because code that uses the link has not found there what it expects.
 """
 
 from __future__ import annotations
@@ -38,9 +38,8 @@ class _Check:
 
     checked_at: float
     beats: int = _FIRST_BEATS  # the heartbeats until the next check
-    # Whether `doubt` was called since the last check, and whether it caused the present check.
-    doubted: bool = False
-    for_user: bool = False
+    doubted: bool = False  # `doubt` was called since the last check
+    for_user: bool = False  # a call of `doubt` has caused the present check
     nonce: int = 0
     channel: Channel | None = None
 

@@ -1,5 +1,7 @@
 """Processes the envelopes that a peer sends.
 
+An *envelope* is one operation, such as a tell, an ask or a reply. A packet carries one or more.
+
 Nothing in an envelope is trusted. Wrong shapes, unknown numbers and undecodable bytes raise
 `RemoteProtocolError` or `CodecError`, and the link is dropped. A message that cannot be decoded
 does no harm to the link: it becomes a dead letter, or the error reply of its ask.
@@ -312,7 +314,7 @@ class Inbound:
         except InvalidAddress as error:
             raise RemoteProtocolError(f"an invalid address: {error}") from error
 
-    # --- orders of the peer ---
+    # --- orders of the peer: watches, stop and kill ---
 
     def _watch(self, envelope: list[Any], buffers: Sequence[Buffer]) -> None:
         _, target, number, _, _ = envelope

@@ -5,6 +5,10 @@ messages, which the peer may send ahead. Messages sent ahead get no reply. If su
 it becomes a dead letter, and the error is the reply to the next FLUSH of the pipeline.
 
 A message that was sent ahead can find the mailbox full after all, and then waits in `PendingSends`.
+
+A *pipeline* is the peer's `SendPipeline`, known here only by its number. With a FLUSH, the peer
+asks for the outcome of the messages that it has sent ahead. The peer names each recipient by a
+number too, the *target*, and the *table of targets* maps these numbers to actors.
 """
 
 from __future__ import annotations
@@ -174,7 +178,7 @@ class IncomingSends:
         self._failed.setdefault(pipeline, error)
 
     def flush(self, target: int, pipeline: int, asker: AskerProxy) -> None:
-        """Reply when the outcome of all messages is known that were sent ahead."""
+        """Reply when all messages that were sent ahead have been accepted or have failed."""
         ref = self._targets[target]
 
         def answer() -> None:
@@ -227,7 +231,9 @@ class IncomingSends:
                 self._targets[target] = ref
 
     def learned(self, target: int) -> None:
-        """Note that the number of a target has a new meaning."""
+        """Handle a number that the peer has just assigned to an actor. If messages wait for that
+        actor, the number leads to its `PendingSends` too.
+        """
         ref = self._targets[target]
         for cell, pending in self._pending.items():
             if _actor(ref) is cell:

@@ -1,5 +1,7 @@
 """Encodes the outgoing messages of one session, fills packets, and tracks the capacity left.
 
+An *envelope* is one operation, such as a tell, an ask or a reply. A packet carries one or more.
+
 All messages of one turn of the event loop share a packet, in order, unless the packet grows too
 large. Consecutive messages of one class, sender and recipient form a *run*: their fields are
 collected in one list and encoded together, which is much cheaper. Either way, `tell` has copied
@@ -39,10 +41,11 @@ _TELL = envelopes.TELL
 _RUN = envelopes.RUN
 # Messages, their sender, and their recipient.
 SentMessages: TypeAlias = tuple[list[Any], ActorRef[Any] | None, "RemoteRef"]
-# Replies and orders are never rejected for lack of capacity. These limits, as multiples of the
-# buffer, apply to them: from the first on, replies are replaced by errors; at the second, the
-# session ends. An honest peer acknowledges what it receives, and stays far below. The second limit
-# leaves out the largest packet, as a single message may exceed it.
+# Replies and orders (such as watch and stop) are never rejected for lack of capacity. Two limits on
+# unacknowledged data apply instead, as multiples of the send buffer's size. From the first on,
+# replies are replaced by errors; at the second, the session ends. An honest peer acknowledges what
+# it receives, and stays far below. The second limit leaves out the largest packet, as a single
+# message may exceed it.
 _OVERFULL_FACTOR = 4
 _ABORT_FACTOR = 8
 
@@ -152,7 +155,7 @@ class Outbound:
         self._count = 0  # the number of users' envelopes
         self._own_count = 0  # the number of envelopes of Holon's own protocols
         self._own_bytes = 0  # their share of `_bytes`
-        # The most bytes of users in one packet, since the buffer was last below its limit.
+        # The most bytes of users' messages in one packet, since the send buffer became full.
         self._largest = 0
         self._splits = False  # the peer is known to take large packets in parts
         # The open run, or CLOSED. It comes next in the packet, and nothing may overtake it.
@@ -161,7 +164,7 @@ class Outbound:
         self._last_ref: RemoteRef | None = None
         self._last_cls: type | None = None
         self._last_sender: ActorRef[Any] | None = None
-        self._counted = 0  # number of buffers whose bytes are in `_bytes`
+        self._counted = 0  # how many of `_buffers` are included in `_bytes`
         # So much is unacknowledged that even replies are replaced by errors.
         self.overfull = False
         # How many more messages may be sent before any is acknowledged.
@@ -441,9 +444,9 @@ class Outbound:
         return large_messages.split(parcel, self._settings, self._pack)
 
     def session_up(self, *, takes_parts: bool) -> None:
-        """Adapt to the peer, before the first packet is sent. Until now it was taken to accept
-        large messages. If it does not, and one is waiting, the session cannot continue: later
-        packets depend on the definitions in that one.
+        """Adapt to the peer, before the first packet is sent. Until now the peer was assumed to
+        accept large messages. If it does not, and one is waiting, the session cannot continue:
+        later packets depend on what that packet defines, such as the numbers of addresses.
         """
         self.close_packet()
         if takes_parts:

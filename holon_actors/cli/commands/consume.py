@@ -107,9 +107,8 @@ def command(
     if settings is not None:
         from holon_actors.cli.servers.durable_file import DurableFile  # noqa: PLC0415  # keeps startup fast
 
-        consumer_settings["store"] = DurableFile(DurableFile.of(target, []).flows, [], []).engine(
-            **settings
-        )
+        flows = DurableFile.of(target, []).flows
+        consumer_settings["store"] = DurableFile(flows, [], []).engine(**settings)
     announcement = Announcement(
         f"{flow.meta.name} is consuming {source.name} in group {source.group}",
         {"flow": flow.meta.name, "source": source.name, "group": source.group},

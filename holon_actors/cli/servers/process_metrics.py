@@ -21,8 +21,8 @@ RESTARTS = Metric(
 METRICS = (PROCESSES, RESTARTS)
 
 # The application's own metrics travel as a pseudo-metric of this name. It has no values, and its
-# label names are the process id and the metrics as text. A supervisor of 0.2.0 accepts that form,
-# so it can reload into a later version.
+# label names are the process id and the metrics as text. The supervisor, which adds up the
+# readings, accepts that form even in 0.2.0, so its reload can start processes of a later version.
 _APPLICATION = "holon_application"
 
 

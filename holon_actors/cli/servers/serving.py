@@ -5,6 +5,9 @@ be cancelled. The second signal ends the process at once.
 
 To *drain* is to accept no new work, and to let the work in flight finish. `serve` runs any
 `Server`, and adds what all servers have: logging, traces, health endpoints and a dashboard.
+
+With `--processes`, the server is a *supervisor*: it loads no flow, and starts the *supervised*
+processes that do the work (see `process_group.py`).
 """
 
 from __future__ import annotations
@@ -280,6 +283,7 @@ def _in_server_process(command: F) -> F:
     @wraps(command)
     def prepared(**options: Any) -> None:
         settings = _settings()
+        # A deadline marks the process as a server. A drain moves it to the end of its timeout.
         settings.exit_deadline = time.monotonic()
         _raise_open_files_limit()
         connect_to_watchdog()
@@ -380,6 +384,7 @@ async def _serve(
     describe: Callable[[Any], Announcement | None] | None,
     settings: Settings,
 ) -> tuple[int, str | None]:
+    """Serve and drain. Returns the number of cancelled calls, and the health URL or None."""
     starting = make()
     health_state = _HealthState(starting)
     async with (

@@ -11,6 +11,8 @@ A job that may run has a row in one of three places:
 
 `next_jobs` decides how many jobs to take from each place. `ReadyJobs` then reads the chosen jobs
 and claims those that are still ready.
+
+One engine at a time is *on duty*: it reacts to notifications and timers at once (`plan.Rotation`).
 """
 
 from __future__ import annotations

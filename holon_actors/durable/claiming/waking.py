@@ -10,6 +10,9 @@ should continue. There is one class for each reason:
 
 `JobSpans` is here because `Timers` finishes some jobs without claiming them, and has to record
 their spans.
+
+Engines take turns at being *on duty*: the one on duty reacts to notifications and timers at once,
+and the others later (see `plan.Rotation`).
 """
 
 from __future__ import annotations
@@ -174,9 +177,9 @@ class Timers:
         """Handle the rows of `due_range`. Returns whether to poll again at once."""
         is_full = len(rows) == _PAGE
         self._start = rows[-1].key + b"\x00" if is_full else keys.TIMERS
-        now = keys.until(keys.TIMERS, self._claimer.connection.now(), 1).end
+        key_of_now = keys.until(keys.TIMERS, self._claimer.connection.now(), 1).end
         read_until = self._start if is_full else self._end
-        self.handled_until = max(min(read_until, now), _FIRST_TIMER)
+        self.handled_until = max(min(read_until, key_of_now), _FIRST_TIMER)
         has_timers = bool(rows) and rows[-1].key >= _FIRST_TIMER
         has_backlog = is_full or self._pages > 0
         is_behind = has_timers and has_backlog and self._pages < _CATCH_UP_PAGES
@@ -191,7 +194,7 @@ class Timers:
             row_keys += (keys.messages(job_id, nonce), keys.termination(job_id, nonce))
         job_rows = await self._claimer.get(row_keys)
         writes = []
-        due_spans: dict[int, Head] = {}  # by the row version of the write that takes each span
+        due_spans: dict[int, Head] = {}  # jobs with a span to record, by their write's stamp
         for index, (job, timers) in enumerate(by_job.items()):
             rows_of_job = job_rows[3 * index : 3 * index + 3]
             writes += await self._writes_for(job, timers, due_spans, *rows_of_job)
@@ -233,8 +236,9 @@ class Timers:
     ) -> list[Write]:
         """Return the writes that wake one job without an owner, or that remove its markers.
 
-        `cancellation` and `termination` are the requests in its inbox. If a write takes the job's
-        due span, the job is added to `due_spans`.
+        `cancellation` and `termination` are the requests in its inbox. If the job has ended and
+        its span is still to be recorded, a write marks the span as recorded. The job is then added
+        to `due_spans`, so that the caller records the span once that write is applied.
         """
         connection = self._claimer.connection
         job = self._claimer.unreadable.job_of(head_row)
@@ -375,11 +379,11 @@ class UnknownChildren:
             }
             ranges = {}
             for prefix, row in firsts.items():
-                of_flow = keys.with_next_text(row.key, prefix)
-                ranges[prefix] = Range(keys.after(of_flow), keys.after(prefix), 1)
-                encoded_name = of_flow[len(prefix) :]
+                flow_prefix = keys.with_next_text(row.key, prefix)
+                ranges[prefix] = Range(keys.after(flow_prefix), keys.after(prefix), 1)
+                encoded_name = flow_prefix[len(prefix) :]
                 if encoded_name in known_flows:
-                    self._known[of_flow] = known_flows[encoded_name]
+                    self._known[flow_prefix] = known_flows[encoded_name]
                     continue
                 (job,) = await self._claimer.jobs([unpack(row.value)[0]])
                 if job is not None and keys.text(job.head.flow) == encoded_name:

@@ -3,6 +3,9 @@
 `SubmitOptions` has the checked options. `NewJob` is a job that is not stored yet: `new_job` encodes
 its input, and `NewJob.schedule` sets its times once the store's time is known. The last section
 checks the keyword arguments of `submit_many` and of the methods that take filters.
+
+Jobs of one queue that are delayed until the same datetime each get a *rank*, a number that keeps
+them in the order of their submits (see `keyed_jobs`).
 """
 
 from __future__ import annotations
@@ -224,7 +227,7 @@ class NewJob(JobRows):
         # If this is set, it commits the write of the submit in place of the connection. It also
         # gets the `Head` of the job that the submit will return.
         self.writer: Callable[[Head, Write], Awaitable[bool]] | None = None
-        # The records that a fork starts with.
+        # The records that the job starts with, if it is a fork of another job.
         self.further_rows: Sequence[tuple[bytes, bytes]] = ()
         self.set_input(given.packed())
 
@@ -258,8 +261,8 @@ class NewJob(JobRows):
         self.schedule(now, delay_s=delay_s, timeout_s=options.timeout_s)
 
     def ranked_delay(self, options: SubmitOptions, now: float, rows: JobRows) -> float:
-        """Return the delay of this submit, and record its rank in `rows`. A backlog orders equal
-        times by id, so each rank adds two microseconds.
+        """Return the delay of this submit, and record its rank in `rows`. Jobs of one key with
+        equal due times would be ordered by id, so each rank adds two microseconds.
         """
         if options.start_at is None or self.rank is None:
             return options.delay_from(now)
@@ -270,8 +273,10 @@ class NewJob(JobRows):
         return delay_s
 
     def last_rank_at(self, due: float) -> Range:
-        """Return the range of the last rank in the job's queue for a due time. A rank is stored as
-        the expiry of a row that does not exist, so engines of any release delete it.
+        """Return the range of the last rank in the job's queue for a due time.
+
+        A rank is stored as an expiry row, which tells engines to delete another row at some time.
+        That other row does not exist. In this form, engines of any release clean up the rank.
         """
         queue = blake2b(pack(self.head.queue), digest_size=8).digest()
         prefix, _ = expiry_of(keys.RANKS + queue, due + _RANK_KEPT_S)
@@ -295,7 +300,8 @@ class NewJob(JobRows):
         other_digests = values.content_digests(other.digests)
         has_same_input = not set(other_digests).isdisjoint(head.digests)
         if not has_same_input and len(other_digests) == 1 and not head.any_version:
-            # A job by name has only the digest of its input without classes.
+            # A job that was submitted by its flow's name has only one digest: that of its input
+            # as plain values, without classes.
             with suppress(CodecError):
                 has_same_input = other_digests == [
                     value_digest(values.load_plain(self.given.value))
@@ -482,6 +488,7 @@ def many_inputs(inputs: Any, options: Mapping[str, Any]) -> ManyInputs:
     }
     is_function = "id" in functions or options.get("id") is None
     require("submit_many(id)", options.get("id"), is_function, "a function from an input to its id")
+    # The results of the functions are checked for each input. Here a valid string stands for each.
     placeholders = {name: name for name in functions}
     shared = SubmitOptions.checked("submit_many", **{**options, **placeholders})
     jobs = []

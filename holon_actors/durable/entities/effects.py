@@ -1,5 +1,7 @@
 """Collects the *effects* of a turn: its messages, reminders, jobs and events, and a deletion.
 
+A *turn* is an entity's handling of one message, which is committed as a whole or not at all.
+
 Nothing takes effect until the handler has returned, so a failed turn leaves no trace. Values are
 serialized at once, so that an error names the line that caused it, and so that the handler may
 continue to change them.

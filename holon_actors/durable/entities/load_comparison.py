@@ -2,6 +2,8 @@
 
 After each turn, the state is compared with a loaded one. A difference is only a suspicion: an index
 may differ in ways that mean nothing. So a running engine makes no such comparison.
+
+A *turn* is an entity's handling of one message, which is committed as a whole or not at all.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Decides whom a commit has to wake, and how often a writer may notify.
 
 Engines and callers find changes by polling. A notification only makes them poll sooner. It says
-which *topics* a commit has touched: jobs, results, output or entities. In format 1 it has eight
-bits, the *signals*: the low four are the topics, and the high four the same topics as *busy*.
+which *topics* a commit has touched: jobs, results, output or entities. In format 1 of the store it
+has eight bits, the *signals*: the low four are the topics, and the high four mark them as *busy*.
 
 A writer that has used up its rate announces that it is busy, and then sends nothing for `BUSY_S`.
 Its listeners poll quickly for that time. So no writer needs a timer, or has to outlive its commit.
@@ -43,7 +43,7 @@ _BY_FIRST_BYTE = {
     entity_layouts.timers("")[0]: ENTITIES,
 }
 _PAUSED = keys.listed("paused")
-_OUTPUT_STATE = b"\x00hs"
+_OUTPUT_STATE = b"\x00hs"  # the end of every `output_rows.state_key`
 # Engines are woken when a row under one of these prefixes is created or deleted.
 _SETTINGS = (keys.LEASES, keys.SUSPENDED, staged_rows.IN_USE)
 
@@ -84,7 +84,7 @@ class Pace:
 
 
 class Throttle:
-    """Coalesces the notifications of one writer. A race between threads only costs one more."""
+    """Coalesces the notifications of one writer. A race of threads only sends an extra one."""
 
     def __init__(self) -> None:
         self._paces = {topic: Pace() for topic in _TOPICS}

@@ -3,6 +3,9 @@
 First faults are turned off one by one. Then draws are set to 0, the simplest choice, in smaller and
 smaller groups: a form of delta debugging (Zeller and Hildebrandt, 2002) on the tape. A changed tape
 may no longer match its run. Where it does not, 0 is drawn.
+
+A *draw* is one random choice of a run: an integer below a bound. Each purpose, such as the network,
+has its own *stream* of draws, and a *tape* records all streams of a run.
 """
 
 from __future__ import annotations

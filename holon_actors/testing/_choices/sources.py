@@ -3,6 +3,10 @@
 - `SteppedChoices`, for state machines of Hypothesis: each step of the run has its own seed.
 - `ScheduledChoices`, for exhaustive exploration: the order of callbacks is given.
 - `LenientChoices`, for shrinking: a tape that need not match the run.
+
+A *draw* is one random choice of a run: an integer below a bound. Each purpose, such as the network,
+has its own *stream* of draws, and a *tape* records all streams of a run. A *swarm* draws a plan of
+faults at random.
 """
 
 from __future__ import annotations
@@ -12,6 +16,7 @@ from collections.abc import Sequence
 from holon_actors.testing._choices import tape
 from holon_actors.testing._choices.tape import STREAMS, Draw, NamedStreams, SeededStream, Tape
 
+# The streams that decide faults.
 _OF_FAULTS = ("plan", "clock", "net", "disk")
 
 

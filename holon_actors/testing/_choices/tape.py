@@ -17,7 +17,7 @@ from typing import Any, NamedTuple, Protocol
 from holon_actors.testing.errors import TapeMalformed, TapeMismatch
 
 # The streams are for the order of callbacks, the network, disks and the store, faults of nodes,
-# the scenario's own draws, and the plan that a swarm draws.
+# the scenario's own draws, and the plan of faults that `FaultPlan.swarm` draws.
 STREAMS = ("sched", "net", "disk", "clock", "work", "plan")
 _VERSION = 1
 

@@ -4,6 +4,9 @@ Once a store has been quiet for a moment, repeated work is *parked*: it has no t
 is renewed here whenever time moves. A commit or a fault wakes all of it, each in its usual rhythm.
 Nothing is parked while the store has faults, or on a node that cannot reach it or whose clock
 drifts much.
+
+Simulated time moves in *jumps*, from one timer to the next. A `Life` is one node, from a start to
+its crash.
 """
 
 from __future__ import annotations

@@ -18,10 +18,11 @@ from holon_actors.runtime.monitoring.call_log import INTERVAL_S, INTERVALS, Call
 _POINTS = 60  # The most points in a chart.
 _POINTS_MIN = 15
 
-# An alert compares the last minute with the four before it. These are numbers of intervals.
-_LATEST = 3
-_RECENT = 30
-_EARLIER = 150
+# An alert compares the last minute with the four before it. Each period starts this many
+# intervals ago.
+_LATEST = 3  # the last few seconds
+_RECENT = 30  # the last minute
+_EARLIER = 150  # the four minutes before that
 _SERIOUS = 0.05  # A flow fails seriously if a larger share of its calls has failed.
 _SLOWER = 4.0  # A flow has become slow if its p95 has grown by this factor.
 _SLOW_MIN_S = 0.1  # A flow with a lower p95 is never slow.
@@ -135,6 +136,7 @@ def course_of(
     points: dict[int, list[CallCounts]] = {n: [] for n in range(first // width, last // width + 1)}
     for part in parts:
         for number, counts in part.items():
+            # An interval before the first point is left out.
             points.get(min(number, last) // width, []).append(counts)
     course = []
     for point, inside in points.items():

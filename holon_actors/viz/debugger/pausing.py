@@ -28,7 +28,8 @@ _Limits: TypeAlias = tuple[tuple[asyncio.AbstractEventLoop, tuple[asyncio.Timeou
 
 # The run of the node whose code is running.
 _innermost: ContextVar[NodeRun | None] = ContextVar("holon_debugged_node", default=None)
-# The time limits around a stage that runs on an event loop of its own, with the loop of each.
+# A *stage* is a part of a flow. If it is async and isolated, it runs on an event loop of its own
+# (`run_apart`). These are the time limits around such a stage, with the loop of each.
 _outer_limits: ContextVar[_Limits] = ContextVar("holon_debugged_limits", default=())
 
 
@@ -55,7 +56,7 @@ class PausingRunner:
                 pause.waits_for.cancel()
 
     def end_run_to(self) -> None:
-        """Remove the breakpoints that were set for one stop only."""
+        """Remove the breakpoints that were set for one stop only, as by `Debugger.run_to`."""
         with self.lock:
             for point in tuple(self._breakpoints):
                 if point.once:
@@ -111,7 +112,9 @@ class PausingRunner:
         return await run_in_thread(call, value)
 
     async def run_apart(self, call: Callable[[Any], Any], value: Any, *, is_async: bool) -> Any:
-        """Run a stage in a thread, functions included."""
+        """Run a stage that has thread or process isolation in a thread. Unlike in `run_beside`, its
+        functions run in that thread too, not on the event loop.
+        """
         work = partial(_on_own_loop, call) if is_async else call
         return await run_in_thread(work, value, functions_on_loop=False)
 
@@ -192,7 +195,7 @@ class PausingRunner:
 
     @contextmanager
     def _stopping(self, around: _Limits) -> Iterator[None]:
-        """Stop time limits that count in other threads."""
+        """Hold the time limits of other threads' event loops still during the block."""
         for loop, limits in around:
             loop.call_soon_threadsafe(self._limits.stop, limits)
         try:

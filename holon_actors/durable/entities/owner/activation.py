@@ -8,6 +8,8 @@ An activation has *lost* its entity, or is *fenced*, once it finds that another 
 entity's row. It then writes nothing more, and its callers look up the owner again.
 
 `CrashGuard` finds the message whose handler crashes the process.
+
+A *turn* is an entity's handling of one message, which is committed as a whole or not at all.
 """
 
 from __future__ import annotations

@@ -6,6 +6,8 @@ committed.
 
 A caller may make several attempts of one ask. So an applied ask leaves a row with its reply, and an
 ask that may be a repetition looks that row up before it runs.
+
+A *turn* is an entity's handling of one message, which is committed as a whole or not at all.
 """
 
 from __future__ import annotations

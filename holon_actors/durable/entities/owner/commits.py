@@ -1,5 +1,7 @@
 """Commits the turns of one activation, and holds their replies back until they may be sent.
 
+A *turn* is an entity's handling of one message, which is committed as a whole or not at all.
+
 One operation is in flight at a time, for all turns that finished before it started: a write if they
 have changed something, and else a read of the entity's row. Either shows that the activation still
 owned the entity after those turns, so no reply is stale.

@@ -5,6 +5,8 @@ To activate an entity, a host reads its rows and then writes itself into the ent
 
 A host passivates an entity that is idle, that exceeds `max_active`, or that belongs on another host
 (a *handover*). A *drain* passivates all entities before the engine stops.
+
+A *turn* is an entity's handling of one message, which is committed as a whole or not at all.
 """
 
 from __future__ import annotations

@@ -5,6 +5,8 @@ whose timer row is called a marker. The poller activates the entities whose time
 
 The *outbox* has the jobs that turns have submitted. A turn commits only the outbox row, and the job
 is created in a later write, which removes that row.
+
+A *turn* is an entity's handling of one message, which is committed as a whole or not at all.
 """
 
 from __future__ import annotations

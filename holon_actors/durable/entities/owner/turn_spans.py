@@ -1,4 +1,7 @@
-"""The spans of the turns of entities. Nothing here is called while no traces are recorded."""
+"""The spans of the turns of entities. Nothing here is called while no traces are recorded.
+
+A *turn* is an entity's handling of one message, which is committed as a whole or not at all.
+"""
 
 from __future__ import annotations
 

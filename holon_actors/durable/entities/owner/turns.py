@@ -1,5 +1,7 @@
 """Runs the user's code of one entity: its hooks, and its handler as a transaction.
 
+A *turn* is an entity's handling of one message, which is committed as a whole or not at all.
+
 Each turn and each hook runs in its own copy of the context, as an entity serves many callers. A
 failed turn is rolled back by loading the last state again into a new instance.
 
@@ -147,8 +149,9 @@ def _no_marker() -> None:
 
 
 class Turns:
-    """An instance of an entity class. After a failed turn there is a new one. `durable` waits
-    until the turns so far are committed.
+    """Runs turns on an instance of an entity class, which is replaced after a failed turn.
+
+    The function `durable` waits until the turns so far are committed.
     """
 
     def __init__(
@@ -242,6 +245,7 @@ class Turns:
             self._check_after_last_task(instance)
 
     def _check_after_last_task(self, instance: Entity[Any]) -> None:
+        """Have the state checked once more when the instance's last task or callback is gone."""
         marker = self._marker()
         self._marker = _no_marker
         if marker is not None:
@@ -265,7 +269,7 @@ class Turns:
         finally:
             effects.is_open = False
         if hook == "started":
-            # The instance is due its `stopped` even if the rest of the start fails.
+            # `stopped` has to be called on this instance even if the rest of the start fails.
             self._retired = instance
         self._undo_change(instance, f"{hook}()")
 
@@ -404,7 +408,7 @@ class Turns:
             self.state = self._kind.dump(*self._loaded, max_bytes=inf)
             self._retire(instance)
             return Handled(data, None, effects)
-        # New code can load a state that exceeds the limit, which then must not grow.
+        # A state can exceed the limit when newer code has loaded it. It then must not grow.
         limit = max(len(self._expected), STATE_BYTES_MAX)
         before = self.state
         after = self._kind.dump(instance.state, self._unknown, max_bytes=limit)

@@ -1,5 +1,7 @@
 """Applies turns to the rows of one entity in memory, and collects the changes for the next write.
 
+A *turn* is an entity's handling of one message, which is committed as a whole or not at all.
+
 The entity's own row is its *head*. Each write is conditional on the head's row version, so it fails
 if another activation has written since. Two kinds of *index rows* follow from the head: a timer row
 at the time when the entity next has work, and a row that lists an owned entity without state, so

@@ -1,5 +1,7 @@
 """Fails a turn that assigns an attribute which would be lost.
 
+A *turn* is an entity's handling of one message, which is committed as a whole or not at all.
+
 Only the fields of a state are stored, and a load derives all other attributes again. So a handler
 that assigns a public one, as in `self.state.visits += 1`, gets a `CodecError` unless a load gives
 the same value. The same holds for the objects in the state.
