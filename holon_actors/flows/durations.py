@@ -31,7 +31,7 @@ class Rate(NamedTuple):
 
     @property
     def burst_s(self) -> float:
-        """By how much a start may be ahead of its time at an even pace."""
+        """How much earlier a start may come than it would if all starts were evenly spaced."""
         return self.seconds - self.distance_s
 
 
@@ -57,8 +57,8 @@ def is_rate(value: object) -> bool:
 def seconds_of(setting: str, duration: Duration, *, zero: bool = False) -> float:
     """Return a duration above 0, or with `zero` also of 0, in seconds. Raises `ConfigError`.
 
-    An integer stays one, as the fingerprint of a flow distinguishes 1 from 1.0, unless it
-    is too large to be stored.
+    An integer is returned as an integer, because 1 and 1.0 give a flow different fingerprints.
+    Only an integer that is too large to be stored becomes a float.
     """
     if not isinstance(duration, str | timedelta):
         seconds = check_finite_seconds(setting, duration, zero=zero)

@@ -26,7 +26,8 @@ from holon_actors.util.tracebacks import TRACEBACK_TITLE, application_frames
 from holon_actors.util.user_errors import error_text
 from holon_actors.util.values.secret_errors import without_secrets
 
-# Pickled forms of one exception. The receiver takes the first one that it can load.
+# One exception, pickled with its cause and context and then without them. The receiver takes the
+# first pickle that it can load.
 PackedError: TypeAlias = tuple[bytes, ...]
 
 # Returns the replacement for an exception that cannot be sent. It must be possible to pickle it.
@@ -62,11 +63,11 @@ def pack_error(error: BaseException, place: str, describe: Describe) -> PackedEr
 
 def unpack_error(packed: PackedError) -> BaseException:
     """Return the exception. Raises any error of unpickling it, and TypeError if it is none."""
-    *fuller_forms, last = packed
-    for data in fuller_forms:
+    *fuller_pickles, last = packed
+    for data in fuller_pickles:
         try:
             return _loaded(data)
-        except Exception:  # noqa: BLE001, S112  # user code may raise anything; try a smaller form
+        except Exception:  # noqa: BLE001, S112  # user code may raise anything; try the next one
             continue
     return _loaded(last)
 

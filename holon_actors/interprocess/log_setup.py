@@ -52,7 +52,8 @@ def enable_own_loggers() -> None:
     for name, logger in list(logging.root.manager.loggerDict.items()):
         if isinstance(logger, logging.Logger) and logger.disabled:
             logger.disabled = name.partition(".")[0] not in _OWN
-    logging.root.setLevel(logging.root.level)  # `LevelWatch` notices this
+    # Setting the same level again makes `log_records.LevelWatch` read the levels again.
+    logging.root.setLevel(logging.root.level)
 
 
 @contextmanager

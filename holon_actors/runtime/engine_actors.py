@@ -10,6 +10,8 @@ the queue, the leases and the executors are in `EngineState`, so a new scheduler
 A child that fails is restarted; a child that was stopped or killed from outside is replaced. If
 children fail faster than the restart limit allows, the supervisor stops, and all accepted
 executions fail with the reason.
+
+A *lease* is the right to run executions in one of the engine's slots (see `planner.py`).
 """
 
 from __future__ import annotations

@@ -1,6 +1,8 @@
 """The state that the actors of one engine share: accepted work, executors and limits.
 
 Failed actors are replaced, but the state stays. All calls come from the event loop.
+
+A *lease* is the right to run executions in one of the engine's slots (see `planner.py`).
 """
 
 from __future__ import annotations

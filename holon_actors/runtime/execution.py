@@ -6,6 +6,8 @@ data of the run. The decisions are made by the engine's `Workload`.
 
 An *attempt* is one try at running the flow, in a thread, in a task or on the event loop itself. The
 functions at the end of this module run one.
+
+A *lease* is the right to run executions in one of the engine's slots (see `planner.py`).
 """
 
 from __future__ import annotations

@@ -4,6 +4,8 @@ The isolation decides where executions run: `inline` in the actor's message hand
 task, `thread` in the executor's worker thread, and `process` in a worker process from a pool.
 The thread is started on first use and kept. A failed executor is replaced, and its current
 execution goes through error recovery like any other failure.
+
+A *lease* is the right to run executions in one of the engine's slots (see `planner.py`).
 """
 
 from __future__ import annotations

@@ -1,5 +1,7 @@
 """The messages between the actors of one engine. They are in one process, so values are not
 copied.
+
+A *lease* is the right to run executions in one of the engine's slots (see `planner.py`).
 """
 
 from __future__ import annotations

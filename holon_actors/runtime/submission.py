@@ -8,6 +8,8 @@ that. `submit_now` skips both if there is a free slot and no other work that sho
 - On an idle engine, a flow for a thread goes straight to the thread of an executor.
 
 Every call and step passes through here, so the code avoids helper calls.
+
+A *lease* is the right to run executions in one of the engine's slots (see `planner.py`).
 """
 
 from __future__ import annotations

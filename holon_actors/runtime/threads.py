@@ -3,6 +3,8 @@
 A thread runs the executions of one lease at a time. `Completions` passes the outcomes to the event
 loop, and wakes the loop once for several outcomes. A thread cannot be stopped: if a flow exceeds
 its timeout, the thread goes on and is free only when the flow returns.
+
+A *lease* is the right to run executions in one of the engine's slots (see `planner.py`).
 """
 
 from __future__ import annotations

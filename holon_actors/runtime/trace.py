@@ -1,8 +1,8 @@
 """Traces: the time that each node of a flow took, as spans.
 
-`SpanRecorder` is the probe for the events of a flow. The clock is an argument, so the recorder
-works on the event loop, in a thread and in a worker process, which sends its spans to the engine.
-Times are seconds since the execution was submitted.
+`SpanRecorder` is a *probe*: it is told when each node starts and ends. Its clock is an argument, so
+it works on the event loop, in a thread and in a worker process, which sends its spans to the
+engine. Times are seconds since the execution was submitted.
 
 A span's id is a small number that is unique within its `Trace`. If the execution belongs to a
 *distributed* trace, which crosses actors and hosts, each span also has a 64-bit *global* id. That
@@ -81,8 +81,8 @@ class Trace:
         self._seed = seed
 
     def _parts(self) -> tuple[str, str, str, str, int] | None:
-        """Return what a worker process needs to go on with the trace, in built-in types. Its spans
-        get the ids there that they have here after `_add_from`.
+        """Return what a worker process needs to go on with the trace, in built-in types. The seed
+        is shifted, so the worker's spans keep their global ids when `_add_from` renumbers them.
         """
         above = self._above
         if above is None:
@@ -100,7 +100,7 @@ class Trace:
         )
 
     def _with_unfinished(self, now_s: float, error: str) -> list[Span]:
-        """Return all spans. Those that have not ended fail now, as others may be below them."""
+        """Return all spans. Open ones are included as failed, because they may have children."""
         unfinished = dict(self._open)  # copied first, as a thread may still end some spans
         spans = list(self._spans)
         for span in spans:
@@ -114,7 +114,9 @@ class Trace:
         self._spans.append(span)
 
     def _branch(self, base: int) -> Trace:
-        """Return a trace whose spans have the global ids that they get here from `base` on."""
+        """Return an empty trace for a stage in another process. Its span `n` has the same global id
+        as span `base + n` of this trace.
+        """
         branch = Trace(self.flow, lambda: self.submitted_ns)
         branch._above = self._above
         branch._seed = self._seed + base * _STRIDE

@@ -1,12 +1,13 @@
 """Runs a flow on one input after the other, in one execution of the engine.
 
-For short flows the engine's work for an execution takes longer than the flow. A batch of inputs
-shares it. Each input is still bound and checked as if it had come alone, it runs in its own copy of
-the context variables, and an error belongs to its input. Inputs run concurrently only to fill the
-batches of a flow that has `flows.batch` in it.
+For short flows, the engine's overhead for an execution takes longer than the flow. A `Batch` of
+inputs pays that overhead only once. Each input is still bound and checked as if it had come alone,
+it runs in its own copy of the context variables, and an error belongs to its input. Inputs run
+concurrently only if the flow contains `flows.batch`, which waits to collect several calls.
 
-A flow may refill the object that it has returned, so each result passes through a *keeper* at once.
-A cluster's worker has one that encodes the result. The default one copies it.
+A flow may overwrite the object that it has returned when it handles the next input. So each result
+passes at once through a *keeper*, a function that preserves it. A cluster's worker has one that
+encodes the result. The default one copies it.
 """
 
 from __future__ import annotations
@@ -183,7 +184,8 @@ def _each_sync(served: Flow[Any, Any], apply: Apply | None, external: bool) -> A
                 return Part(results, error)
             if batch.clock() > deadline:
                 break
-            # The count rises before `stopped` is read, so the thread that sets it misses no input.
+            # `begun` rises before `stopped` is read. So a thread that sets `stopped` and then reads
+            # `begun` counts every input that may still start.
             batch.begun += 1
             if batch.stopped:
                 break

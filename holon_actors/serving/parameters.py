@@ -67,6 +67,7 @@ def parameters_as_list(parameters: Parameters) -> list[Any]:
 def parameters_from_list(described: Any) -> Parameters | None:
     """Return the parameters that a server has described, or None for any other value."""
     match described:
+        # `rest` and `more` are the names of the `*args` and `**kwargs` parameters.
         case [list(names), list(required), list(positional_only), list(keyword_only), rest, more]:
             return Parameters(
                 tuple(map(str, names)),
@@ -105,7 +106,8 @@ def unlisted(parameters: Parameters, name: str) -> str:
 
 def only_argument(flow: str, call: Args) -> Any:
     """Return the input for a flow whose parameters the server does not name. The values of `call`
-    are JSON values. Raises `FlowInputError` unless any such flow reads it as this call.
+    are JSON values. Raises `FlowInputError` unless the call has just one argument, which is
+    positional and neither a list nor a dict. Only that means the same whatever the parameters are.
     """
     if call.kwargs or len(call.args) != 1 or isinstance(call.args[0], list | dict):
         reason = "the server's schema does not name its parameters; pass its input without Args"

@@ -24,7 +24,8 @@ def with_arrays(schema: Any, hint: Any) -> Any:
     """
     dtypes = _dtypes_in(hint) if "numpy" in sys.modules else []
     # The schema lists its arrays in the order of the hint, so they are paired by position. Some
-    # containers repeat the schema of their items. Then the counts differ, and no dtype is applied.
+    # containers repeat the schema of their items, so the counts differ. Then a dtype is applied
+    # only if all arrays have the same one.
     is_matched = len(set(dtypes)) <= 1 or len(dtypes) == _count_of_arrays(schema)
     if not is_matched:
         dtypes = []

@@ -129,8 +129,8 @@ def annotated_in(function: Callable[..., Any]) -> Any:
     annotated = None
     for layer in layers_of(function):
         if not (isfunction(layer) or ismethod(layer)):
-            # The outer layers' annotations do not count. `wraps` has copied either nothing from
-            # this layer, or the annotations of its fields.
+            # This layer is no function, so the annotations of the layers around it are ignored:
+            # `functools.wraps` has given them either nothing, or the annotations of its fields.
             annotated = None
         elif annotated is None and annotations_of(layer):
             annotated = layer

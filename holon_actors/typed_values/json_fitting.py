@@ -9,6 +9,8 @@ that changes the fewest numbers and texts.
 
 Two types of schema are Holon's own, from `flows.signatures.json_input`: "input" has a schema for
 each class of value, and "every" has one for each branch of a `parallel`.
+
+A *marked text* is a string that stands for bytes: their base64 behind `json_values.MARK`.
 """
 
 from __future__ import annotations

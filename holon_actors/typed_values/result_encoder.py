@@ -9,6 +9,9 @@ ways, from the fastest to the most general:
   copies it into the declared ones.
 - *Untyped*: nothing is declared, or the result does not match at all. It is written by its own
   type, as in `to_json`.
+
+*Marked text* stands for bytes until the JSON is written: it is their base64 behind a random prefix
+(see `served_values`).
 """
 
 from __future__ import annotations
@@ -306,7 +309,7 @@ def _encoder_of(cls: type) -> ResultEncoder:
 
 
 def _untyped_json(value: Any) -> bytes:
-    if type(value) is int:  # the encoder is slow to start
+    if type(value) is int:  # A shortcut, as each call of the JSON encoder has a setup cost.
         return b"%d" % value
     try:
         text = _ENCODER.encode(value)

@@ -1,4 +1,4 @@
-"""Makes a result of the classes that its type declares, so that a serializer sees no other field.
+"""Copies a result into the classes that its type declares, so that no other field is serialized.
 
 A flow that is declared `-> User` may return a dict, a row or an object of another class. This
 module copies the declared fields of such a value into a `User`. It rejects nothing: a missing field

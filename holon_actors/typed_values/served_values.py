@@ -33,7 +33,9 @@ def marked(data: bytes) -> str:
 
 
 def with_escapes(text: bytes) -> bytes:
-    """Return JSON text in which the first character of each marked text is an escape."""
+    """Remove the prefix of each marked text in JSON, and write its first character as a Unicode
+    escape. That escape is how Holon tells bytes from other strings when it reads the JSON.
+    """
     if _MARK_BYTES not in text:
         return text
     first, *pieces = text.split(_MARK_BYTES)
@@ -47,7 +49,7 @@ def with_escapes(text: bytes) -> bytes:
 
 
 def without_marked(value: Any) -> Any:
-    """Return JSON values with the bytes for each marked text. A key stays text."""
+    """Return JSON values with each marked text turned back into bytes. A key stays text."""
     if type(value) is list:
         return [without_marked(part) for part in value]
     if type(value) is dict:
@@ -63,7 +65,7 @@ def served_json(value: Any) -> str:
     """Return JSON text from which Holon reads the same bytes again, see `json_values`. Raises
     `ResultNotJson` that names the place.
     """
-    if type(value) is int:  # the encoder is slow to start
+    if type(value) is int:  # A shortcut, as each call of the JSON encoder has a setup cost.
         return str(value)
     text = _ENCODER.encode(with_bytes(value))
     if _MARK not in text:

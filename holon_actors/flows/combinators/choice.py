@@ -2,6 +2,8 @@
 
 A predicate sees the same input as the flow after it, and would use up an iterator or a file. So
 `in_turn` gives the predicate a stand-in, and `again()` returns the input from its start.
+
+A *stand-in* acts like the iterator or file, but has its own position (see `read_once`).
 """
 
 # A coroutine function also matches the overload for plain ones; mypy takes the first that matches.

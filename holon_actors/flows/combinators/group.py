@@ -87,7 +87,8 @@ async def gather_all(branches: Sequence[Coroutine[Any, Any, Any]]) -> list[Any]:
     owner = current_task()
     cancellations_before = cancellations()
     try:
-        # A failing branch makes the group cancel the owner, so this stops the other branches too.
+        # When a branch fails, the group cancels `owner`. The `Stop` then tells the code of the
+        # other branches to stop.
         with Stop(lambda: cancellations(owner) > cancellations_before):
             async with TaskGroup() as group:
                 tasks = [group.create_task(HoldingExits(branch, owner)) for branch in branches]
@@ -99,9 +100,8 @@ async def gather_all(branches: Sequence[Coroutine[Any, Any, Any]]) -> list[Any]:
     first = first_of([original_of(error) for error in failure.exceptions])
     if cancellations() > cancellations_before:
         uncancel_owner(group)
-    if (
-        cancellations() > cancellations_before
-    ):  # What remains is a cancellation from outside the group.
+    # Any cancellation that remains has come from outside the group.
+    if cancellations() > cancellations_before:
         raise chain(first, CancelledError())
     raise first
 
@@ -109,9 +109,10 @@ async def gather_all(branches: Sequence[Coroutine[Any, Any, Any]]) -> list[Any]:
 class FailureOrder:
     """Makes concurrent branches report the failure that a direct call would report.
 
-    In a direct call, the branches that block run in order, so the earliest one that fails decides.
-    Here they run at once, in threads or processes. So a branch that fails cancels the later ones,
-    and holds its error back until the earlier ones that block have succeeded.
+    A branch *blocks* if it has a stage that an engine runs in a thread or a process. In a direct
+    call, which uses no engine, such branches run in order, so the earliest one that fails decides.
+    In an engine they run at once. So a branch that fails cancels the later ones, and holds its
+    error back until the earlier ones that block have succeeded.
     """
 
     def __init__(self) -> None:

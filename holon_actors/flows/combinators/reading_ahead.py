@@ -3,6 +3,8 @@ a concurrent `map` does.
 
 `itertools.groupby` empties a group when the next one is taken, so groups are read in time. A
 generator that refills one object and yields it again gets an error.
+
+To *refill* an object is to overwrite its contents with those of the next item.
 """
 
 from __future__ import annotations

@@ -60,19 +60,22 @@ def neighbour(file: Path, top: str) -> str | None:
     # Beside a flow file in a checkout of Holon there is another `holon_actors`, with other classes.
     if top in _ALWAYS_STANDARD or top == __name__.partition(".")[0]:
         return None
-    ordinary = places_of(top)
-    place = _neighbour_place(file, top, ordinary)
+    usual_places = places_of(top)
+    place = _neighbour_place(file, top, usual_places)
     if place is None:
         return None
-    if ordinary is not None:
+    if usual_places is not None:
         # The file itself, or a directory without `__init__.py`, does not hide an installed module.
         is_bare_directory = place.is_dir() and not (place / "__init__.py").is_file()
-        if place in ordinary or place == file or is_bare_directory:
+        if place in usual_places or place == file or is_bare_directory:
             return None
     return name_module(place)
 
 
 def _neighbour_place(file: Path, top: str, ordinary: set[Path] | None) -> Path | None:
+    """Return the path of the neighbour named `top`, or None. `ordinary` has the paths at which an
+    ordinary import finds that name.
+    """
     directory = file.parent
     if not (directory / "__init__.py").is_file():
         return _module_in(directory, top)

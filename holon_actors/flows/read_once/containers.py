@@ -1,5 +1,8 @@
 """Puts stand-ins into the containers around the inputs.
 
+An *input* here is an iterator, a file or an upload. A *stand-in* is what one reader of it, such as
+an attempt or a branch, gets in its place.
+
 Readers that follow one another get the container itself. Branches need different stand-ins at the
 same time, so each gets a shallow copy. A `BranchCopy` exchanges changes with its original, so that
 no update is lost. What a branch does with the entries of its own stand-ins stays in its copy.

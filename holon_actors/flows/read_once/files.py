@@ -1,10 +1,14 @@
 """Lets several readers read one file at the same time, each from a position of its own.
 
-A file has only one real position. The view that has used the file last owns it. Another view first
-saves that position for its owner, and then seeks to its own. So a reader that is not interrupted
-never seeks.
+A *reader* is an attempt, a branch, a predicate or a `tap`. It gets a *view*: an object that acts
+like the file, but remembers its own position. An *output* is a writable file that was at its end
+when it was passed in. The views of an output append to it until they seek.
 
-A subprocess reads from a descriptor, past any view. So `fileno()` opens the file again.
+A file has only one real position, and the view that has used the file last *owns* it. Another view
+first saves that position for the owner, and then seeks to its own. So a reader that is not
+interrupted never seeks.
+
+A subprocess reads from a descriptor, which bypasses the view. So `fileno()` opens the file again.
 """
 
 from __future__ import annotations
@@ -30,12 +34,12 @@ _LOCK = struct.Struct("hhqqi4x")  # `struct flock` of Linux, which ends with the
 
 @dataclass(eq=False)
 class _Position:
-    offset: int | None  # None at the end of an output, wherever other writers have moved that
+    offset: int | None  # None means the end of an output, which other writers may move.
 
 
 class SharedFile(SharedInput):
-    """A file that views share. Nested combinators get the same object, so that a reader within one
-    does not close the file for the next attempt of another.
+    """A file that views share. Nested combinators get the same object, so that a reader of the
+    inner combinator does not close the file before the next attempt of the outer one.
     """
 
     def __init__(self, file: Any) -> None:
@@ -49,9 +53,9 @@ class SharedFile(SharedInput):
         return stand_in_class(FileView, cls)(self, offset)
 
     def switch_to(self, position: _Position | None) -> None:
-        """Give the real position to a view, or with None to the file's own user."""
+        """Give the real position to a view, or with None to code that uses the file itself."""
         if self.owner is not None and self.owner.offset is not None:
-            # `tell` fails while the file's own user iterates over its text.
+            # `tell` fails while other code iterates over the text file itself.
             with suppress(OSError):
                 self.owner.offset = self.target.tell()
         self.owner = position
@@ -72,7 +76,7 @@ def shared_file(file: Any) -> SharedFile:
 
 
 class FileView(StandIn):
-    """The stand-in for a file."""
+    """What a reader gets in place of a file."""
 
     _kind = "file"
     _shared: SharedFile
@@ -81,7 +85,6 @@ class FileView(StandIn):
         super().__init__(shared)
         self._position = _Position(offset)
         self._is_output = offset is None
-        # The next reader has the file. If this view's thread goes on, it moves the file back.
         # A view is retired once the next reader has the file. If this view's thread still reads
         # after that, each of its calls puts the file back to where it found it.
         self._is_retired = False
@@ -109,8 +112,8 @@ class FileView(StandIn):
         read_line = shared.target.readline
         while True:
             with shared.lock:
-                is_in_place = shared.owner is position and self._descriptor is None
-                line = read_line() if is_in_place else self._call(read_line)
+                is_positioned = shared.owner is position and self._descriptor is None
+                line = read_line() if is_positioned else self._call(read_line)
             if not line:
                 return
             yield line
@@ -178,7 +181,8 @@ class FileView(StandIn):
     def _call_in_place(self, method: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
         if self._descriptor is None:
             return method(*args, **kwargs)
-        # The file and its descriptor have one position, so each follows the other.
+        # To the reader, the view and its descriptor have one position. So the file is moved to
+        # the descriptor before the call, and the descriptor to the file after it.
         file = self._shared.target
         offset = os.lseek(self._descriptor, 0, os.SEEK_CUR)
         if offset != self._descriptor_offset:
@@ -204,13 +208,13 @@ class FileView(StandIn):
                 self.seek(offset)
 
     def _hand_back(self) -> None:
-        """Leave the file at this view's position, for the file's own user."""
+        """Leave the file at this view's position, for code that uses the file itself."""
         with self._shared.lock, suppress(ValueError):  # A closed file raises.
             self.tell()
             self._shared.switch_to(None)
 
     def _retire(self) -> None:
-        """Leave the file to the next reader, although this one may go on."""
+        """Leave the file to the next reader, although this view may still be read."""
         self._hand_back()
         self._is_retired = True
         if self._descriptor is not None:

@@ -1,4 +1,5 @@
-"""Lets several readers read one iterator.
+"""Lets several readers, such as attempts or branches, read one iterator. Each gets a *stand-in*,
+which acts like the iterator.
 
 An iterator cannot be rewound, so a `Buffer` keeps its latest items and errors. Each stand-in is a
 position in that buffer. The one that is furthest ahead advances the iterator. A stand-in that needs

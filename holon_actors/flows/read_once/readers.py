@@ -1,5 +1,8 @@
 """Makes the input of each reader of a value.
 
+A *reader* is an attempt, a branch, a predicate or a `tap`. In place of an iterator or a file it may
+get a *stand-in*, which has its own position. The stand-in for a file is a *view*.
+
 Readers *take turns*, as attempts do, or they are *branches*, which may read at the same time.
 Readers that take turns get the real file, which is rewound between them. They get views of it only
 if they *overlap*: after a timeout, the thread of an attempt may go on reading during the next one.

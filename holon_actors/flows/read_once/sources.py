@@ -1,5 +1,8 @@
 """Decides what each reader gets in place of one input: the input itself, a copy or a stand-in.
 
+An *input* here is an iterator, a file or an upload. A *reader* is an attempt, a branch, a predicate
+or a `tap`. A *stand-in* acts like the input, but has its own position. That of a file is a *view*.
+
 Each input has one *source*, which holds what its readers share: the start of an iterator over a
 list, the buffer of any other iterator, or the starting position of a file.
 """
@@ -19,7 +22,11 @@ from holon_actors.flows.read_once.search import kind_of, position_of, search
 
 
 def source_of(original: Any, label: str, *, overlaps: bool, are_branches: bool) -> Source | None:
-    """Return the source of an input, or None if all readers share it as it is."""
+    """Return the source of an input, or None if all readers share it as it is.
+
+    `overlaps` means that the thread of a reader may still be reading when the next reader starts.
+    `are_branches` means that the readers run at the same time. `label` names the flow in errors.
+    """
     if type(original) in IN_MEMORY:
         _function, items, *_position = original.__reduce__()
         if not search(items).inputs:
@@ -58,7 +65,7 @@ def needs_buffer(original: Any) -> bool:
 
 
 class Source:
-    """Does for one input what the methods of `Readers` do for a whole value."""
+    """Hands one input to each of its readers. `Readers` has a source for each input in a value."""
 
     original: Any
     _latest: Any = None  # What the latest reader has received.
@@ -68,15 +75,17 @@ class Source:
         raise NotImplementedError
 
     def last(self, *, keeps_rewind: bool) -> Any:
-        """Return the input of the last reader."""
+        """Return the input of the last reader. With `keeps_rewind`, a file that the previous reader
+        has moved to before its starting position stays there.
+        """
         return self.next()
 
     def finish(self) -> Any:
-        """Return what the container should hold after the latest reader."""
+        """Return what to leave in the list or other container that held the input."""
         return self.original if self._latest is None else self._latest
 
     def release(self) -> None:
-        """Stop being a user of the input."""
+        """Stop keeping the input open for further readers."""
 
     def __del__(self) -> None:
         self.release()

@@ -1,5 +1,7 @@
 """What the stand-ins for iterators and for files have in common: they pass on what a reader does,
 and they delay its `close()` until no other reader needs the input.
+
+A *stand-in* is what one reader, such as an attempt or a branch, gets in place of the input.
 """
 
 from __future__ import annotations

@@ -55,7 +55,7 @@ class InputTypes:
     """The types of a flow's input, as one core schema. With `by_name`, those of a `NamedInput`.
 
     `exact` is True if the input has a `Decimal` or bytes. Only then may the values for `fit`
-    contain a `JsonFloat` or a marked text.
+    contain a `JsonFloat` or a string that stands for bytes (see `json_values`).
     """
 
     def __init__(self, flow: Flow[Any, Any], *, by_name: bool = False) -> None:

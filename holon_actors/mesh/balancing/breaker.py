@@ -29,7 +29,7 @@ from holon_actors.util.random_source import UniformSource
 BreakerState = Literal["closed", "open", "due", "probing"]
 # After a cancelled probe, an endpoint is ejected for this many times as long as the probe took.
 _WAITS = 10
-# The shortest ejection, as a share of its usual length. The longest is as much above that.
+# The shortest ejection, as a share of its usual length. The longest is 2 minus this share.
 _SHORTEST = 0.8
 
 
@@ -92,7 +92,8 @@ class Breaker:
         elif self.state == "closed" or is_probe:
             if outcome is HealthOutcome.REFUSED:
                 # The ejection lasts at least as long as the endpoint has asked for. Repeated short
-                # ejections still grow, or a caller with few calls would send it every second one.
+                # ejections still grow, or a caller that makes few calls would send half of them
+                # to this endpoint.
                 seconds = max(pause_s / _SHORTEST, self._grown(self._settings.refusal_rest))
                 self.eject(min(seconds, self._settings.rest_max), "overloaded", now, rng)
             else:

@@ -173,8 +173,8 @@ def _valid(text: str) -> str:
 
 
 def _raising_line(traceback: str) -> dict[str, Any] | None:
-    """Return the innermost frame of the application, or else of a library. It is read from the
-    text, as the traceback of a worker process is a note.
+    """Return the innermost frame of the application, or else of a library. It is parsed from the
+    text, because an error from a worker process has its traceback only as text in a note.
     """
     frames = [frame for frame in _FRAME.findall(traceback) if not frame[0].startswith(_OWN)]
     frames = [frame for frame in frames if not _LIBRARY.search(frame[0])] or frames
@@ -247,7 +247,9 @@ def input_text(value: Any) -> str:
 
 
 class BatchResult:
-    """The result of an execution that ran a flow on each of its `value.inputs`, up to an error."""
+    """The result of an execution whose input is a batch: a flow has run on each of the batch's
+    `inputs`, up to the first error.
+    """
 
     __slots__ = ()
     results: list[Any]
@@ -330,7 +332,7 @@ class CallLog:
         self.is_on = self.is_served = True
 
     def begins(self, execution: Execution[Any]) -> None:
-        """Trace a new execution, if it is in the sample of a flow that has just failed."""
+        """Trace a new execution, if its flow has failed recently and the `Sampler` picks it."""
         name = execution.flow.meta.name
         if name in self.failing:
             until, sampler = self.failing[name]

@@ -60,7 +60,7 @@ def surrounded(
 
         before = active_probe.get()
         stack.callback(active_probe.set, before)
-        if request.summed:
+        if request.summed:  # Record the timings of each node instead of all spans.
             from holon_actors.runtime.monitoring.node_timings import NodeTimings  # noqa: PLC0415
 
             timings = NodeTimings(flow.meta.name, {})

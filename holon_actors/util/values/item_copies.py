@@ -1,4 +1,4 @@
-"""Copies items that are kept for later, since a generator or a flow may refill them meanwhile.
+"""Copies items that are kept for later, since a generator or a flow may overwrite them meanwhile.
 
 A *snapshot* copies what the codec would send of an item: containers, arrays, tables, and *records*,
 which are dataclasses and pydantic models. Any other object is shared. `copy.deepcopy` would also
@@ -29,8 +29,8 @@ def snapshot(item: Any, *, is_result: bool = False) -> Any:
     """Return an item as it is now.
 
     An item that cannot be copied is returned itself, and the code that encodes it names the reason.
-    If it `is_result`, the large private containers of a model are shared, as those of a dataclass
-    always are.
+    With `is_result`, large containers in the private attributes of a pydantic model are not copied.
+    Those in the attributes of a dataclass that are no fields are never copied.
     """
     if type(item) in IMMUTABLE:
         return item

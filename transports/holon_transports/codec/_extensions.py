@@ -1,6 +1,8 @@
 """Lets a layer above the codec store its own types, such as exceptions.
 
 An *extension* replaces each value of a class by one other value, which the codec can store.
+
+A *shape* says how to read the fields of a class's values, and how to rebuild them (see `_shapes`).
 """
 
 from __future__ import annotations

@@ -29,8 +29,8 @@ _MASKED |= dict.fromkeys("iu", pd.arrays.IntegerArray)
 
 
 def write_columns(columns: Iterable[tuple[str, Any]]) -> list[Any]:
-    """Return the layouts and the stream of columns of one length. Each is a Series or an Index,
-    with the words for it in an error. Raises `CodecError`.
+    """Return the layouts and the stream of columns of one length. Each column is a pair: its
+    description for error messages, and a Series or an Index. Raises `CodecError`.
     """
     layouts = []
     arrays = []

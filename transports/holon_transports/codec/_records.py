@@ -124,7 +124,7 @@ class Record:
         return items
 
     def read_columns(self, values: list[Any]) -> list[list[Any]] | None:
-        """Return the values of each field, if all records are flat and need no lowering."""
+        """Return the values of each field, if all records are flat and need no conversion."""
         if not self.may_be_flat or self._hidden_fields is not None:
             return None
         if not self._have_no_notes(values):

@@ -7,6 +7,8 @@ directly, after it has checked their types.
 The bytes have the form of a message. A class whose code may derive attributes has one more field
 for them, with a default, which earlier releases ignore. If not all attributes could be sent, the
 constructor runs to derive the others, and the fields are then set to what was sent, as in a store.
+
+A *shape* says how to read the fields of a class's values, and how to rebuild them (see `_shapes`).
 """
 
 from __future__ import annotations

@@ -1,8 +1,12 @@
 """The encoder of stored values. `stored` is its interface.
 
-It differs from the encoder of a link in three ways. It reads the user's objects by the rules of
-`_records`. Each value defines all its classes again, so that it can be decoded by itself. And it
-counts a lower bound of the size as it walks, so that it gives up early on a huge value.
+It differs in three ways from `Encoder`, which sends values to another node. It reads the user's
+objects by the rules of `_records`. Each value defines all its classes again, so that it can be
+decoded by itself. And it counts a lower bound of the size as it walks, so that it gives up early on
+a huge value.
+
+To *lower* a value is to convert it to types that msgpack can pack.
+A *shape* says how to read the fields of a class's values, and how to rebuild them (see `_shapes`).
 """
 
 from __future__ import annotations
@@ -60,7 +64,11 @@ def stored_name(cls: type) -> str:
 
 
 class StoredEncoder(Encoder):
-    """Encodes values one after the other. Each is a session of its own."""
+    """Encodes values one after the other. None relies on the class definitions of an earlier one.
+
+    With `any_class`, classes need not be allowed by the registry. With `for_callers`, records are
+    read by `Record.read_for_callers`.
+    """
 
     def __init__(self, extensions: Extensions, any_class: bool, for_callers: bool) -> None:
         super().__init__(STORED_LIMITS, buffer_min=sys.maxsize)
@@ -143,7 +151,7 @@ class StoredEncoder(Encoder):
         if defined is None or defined.shape.kind not in KINDS:
             return None
         if len(items) * len(defined.shape.fields) > self._bytes_left:
-            return None  # A walk gives up without building the columns.
+            return None  # Lowering item by item gives up without building the columns.
         columns = record_of(cls).read_columns(items)
         if columns is None:
             return None
@@ -170,7 +178,7 @@ class StoredEncoder(Encoder):
         elif package == "numpy" and hasattr(value, "nbytes"):
             size = value.size if value.dtype.hasobject else value.nbytes
         if size > self._bytes_left:
-            self._count(size)
+            self._count(size)  # This raises.
 
     def _lower_fields(self, shape: Shape, fields: list[Any], depth_left: int) -> None:
         self._count(len(fields), fields)

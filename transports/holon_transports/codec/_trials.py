@@ -1,13 +1,16 @@
 """Finds out which attributes of a dataclass have to be stored beside its fields.
 
-A load calls the constructor with the stored fields, and code such as `__post_init__` then *derives*
-the other attributes again. That gives a wrong value if an attribute came from an `InitVar`, or if a
-field has changed since. A *trial* tells: it constructs a copy from the fields, and compares the
-two. The stored bytes depend on the outcome, so these rules must not change.
+A *load* restores a stored object. It calls the constructor with the stored fields, and code such as
+`__post_init__` then *derives* the other attributes again. That gives a wrong value if an attribute
+came from an `InitVar`, or if a field has changed since. A *trial* detects this: it constructs a
+copy from the fields, and compares it with the original. The stored bytes depend on the outcome, so
+these rules must not change.
 
 A trial runs the user's code, so it is kept rare. An object needs none if its constructor only sets
 its fields and it has no other attribute. For the rest, the outcome is remembered by a hash of the
 contents, so an object is tried again only when it has changed.
+
+An attribute is *data* if it consists only of built-in types, dates, decimals and UUIDs.
 """
 
 from __future__ import annotations
@@ -78,8 +81,8 @@ class Trials:
         # load may create again.
         objects = {}
         for name, attribute in attributes.items():
-            counts = self._has_init_vars or isinstance(attribute, enum.Enum)
-            if counts and not is_data(attribute):
+            is_candidate = self._has_init_vars or isinstance(attribute, enum.Enum)
+            if is_candidate and not is_data(attribute):
                 objects[name] = attribute
         if not objects:
             return {}
@@ -97,7 +100,7 @@ class Trials:
         return [name for name in differing if name not in always_differing]
 
     def _differing(self, value: Any, attributes: dict[str, Any]) -> list[str]:
-        """Return the names of the `attributes` that a new copy of `value` has otherwise."""
+        """Return the names of the `attributes` that differ in a new copy of `value`."""
         if not attributes:
             return []
         copy = self._copy_of(value)

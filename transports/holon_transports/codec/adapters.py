@@ -3,6 +3,8 @@
 An adapted value is sent like a message, and not with a mark of its own. A node that lacks the
 adapter therefore rejects that one value and names its class, where an unknown mark would cost it
 the whole frame. Adapters are imported at their first use, and only from the table in this module.
+
+A *shape* says how to read the fields of a class's values, and how to rebuild them (see `_shapes`).
 """
 
 from __future__ import annotations

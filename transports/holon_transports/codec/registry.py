@@ -12,6 +12,8 @@ name takes it over; wire names and aliases belong to one class. Holon's own clas
 name in place of their module and qualified name: see `holon_actors.util.wire_names`.
 
 A process has one list, `REGISTRY`, as classes belong to the whole process too.
+
+A *shape* says how to read the fields of a class's values, and how to rebuild them (see `_shapes`).
 """
 
 from __future__ import annotations
