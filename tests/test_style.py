@@ -285,16 +285,20 @@ KNOW_INPUT_ERRORS = {
 
 def _tests_for(name: str, tree: ast.Module) -> bool:
     """Return whether a module uses a class other than to make an instance, or in a type hint."""
-    harmless: set[ast.AST] = set()
+    uses = {
+        node
+        for node in ast.walk(tree)
+        if (isinstance(node, ast.Name) and node.id == name)
+        or (isinstance(node, ast.Attribute) and node.attr == name)
+    }
+    if not uses:
+        return False
     for node in ast.walk(tree):
         if isinstance(node, ast.Call):
-            harmless.add(node.func)
+            uses.discard(node.func)
         for hint in (getattr(node, "annotation", None), getattr(node, "returns", None)):
-            harmless.update(ast.walk(hint) if hint else ())
-    return any(
-        name in (getattr(node, "id", None), getattr(node, "attr", None)) and node not in harmless
-        for node in ast.walk(tree)
-    )
+            uses.difference_update(ast.walk(hint) if hint else ())
+    return bool(uses)
 
 
 def test_one_module_classifies_the_outcome_of_a_call(modules) -> None:

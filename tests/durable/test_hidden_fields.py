@@ -82,7 +82,7 @@ class QuietModel(BaseModel):
 
 
 @dataclass
-class Parcel:
+class SecretBox:
     content: Any
 
 
@@ -112,16 +112,16 @@ def for_operators(value: Any) -> list[str]:
 
 @pytest.mark.parametrize("value", HIDING, ids=lambda value: type(value).__name__)
 def test_nobody_gets_an_excluded_or_masked_field(value) -> None:
-    nested = Parcel({"all": [value]})
+    nested = SecretBox({"all": [value]})
     texts = [*for_callers(value), *for_callers(nested), *for_operators(nested), in_words(value)]
     assert [text for text in texts if "k3y" in text or "ada" not in text] == []
 
 
 @pytest.mark.parametrize("value", QUIET, ids=lambda value: type(value).__name__)
 def test_only_a_caller_gets_a_field_that_repr_leaves_out(value) -> None:
-    texts = [*for_operators(Parcel([value])), in_words(value)]
+    texts = [*for_operators(SecretBox([value])), in_words(value)]
     assert [text for text in texts if "k3y" in text or "ada" not in text] == []
-    assert all("k3y" in text for text in for_callers(Parcel([value])))
+    assert all("k3y" in text for text in for_callers(SecretBox([value])))
 
 
 @pytest.mark.parametrize("value", HIDING + QUIET, ids=lambda value: type(value).__name__)
