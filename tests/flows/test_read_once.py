@@ -14,9 +14,10 @@ from typing import Any
 import pytest
 from pydantic import BaseModel
 
-from holon_actors import ConfigError, Engine, FlowTimeout, flow, flows
+from holon_actors import Args, ConfigError, Engine, FlowTimeout, flow, flows
 from holon_actors.flows import FlowInputError
 from holon_actors.flows.clock import using_clock
+from holon_actors.flows.read_once import search
 from holon_actors.flows.read_once.iterators import ITEMS_MAX
 from holon_actors.runtime import ErrorRecovery
 from holon_actors.typed_values.files import FileResponse, UploadFile
@@ -429,3 +430,28 @@ def test_a_file_that_is_overwritten_after_its_response_was_made_is_logged(tmp_pa
     path.write_text("the second")
     assert response.read() == b"the second"
     assert "has changed since its FileResponse was made" in caplog.text
+
+
+@dataclass
+class Basket:
+    prices: list[int]
+
+
+def test_a_filter_does_not_look_into_records_whose_hints_rule_out_inputs(monkeypatch) -> None:
+    def is_filled(basket: Basket) -> bool:
+        return bool(basket.prices)
+
+    looked_into = []
+    monkeypatch.setattr(search, "attributes_of", lambda record: looked_into.append(record) or {})
+
+    assert flows.filter(is_filled)([Basket([1]), Basket([])]) == [Basket([1])]
+    assert looked_into == []
+
+
+def test_a_filter_keeps_an_iterator_that_is_an_argument_of_its_predicate() -> None:
+    def has_total(prices: list[int]) -> bool:
+        return sum(prices) > 0
+
+    (arguments,) = flows.filter(has_total)([Args(iter([1, 2]))])
+
+    assert list(arguments.args[0]) == [1, 2]
