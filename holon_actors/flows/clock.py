@@ -3,6 +3,10 @@ system, so that tests can replace both.
 
 Synchronous flows use the current `FlowClock`. Async flows use the time and the sleep of the running
 event loop, so they also run on a loop with virtual time; they take only the jitter from here.
+
+`now` tells the time of day to the user's code. A *durable function* runs as a job of a store. Each
+flow that it calls is a *step*, whose result is recorded. A *replay* runs the function again, with
+the recorded results.
 """
 
 from __future__ import annotations
@@ -104,8 +108,8 @@ class SystemClock:
 ambient_clock: ContextVar[FlowClock] = ContextVar("holon_flow_clock", default=SystemClock())  # noqa: B039
 
 
-# The time limits around the running code, outermost first. None, unless a debugger wants to know
-# them, to stop them while the flow is paused.
+# The time limits around the running code, outermost first. They are tracked only for a debugger,
+# which suspends them while the flow is paused. Otherwise the value is None.
 time_limits: ContextVar[tuple[Timeout, ...] | None] = ContextVar("holon_time_limits", default=None)
 
 

@@ -9,6 +9,9 @@ and may have "settings". Parts are the numbers of earlier nodes, so a flow that 
 one flow on the worker too, with one cache or rate limit.
 
 No code is in a tree, and nothing in it causes an import or an attribute lookup.
+
+A *peer* is the process that has sent a tree. A flow *goes by its kind* if it has no name of its
+own, and is called "pipe" or "retry" after its combinator.
 """
 
 from __future__ import annotations
@@ -43,8 +46,9 @@ Find = Callable[[str, str | None], AnyFlow]
 
 # --- combinators as data ---
 #
-# `COMBINATORS` has, for each kind, how its arguments become data and how it is built again. A peer
-# can cause no other call. Each entry uses the public function, so its checks apply.
+# `COMBINATORS` has, for each kind, how its arguments become data and how it is built again. A
+# peer's tree can cause only the calls in this table. Each entry uses the public combinator, so the
+# checks of that combinator apply.
 
 
 def _details(body: Any) -> dict[str, Any]:
@@ -358,10 +362,12 @@ def _function_text(function: Any) -> str:
 
 
 def _module_names(root: AnyFlow) -> dict[AnyFlow, str]:
-    """Return the stages that go by their names in a module, as `holon worker FILE` serves them.
+    """Return the stages that have to be sent under the name of their variable in a module, which is
+    how `holon worker FILE` serves them.
 
-    These are the ones that cannot be sent, and those that have replaced one of their own functions,
-    as a combinator does that is used as a decorator.
+    There are two kinds. One holds code without a name, such as a lambda, and so cannot be sent as
+    data. The other has taken the name of a function within it, as a combinator does that is used as
+    a decorator.
     """
     stages = dict.fromkeys(stages_of(root))
     spaces = (namespace_of(stage.body.wrapped_function) for stage in stages)
@@ -440,6 +446,7 @@ def _checked_nodes(tree: Any) -> list[Node]:
 
 
 def _is_node(node: Any, index: int) -> bool:
+    """Return whether a node is well formed. Its parts must be nodes before `index`."""
     match node:
         case {"kind": "flow", "name": str(), "version": str() | None}:
             allowed_keys = {"kind", "name", "version", "settings"}
@@ -456,6 +463,9 @@ def _is_node(node: Any, index: int) -> bool:
 
 
 def _check_size(nodes: list[Node]) -> None:
+    """Raise `ConfigError` if the flow would be too deep or too large, or if unused nodes make the
+    tree far larger than that flow.
+    """
     depths: list[int] = []
     sizes: list[int] = []
     for node in nodes:
@@ -464,13 +474,14 @@ def _check_size(nodes: list[Node]) -> None:
         sizes.append(1 + sum(sizes[part] for part in parts))
         if depths[-1] > DEPTH_MAX or sizes[-1] > STAGES_MAX:
             raise _too_large()
-    # Each used node counts once for each level above it, so only unused nodes can exceed this
-    # bound.
+    # A stage counts in its own size and in those of the nodes above it, so at most `DEPTH_MAX`
+    # times. Only nodes that the root does not use can take the sum beyond this bound.
     if sum(sizes) > DEPTH_MAX * sizes[-1]:
         raise _invalid("it has nodes that are not used")
 
 
 def _combined(node: Node, built: list[AnyFlow]) -> AnyFlow:
+    """Build the flow of a combinator's node. `built` has the flows of all earlier nodes."""
     parts = [built[part] for part in node["parts"]]
     try:
         flow: AnyFlow = COMBINATORS[node["kind"]].make(*parts, **node["arguments"])
@@ -482,6 +493,7 @@ def _combined(node: Node, built: list[AnyFlow]) -> AnyFlow:
 
 
 def _with_settings(flow: AnyFlow, settings: dict[str, Any]) -> AnyFlow:
+    """Apply the settings of a node. Of a served flow, a peer may change only the isolation."""
     with_own_settings = attempt_of(flow) if _has_name(flow) else flow
     present = _settings_of(with_own_settings)
     changes = {

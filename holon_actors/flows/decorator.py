@@ -3,6 +3,9 @@
 Most of this module is overloads, by which a type checker knows whether the flow is async and what
 its input is. `_make` does the work, from the inside out: the function with its metadata, then the
 layers for `timeout` and `retries`, and last `on_error`.
+
+A *layer* is a combinator that an option puts around the flow (see `combinators.attempts`). The
+*facts* are the options that are fields of `FlowMeta`, such as `name` and `tags`.
 """
 
 # A coroutine function also matches the overload for plain ones; mypy takes the first that matches.

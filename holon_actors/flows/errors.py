@@ -119,8 +119,8 @@ def is_in_flow(error: BaseException) -> bool:
 
 
 def mark_as_late(error: BaseException | None) -> None:
-    """Note that a check has failed after its flow had run, so that the call may have had an effect.
-    See `runtime.outcomes`.
+    """Mark a `FlowInputError` as *late*: it was raised after some of the flow had run, so the call
+    may have had an effect. Other errors are left alone. See `runtime.outcomes`.
     """
     if isinstance(error, FlowInputError):
         mark_in_flow(error)

@@ -7,6 +7,9 @@ engines, the command line and the stages of a pipe do.
 
 The type shows if a flow is async: a `SyncFlow` returns its result, an `AsyncFlow` an awaitable.
 `SyncFunction` and `AsyncFunction` also know the exact parameters of a direct call.
+
+A *probe* observes the parts of a running flow. In a durable function the probe is a `Recorder`,
+which takes over each call of a flow (see `probe`).
 """
 
 # The overloads below express more than a common supertype can: the class of a composition, and
@@ -93,28 +96,30 @@ class Flow(fluent.Fluent, Generic[In, Out]):
         self, body: Body, meta: FlowMeta | None = None, settings: Settings | None = None
     ) -> None:
         # `__setattr__` rejects every assignment, so the attributes go straight into the dict.
-        facts = self.__dict__
+        attributes = self.__dict__
         if meta is not None and meta.durable and isinstance(body, FunctionBody):
             body.check_durable(meta.name)
         if settings is None and meta is not None:
             settings = Settings(meta.isolation, Limit.of_flow(meta))
-        facts["settings"] = settings or NO_SETTINGS
-        facts["body"] = body
-        facts["given_meta"] = meta
-        facts["is_async"] = body.is_async
+        attributes["settings"] = settings or NO_SETTINGS
+        attributes["body"] = body
+        attributes["given_meta"] = meta
+        attributes["is_async"] = body.is_async
         name = body.kind if meta is None else meta.name
-        facts["label"] = name.replace("/", "_")
-        facts["_direct"] = body.callable_as(self.label) if isinstance(body, FunctionBody) else None
+        attributes["label"] = name.replace("/", "_")
+        attributes["_direct"] = (
+            body.callable_as(self.label) if isinstance(body, FunctionBody) else None
+        )
         if active_probe.get() is not None:
-            # A job warns about waits that were never awaited. A wait in a composition counts as
-            # used.
+            # A job warns about a wait, such as `flows.sleep(5)`, that was made but never awaited.
+            # This mark prevents the warning for a wait that has become a part of a composition.
             for part in body.parts:
                 vars(part.flow.body)["_is_used"] = True
         if body.wrapped_function is not None:
-            facts.update(_function_attributes(body.wrapped_function))
+            attributes.update(_function_attributes(body.wrapped_function))
         if body.is_async:
             # `inspect` takes an async flow for a coroutine function only if it has a name.
-            facts.setdefault("__name__", self.label)
+            attributes.setdefault("__name__", self.label)
         if meta is not None and meta.durable and body.parts:
             from holon_actors.flows.signatures.result_type import check_job_result  # noqa: PLC0415
 
@@ -177,11 +182,13 @@ class Flow(fluent.Fluent, Generic[In, Out]):
 
     @cached_property
     def _root(self) -> Callable[[Any], Any]:
+        """`compiled` with the setup of a top-level call: see `wiring.rooted`."""
         root: Callable[[Any], Any] = wiring.rooted(self.compiled, self)
         return root
 
     @cached_property
     def _traced_root(self) -> Callable[[Any], Any]:
+        """Like `_root`, but it reports each node to the active probe."""
         root: Callable[[Any], Any] = wiring.rooted(wiring.compile_traced(self, self.label), self)
         return root
 

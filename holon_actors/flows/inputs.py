@@ -124,8 +124,9 @@ def single(value: Any, flow: str) -> Any:
 
 
 def without_flow(supplied: Any) -> Any:
-    """Return the plain input that resembles a call, where the flow is not known: for digests, and
-    to show it. Any other input is returned as it is.
+    """Return a plain value for `Args`, `CallArguments` or `NO_INPUT`, for digests and for display
+    where the flow is not known. For example, `Args(1, 2)` gives `[1, 2]`. Any other input is
+    returned as it is.
     """
     if type(supplied) not in CALLS:
         return supplied
@@ -257,6 +258,7 @@ def by_parameter(
 
 
 def _bind_call(name: str, parameters: Parameters, call: Args) -> CallArguments:
+    """Bind `Args` by the rules of a Python call."""
     capacity = len(parameters.positional)
     if len(call.args) > capacity and not parameters.takes_rest:
         names = f" ({', '.join(parameters.positional)})" if capacity else ""
@@ -277,6 +279,7 @@ def _bind_call(name: str, parameters: Parameters, call: Args) -> CallArguments:
 
 
 def _bind_many(name: str, parameters: Parameters, value: Any) -> CallArguments:
+    """Bind a plain input to a function with several parameters."""
     if isinstance(value, list | tuple):
         return _bind_positionals(name, parameters, tuple(value))
     if isinstance(value, Mapping) and (parameters.inputs or parameters.takes_any_keyword):
@@ -358,5 +361,5 @@ def _place(name: str, parameters: Parameters, values: Mapping[str, Any]) -> Call
 
 
 def _missing(parameters: Parameters, supplied: Any) -> list[str]:
-    """Return the names of required parameters that are not in `given`, in order."""
+    """Return the names of the required parameters that are not in `supplied`, in order."""
     return [n for n in parameters.inputs if n in parameters.required and n not in supplied]

@@ -2,6 +2,9 @@
 
 Flows know no store. So the durable engine puts an `OutputSink` into a context variable around each
 attempt, and these functions pass their value to it. Without a sink they do nothing.
+
+A *durable function* runs as a job of a store. Each flow that it calls is a *step*, whose result is
+recorded. A *replay* runs the function again, with the recorded results.
 """
 
 from __future__ import annotations
@@ -25,8 +28,8 @@ class OutputSink(Protocol):
 # A sink is used only while `current_step` is set too. A server or an engine that runs within a step
 # resets that variable, so that its own flows do not write to the step's output.
 current_sink: ContextVar[OutputSink | None] = ContextVar("holon_output_sink", default=None)
-# The calls of `retry` around the running code, outermost first. Each has an id, and a number that
-# grows with its attempts.
+# The calls of `retry` around the running code, outermost first. Each is a pair of an id, and a
+# number that grows with the attempts of that call.
 Retries = tuple[tuple[str, int], ...]
 current_retries: ContextVar[Retries] = ContextVar("holon_retries", default=())
 

@@ -37,6 +37,7 @@ GUARD = '`if __name__ == "__main__"`'
 _NOTEBOOK = (
     "a Jupyter notebook; export it as a .py file, as `jupyter nbconvert --to script {name}` does"
 )
+# What a file that is not Python seems to be, by the ending of its name.
 _BY_ENDING = {
     ".csv": "a CSV table",
     ".ipynb": _NOTEBOOK,
@@ -51,6 +52,7 @@ _BY_ENDING = {
     ".yaml": "YAML data",
     ".yml": "YAML data",
 }
+# What such a file seems to be, by its first bytes.
 _BY_PREFIX = {
     b"\xff\xfe": "text in UTF-16; save it as UTF-8",
     b"\xfe\xff": "text in UTF-16; save it as UTF-8",
@@ -60,6 +62,7 @@ _BY_PREFIX = {
     b"%PDF": "a PDF document",
 }
 
+# The frames of these modules are left out of the traceback of a failed import.
 _IMPORTERS = ("importlib", "holon_actors.flows.from_file")
 
 
@@ -120,6 +123,7 @@ def _flows_defined_by(statement: ast.stmt) -> Iterator[str]:
 
 
 def _names_flow(expression: ast.expr) -> bool:
+    """Return whether an expression mentions the name `flow` or `flows`."""
     names = {getattr(n, "id", getattr(n, "attr", None)) for n in ast.walk(expression)}
     return not names.isdisjoint({"flow", "flows"})
 
@@ -301,16 +305,16 @@ def _why_not(source: str, file: str | None, error: BaseException) -> FlowLoadErr
 
 def _without_importers(trace: TracebackType | None) -> TracebackType | None:
     """Return the traceback without the frames of the import system."""
-    steps = []
+    kept = []
     while trace is not None:
         module = trace.tb_frame.f_globals.get("__name__", "")
         if module != __name__ and not module.startswith(_IMPORTERS):
-            steps.append(trace)
+            kept.append(trace)
         trace = trace.tb_next
     rebuilt = None
     # This is a loop and no recursion, because the traceback may be that of a `RecursionError`.
-    for step in reversed(steps):
-        rebuilt = TracebackType(rebuilt, step.tb_frame, step.tb_lasti, step.tb_lineno)
+    for entry in reversed(kept):
+        rebuilt = TracebackType(rebuilt, entry.tb_frame, entry.tb_lasti, entry.tb_lineno)
     return rebuilt
 
 

@@ -53,8 +53,9 @@ class FlowMeta:
     global_concurrency: int | None = None
     # How often the flow may start as a step of a job, on all engines of a store together.
     global_rate: str | None = None
-    # For its jobs with one key: how many may run, and how often one may start.
+    # How many of its jobs with the same key may run at once.
     key_concurrency: int | None = None
+    # How often one of its jobs with the same key may start.
     key_rate: str | None = None
 
     def __post_init__(self) -> None:

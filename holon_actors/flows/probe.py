@@ -4,6 +4,9 @@ A probe is called for every node that starts, returns or fails, with the node's 
 `flow.graph()`. Without an active probe a call costs one extra look-up. A probe sees only the flow
 that was called while the probe was active. Flows that a function calls in its own code are not
 reported, so that an id always means a node of one graph.
+
+A *node* is the flow itself, or any flow within it. `Recorder` is a probe with another job: in a
+durable function it takes over each call of a flow, so that the job can record the result.
 """
 
 from __future__ import annotations

@@ -61,9 +61,11 @@ class Resource(Generic[T_co]):
         self.autouse = autouse
         self.function = function
         kind = generator_kind(function)
+        # True if the function is a generator, whose code after the `yield` closes the resource.
         self.yields = kind is not None
         self.is_async = kind == "async" or is_async(function)
         self.needs = needs_of(function)
+        # It identifies the resource, and its pickled copies in other processes.
         self._token = new_token()
         self.__doc__ = getattr(function, "__doc__", None)
         _check_parameters(self)
@@ -110,6 +112,7 @@ def _copy_of(function: Callable[..., Any], scope: Scope, token: Token) -> Resour
 
 
 def _check_parameters(checked: Resource[Any]) -> None:
+    """Raise `ConfigError` if Holon could not call the function of a resource with what it needs."""
     where = f"resource {checked.name!r}"
     if getattr(checked.function, "__globals__", {}).get("__name__") == "contextlib":
         raise ConfigError(f"{where}: remove the decorator from contextlib; @resource does its work")
@@ -382,7 +385,9 @@ _compiled = lru_cache(1024)(partial(compile, filename="<hint>", mode="eval"))
 
 
 def _value_of(text: str, function: FunctionType, names: dict[str, Any]) -> Any:
-    """Return the value of an annotation as far as it can be evaluated, or None."""
+    """Return the value of an annotation that is a string, or None if it cannot be evaluated. Each
+    unknown name in it is added to `names` as an `_UnknownType`.
+    """
     while True:
         try:
             # The text is the user's own annotation.

@@ -30,11 +30,13 @@ from holon_actors.util.wire_names import wire_named
 RetryOn = type[Exception] | tuple[type[Exception], ...] | Callable[[Exception], bool]
 
 WAIT_MAX_S = 100 * 365.25 * 86_400  # the timers of the operating system overflow at 292 years
-# The two marks of `give_up`. The first has a public name, so it is stored with the error and sent
-# to other nodes. The second holds the layer, and matches no layer in a copy of the error.
+# This attribute of an error is True once a layer has given up. Its name has no leading underscore,
+# so it is stored with the error and sent to other nodes.
 _GIVEN_UP = "holon_given_up"
+# This attribute holds the layer that has given up. In a copy of the error it matches no layer.
 _GIVEN_UP_BY = "_holon_given_up_by"
 
+# The numbering of the nearest `retry` around the running code that has another `retry` within it.
 _outer_numbers: ContextVar[AttemptNumbers | None] = ContextVar("holon_outer_retry", default=None)
 _calls = count()
 
@@ -56,7 +58,7 @@ class AttemptNumbers:
         self._retries_token = current_retries.set((*current_retries.get(), (self._id, 0)))
 
     def start_next(self, ahead: int = 1) -> None:
-        """Give the code that follows the next number, or a later one."""
+        """Number the next attempt: it gets the highest number so far plus `ahead`."""
         number = self._highest + ahead
         earlier_attempts.set(number)
         current_retries.set((*current_retries.get()[:-1], (self._id, number)))
@@ -149,10 +151,10 @@ def asked_backoff(error: BaseException | None, layer: object = None) -> RetryWai
     """
     if not isinstance(error, RetryAfter):
         return None
-    facts = vars(error)
+    attributes = vars(error)
     # The same layer sees an error again if the flow raises one object in each call.
-    is_own_mark = layer is not None and facts.get(_GIVEN_UP_BY) is layer
-    if facts.get(_GIVEN_UP) and not is_own_mark:
+    is_own_mark = layer is not None and attributes.get(_GIVEN_UP_BY) is layer
+    if attributes.get(_GIVEN_UP) and not is_own_mark:
         return None
     # The wait is checked again: a subclass may not have set it, and another node may send anything.
     try:

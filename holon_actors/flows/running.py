@@ -2,6 +2,10 @@
 
 Servers and engines put these facts into the context variables here, which follow the call into
 threads and tasks. User code reads them through `current_call` and `idempotency_key`.
+
+A durable job runs on a *store*, a database. Each flow that its function calls is a *step*, whose
+result is recorded. A *coordinator* hands out the jobs of a cluster. A *consumer* runs a flow on
+each *record* of a message broker.
 """
 
 from __future__ import annotations
@@ -25,7 +29,9 @@ class Origin(NamedTuple):
     """What the protocol reports about a call. It stays with the server that received it."""
 
     headers: Mapping[str, str]  # The names are in lower case.
+    # The IP address of an HTTP or gRPC client.
     peer: str | None = None
+    # The key of a consumed record.
     key: bytes | None = None
     timestamp_ms: int | None = None  # Milliseconds since 1970.
     job_id: str | None = None  # Set if the call belongs to a coordinator's job.
@@ -39,6 +45,7 @@ class StepInfo(NamedTuple):
     job_id: str
     # The idempotency key of the step. It is None in the code of the durable function itself.
     key: str | None
+    # The `key` with which the job, or its ancestor, was submitted.
     job_key: str | None = None
     # How often the store has recorded a start of the step, including this start.
     attempt: int = 1
@@ -60,7 +67,8 @@ current_execution: ContextVar[Any] = ContextVar("holon_current_execution", defau
 current_caller: ContextVar[str | None] = ContextVar("holon_caller", default=None)
 current_origin: ContextVar[Origin] = ContextVar("holon_origin", default=NO_ORIGIN)
 current_step: ContextVar[StepInfo | None] = ContextVar("holon_step", default=None)
-# The attempts before the running one that `StepInfo.attempt` does not count.
+# The number of earlier attempts that `StepInfo.attempt` does not count, such as those of a `retry`
+# within the step.
 earlier_attempts: ContextVar[int] = ContextVar("holon_earlier_attempts", default=0)
 
 

@@ -5,6 +5,9 @@ that a combinator has inherited from its parts.
 
 An engine reads the `Summary` to decide where the parts of a composition run. The last section
 tracks whether a call that waits for a limit has begun to run any function.
+
+A *stage* is a flow within a composition. Its *settings* are its isolation, which says where an
+engine runs it, and its concurrency limit. An *execution* is one call of a flow on an engine.
 """
 
 from __future__ import annotations
@@ -33,6 +36,7 @@ class StageCancelled(BaseException):
 class Limit:
     """A `max_concurrency`. Copies of a flow have the same limit, and so share it."""
 
+    # How many calls may run at once.
     most: int
     # Identifies the limit. A composition is made after its parts, so its token is greater than
     # theirs.
@@ -64,9 +68,9 @@ STAGE_THREAD = 2  # The thread of a stage with thread isolation.
 
 # These combinators may stop a part that is still running.
 _STOP = ("timeout", "race", "parallel", "split", "map", "filter")
-# These combinators begin by calling their first part, and the second group recovers from its
-# errors.
+# These combinators start by calling their first part.
 _PASSING = ("pipe", "retry", "timeout", "throttle", "rate_limit")
+# These do so too, and recover from the errors of that part.
 _RECOVERING = ("fallback", "on_error", "result")
 
 
@@ -79,7 +83,8 @@ class Summary(NamedTuple):
     # Where all of it can run as one piece: "loop", "thread" or "process". None if parts of it
     # belong elsewhere, or if its combinators have to stay in the engine.
     place: str | None = None
-    # `OWN_THREAD` or `STAGE_THREAD` if such a thread may read the input after a failure, or else 0.
+    # Which thread a failed call may leave behind that still reads the input: `OWN_THREAD`,
+    # `STAGE_THREAD`, or 0 for none.
     abandons: int = 0
 
     @property
@@ -158,8 +163,10 @@ def _can_move(flow: Flow[Any, Any], place: str | None, limits: frozenset[Limit])
 
 
 def _first_limits(flow: Flow[Any, Any]) -> Iterator[object]:
-    """Yield the bodies and limits that a call has to pass before any function runs. A wait that can
-    fail does not count within a recovery, as that goes on with another function.
+    """Yield the bodies and limits for which a call may have to wait before any function runs.
+
+    Within a combinator such as `fallback`, the list ends at the first wait that can fail. After
+    such a failure the combinator goes on with another function, so the call may have had an effect.
     """
     is_recovered = False
     while flow.body.kind in _PASSING + _RECOVERING:
@@ -187,7 +194,8 @@ def start_waiting(limits: Collection[object]) -> Callable[[], bool]:
         return lambda: True
     if set(map(id, limits)).isdisjoint(map(id, _first_limits(execution.flow))):
         return lambda: True
-    # The thread of an abandoned attempt may just have set it to True, which must not be undone.
+    # `has_begun` is tested again, because the thread of an abandoned attempt may just have set it
+    # to True, which must not be undone.
     if execution.has_begun is None:
         execution.has_begun = False
 

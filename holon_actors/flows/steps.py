@@ -3,6 +3,10 @@
 In a job, the active probe is a `Recorder`, which stores the result of each flow that is called, so
 that a replay returns it. `step` and `record` wrap a plain callable in a flow, and hand that to the
 recorder. Without a recorder they only make the call.
+
+A *replay* runs a durable function again from its start, as after a crash. The active *probe* is the
+object in the context variable `active_probe`, which every call of a flow consults. A *simulation*
+is a test that runs on one event loop, without threads.
 """
 
 from __future__ import annotations
@@ -40,7 +44,8 @@ from holon_actors.util.loops.asyncio_private import running_loop, set_running_lo
 P = ParamSpec("P")
 R = TypeVar("R")
 
-# The flow of a `record` finds its closure here, so that it is built once and keeps none alive.
+# The function that `record` was given. The flow of a `record` looks it up here instead of holding
+# it. So that flow can be built once and cached, and keeps no closure alive.
 _closure: ContextVar[Callable[[], Any]] = ContextVar("holon_closure")
 
 
@@ -243,6 +248,8 @@ def _limit_of(name: str, most: int) -> Limit | None:
 
 @lru_cache(maxsize=1024)
 def _closure_flow(name: str, meta: FlowMeta, limit: Limit | None, is_async: bool) -> AnyFlow:
+    """Return a flow that calls the function in `_closure`. It ignores its input, the step's key."""
+
     async def run(key: Any) -> Any:
         return await _closure.get()()
 
@@ -295,7 +302,7 @@ _cached_flow = lru_cache(maxsize=1024)(_new_flow)
 
 
 def _is_permanent(fn: object) -> bool:
-    """Return whether a cache would keep nothing alive that could otherwise be freed."""
+    """Return whether a callable lives as long as its module, so that caching it leaks nothing."""
     owner = getattr(fn, "__self__", None)
     if not (isroutine(fn) or isinstance(fn, type)):
         return False

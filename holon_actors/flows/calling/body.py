@@ -5,6 +5,11 @@ A body is an immutable description with parts, its child flows. The methods `syn
 per flow, not once per call. A body is async if one of its parts is, so a caller can tell from the
 structure, without running anything, if a call returns an awaitable. All parts of an async body are
 awaitable.
+
+For example, the body of `f | g` is a `PipeBody` with the parts `f` and `g`. A *path*, such as
+`pipe[1]/g`, names a part in errors and graphs. A *slot* is one of the places by which an engine
+limits how many calls run at once. A *probe* is an observer that is told when each node starts and
+ends (see `flows.probe`).
 """
 
 from __future__ import annotations
@@ -40,16 +45,18 @@ class Wiring(Generic[C_co]):
 
     label: str  # the flow's name in errors and paths
     calls: Sequence[C_co]  # the callables of the parts, in order
-    # On an engine, if parts of a sync body run concurrently. It takes the work, each piece with the
-    # index of its part, and returns or raises what running the pieces in order would.
+    # Set by an engine that runs the parts of a sync body concurrently. It takes pairs of a part's
+    # index and a function that calls the part. It returns the results, or raises the error, that
+    # calling these functions in order would.
     together: Callable[[Iterable[tuple[int, Callable[[], Any]]]], list[Any]] | None = None
-    # On an engine, if a sync body has parts that wait for the engine. It blocks until a future is
-    # done, and the call holds no slot meanwhile.
+    # Set by an engine if a sync body has parts that wait for that engine. It blocks until a future
+    # is done, and the waiting call holds no slot meanwhile.
     wait: Callable[[Future[None]], None] | None = None
-    # On an engine, the parts of an async body that have a stage in a thread or a process.
+    # Set by an engine for an async body: the indices of the parts that have a stage in a thread or
+    # a process.
     blocking: frozenset[int] = frozenset()
-    # That of the flow, if an engine may act around its function: see `engine_hooks`.
-    # The flow's metadata, if an engine may act around its function: see `engine_hooks`.
+    # The flow's metadata. With None, an engine runs no code of its own around the flow's function
+    # (see `engine_hooks`).
     meta: FlowMeta | None = None
 
 
@@ -59,22 +66,27 @@ class Body:
     arguments.
     """
 
+    # The name of the combinator, such as "pipe". A flow without a name is called by it.
     kind: ClassVar[str] = ""
-    # The body itself adds the failed part to the path, as only the body knows the item or stage.
+    # True if the body itself adds the failed part to the path of an error, because only the body
+    # knows which item or stage has failed. Otherwise `wiring.located` does that.
     locates: ClassVar[bool] = False
     # Index of the part that receives the whole input unchanged, if there is such a part.
     entry: ClassVar[int | None] = None
     # Index of the part whose result is the result of the whole, if there is such a part.
     outcome: ClassVar[int | None] = None
-    # False for a piece of a pipe, which probes do not see: its stages are those of the pipe.
+    # False for a group of stages that an engine has cut out of a pipe. Probes do not see the group,
+    # and its stages are reported as those of the whole pipe.
     is_node: ClassVar[bool] = True
-    # The body recovers from the errors of a generator before its first item.
+    # True if the body reads the first item of a part's generator, in order to recover from an error
+    # before that item (see `combinators.streams`).
     starts_generators: ClassVar[bool] = False
 
     @property
     def stays_in_engine(self) -> bool:
-        """True if the combinator does not follow its parts to a process or to another event loop:
-        it has state that calls share, runs its parts concurrently, or has to stop them.
+        """True if the combinator has to run in the engine, even if all its parts run in a worker
+        process or on another event loop. That is so if it has state that calls share, runs its
+        parts concurrently, or has to stop them.
         """
         return False
 
@@ -89,7 +101,9 @@ class Body:
 
     @property
     def one_call(self) -> Flow[Any, Any] | None:
-        """A flow with the types of a call, if they are derived from those of a part."""
+        """A flow that only describes the input and result types of one call, or None. For example,
+        a `batch` of a function `list[A] -> list[B]` has one with the types `A -> B`.
+        """
         return None
 
     @property

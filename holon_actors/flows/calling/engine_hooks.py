@@ -1,8 +1,9 @@
-"""The place where an engine acts around each function of a flow.
+"""Lets an engine run code around each function of a flow, for example to open resources.
 
-An engine puts a `FunctionCalls` into `running_function`, and the callable of each function lets it
-make the call. During the call the variable has a `RunningFunction`, so the flows that a function
-calls in its own code are called plainly, as they are without an engine.
+An engine puts a `FunctionCalls` object into the context variable `running_function`. A flow that
+finds this object asks it to call the user's function. During that call the variable holds a
+`RunningFunction` instead. So the flows that a function calls in its own code are called plainly, as
+they are without an engine.
 """
 
 from __future__ import annotations
@@ -25,6 +26,7 @@ _INTERNAL = "_holon_is_internal"
 class RunningFunction(NamedTuple):
     """The function of a flow that an engine has called."""
 
+    # The name of the flow.
     flow: str
     opened: Mapping[Resource[Any], Any] | None = None  # the resources that are open around it
 
@@ -32,7 +34,8 @@ class RunningFunction(NamedTuple):
 running_function: ContextVar[FunctionCalls | RunningFunction | None] = ContextVar(
     "holon_running_function", default=None
 )
-# The simulation's event loop, while `steps.as_in_thread` hides it.
+# A simulation has no threads, so it runs a thread's work on its event loop, and
+# `steps.as_in_thread` hides the loop from that work. This variable holds the loop meanwhile.
 hidden_loop: ContextVar[Any] = ContextVar("holon_hidden_loop", default=None)
 
 
@@ -69,7 +72,7 @@ class FunctionCalls:
         return call(value)
 
     def thread_work(self, call: Call, value: Any) -> Any:
-        """Run all that this thread does for one execution or stage."""
+        """Return `call(value)`, which is all the work of this thread for one call or stage."""
         return call(value)
 
 
@@ -77,8 +80,9 @@ PLAIN_CALLS = FunctionCalls()
 
 
 def through_engine(call: Call, flow: str, method: str) -> Call:
-    """Return `call` as a function that an engine makes through its `FunctionCalls`, if one is
-    active. `method` is the name of the method to use.
+    """Wrap `call`, so that it goes through the engine's `FunctionCalls` if one is active.
+
+    `flow` is the name of the flow, and `method` the name of the method of `FunctionCalls` to use.
     """
     function = RunningFunction(flow)
     current = running_function.get

@@ -1,8 +1,11 @@
 """`FunctionBody`: the body of a flow that is one function of the user's.
 
-It turns an input into the function's arguments by the input rule (see `inputs`), passes its
-resources, and lets an engine act around the call (see `engine_hooks`). Every call of a flow ends
-here, so the common cases have fast paths.
+It turns one input value into the function's arguments, by the *input rule* of `inputs`. It also
+passes the function's resources, and lets an engine run code around the call (see `engine_hooks`).
+Every call of a flow ends here, so the common cases have fast paths.
+
+A *body* is the object that defines what a flow does (see `body`). A *resource* is something that
+Holon opens and passes to a parameter, such as a database connection.
 """
 
 from __future__ import annotations
@@ -61,6 +64,7 @@ def sync_of_one(
         if calls is PLAIN_CALLS:
             token = running_function.set(running)
         elif calls is not None and type(calls) is not RunningFunction:
+            # The engine's hook calls `run` again, which then finds a `RunningFunction`.
             return calls.call(running, run, value)
         try:
             result = invoke(value) if type(value) in CALLS else function(value)
@@ -80,8 +84,9 @@ def inlined_pipe(
 ) -> SyncCall:
     """Return a faster version of `general`, the callable of a pipe, or else `general` itself.
 
-    That works if `sync_of_one` has made all `calls`. On an engine, it saves a frame and a reset of
-    `running_function` for each stage. `on_error` gets an error and the index of its stage.
+    The faster version calls the user's functions directly, which is possible only if `sync_of_one`
+    has made all `calls`. On an engine, that saves a frame and a reset of `running_function` for
+    each stage. `on_error` gets an error and the index of its stage.
     """
     if not all(hasattr(call, _PARTS) for call in calls):
         return general
@@ -245,7 +250,9 @@ class FunctionBody(Body):
         return through_engine(invoke, flow, method)
 
     def _name_for_engines(self, wiring: Wiring[Any]) -> str | None:
-        """Return the name under which an engine acts around the function, or else None."""
+        """Return the flow's name for `RunningFunction`, or None if engines must not run code around
+        the function.
+        """
         return None if wiring.meta is None or is_internal(self.function) else wiring.meta.name
 
     @property
@@ -269,6 +276,7 @@ class FunctionBody(Body):
         required = parameters.required
         names = parameters.names
         if not parameters.inputs or parameters.positional_only or parameters.shape != "many":
+            # Without names, a dict with keys misses the short cut below, and goes to `bind_input`.
             names = frozenset()
 
         def invoke_many(value: Any) -> Any:

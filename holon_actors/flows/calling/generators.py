@@ -2,6 +2,9 @@
 
 A generator's code runs while the next stage reads it, after its own stage has returned. So it may
 still hold a resource when the pipe fails, and the pipe has to close it.
+
+A resource with the scope "call" is opened for one call of a function. For a generator function, it
+stays open until the generator ends or is closed.
 """
 
 from __future__ import annotations

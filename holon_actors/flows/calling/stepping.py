@@ -4,6 +4,8 @@ A probe (see `probe.py`) only sees a node enter and leave. A `NodeRunner` runs t
 it can wait before a node, without blocking an event loop, and run a node again after an error. The
 ids of the nodes are those of `flow.graph()`, and flows that a function calls in its own code are
 not reported, as with probes.
+
+A *node* is the flow itself, or any flow within it. Its id is a path such as `pipe[1]/parse`.
 """
 
 from __future__ import annotations
@@ -53,6 +55,7 @@ def stepped(flow: Flow[Any, Any], runner: NodeRunner) -> Callable[[Any], Any]:
 
 
 def _compile(flow: Flow[Any, Any], path: str, runner: NodeRunner) -> Any:
+    """Return the callable of the node at `path`. It hands the node to `runner`."""
     body = flow.body
     wiring: Wiring[Any] = Wiring(
         flow.label, [_part(flow, part, path, runner) for part in body.parts], meta=flow.given_meta
@@ -63,6 +66,7 @@ def _compile(flow: Flow[Any, Any], path: str, runner: NodeRunner) -> Any:
 
 
 def _part(parent: Flow[Any, Any], part: Part, parent_path: str, runner: NodeRunner) -> Any:
+    """Return the callable of one part of `parent`, which uses the fitting method of `runner`."""
     child = part.flow
     path = child_path(parent_path, part)
     is_sync_in_async = parent.is_async and not child.is_async
@@ -86,6 +90,7 @@ def _is_apart(flow: Flow[Any, Any]) -> bool:
 
 
 async def _run_beside(runner: NodeRunner, flow: Flow[Any, Any], call: SyncCall, value: Any) -> Any:
-    # An empty call opens the flow's resources, which a sync call could not wait for.
+    # This call does nothing but open the flow's resources. The sync call below could not wait for
+    # them without blocking the event loop.
     await lifted(lambda _: None, flow)(None)
     return await runner.run_beside(call, value)

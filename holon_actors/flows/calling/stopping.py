@@ -1,9 +1,16 @@
 """After a cancellation or a timeout, no new attempt or stage starts.
 
-The exception alone cannot ensure that: cleanup may replace it, and a thread never gets it. So the
-code that can stop a run adds a `Stop` to its context, and combinators check those before they start
-a part. `Task.cancelling` is not enough either: before Python 3.13, a `TaskGroup` leaves it raised.
-A direct call can be cancelled by any code, so it gets its `Stop` when that happens.
+The `CancelledError` alone cannot ensure that: cleanup code may replace it with another error, and a
+thread never gets it. So code that can stop a run, such as `timeout`, adds a `Stop` to the context
+variable `stops`. Combinators check these stops before they start a *part*, one of the flows within
+them. `Task.cancelling` is not enough either: before Python 3.13, a `TaskGroup` leaves that count
+above zero.
+
+A *direct call* is a call of a flow without an engine. Any code can cancel its task, so `DirectCall`
+adds a `Stop` at the moment when a cancellation arrives.
+
+Cleanup code may still call flows after a stop, so `Stop.spares_new_call` has to tell cleanup from
+ordinary work.
 
 One guess is frozen here: a sync function that handles a `LookupError` is taken to be working, and
 one that handles another error to be cleaning up. Python marks no cleanup, and the manual promises
@@ -34,9 +41,10 @@ class Stop:
     """A reason to stop, which holds within a `with` block once `is_due()` is true.
 
     With `in_thread` it applies to the current thread. Otherwise it applies to tasks that were
-    cancelled, and so not to those behind an `asyncio.shield`. It also applies while `is_late()` is
-    true, which means that a sync stage has kept the event loop from running the timer that would
-    make it due.
+    cancelled, and so not to those behind an `asyncio.shield`.
+
+    The stop also applies while `is_late()` is true. That means that a time limit is over, but a
+    sync stage has kept the event loop from running the limit's timer.
     """
 
     __slots__ = ("_handled", "_is_due", "_is_late", "thread")
@@ -47,6 +55,7 @@ class Stop:
         self._is_due = is_due
         self._is_late = is_late
         self.thread = threading.get_ident() if in_thread else None
+        # The error that was already being handled when the stop was made. It is no sign of cleanup.
         self._handled = sys.exception() if in_thread else None
 
     def applies(self) -> bool:
@@ -64,8 +73,9 @@ class Stop:
     def spares_new_call(self) -> bool:
         """Return whether a flow that the user's function calls now is cleanup, and so may run.
 
-        It is if the function has to stop already. It also is if the function handles an error in a
-        thread, where nothing else would interrupt its handler.
+        The call counts as cleanup in two cases. Either the stop applies to the function already, or
+        the function runs in a thread and is handling an error. In a thread, nothing else would
+        interrupt that handler.
         """
         error = sys.exception() if self.thread else None
         if error is None or error is self._handled or error.__traceback__ is None:
@@ -81,8 +91,8 @@ class Stop:
         return self
 
     def __exit__(self, *error: object) -> None:
-        # A task that outlives the block keeps this stop, so it must never be due. `bool()` is
-        # False.
+        # A task that outlives the block keeps this stop, so the stop must never be due again.
+        # `bool` serves as a function that returns False.
         self._is_due = bool
         self._is_late = None
         # The stop is absent if the garbage collector closes a coroutine in another context.
@@ -127,6 +137,7 @@ class DirectCall:
         return self.watched.throw(*error)
 
     def _is_cancelled(self, task: Task[Any] | None) -> bool:
+        """Return whether the task was cancelled from outside since the call started."""
         from holon_actors.util.loops.asyncio_private import has_cancelled_owner  # noqa: PLC0415
 
         # A task group cancels its owner when one of its tasks fails. Those cancellations do not
@@ -141,7 +152,7 @@ class DirectCall:
 
 @contextmanager
 def as_cleanup() -> Iterator[None]:
-    """Ignore the stops that spare a new call, within a block."""
+    """Within a block, ignore each stop for which `Stop.spares_new_call` is true."""
     token = stops.set(tuple(stop for stop in stops.get() if not stop.spares_new_call()))
     try:
         yield
@@ -209,23 +220,27 @@ def raise_if_replaced(error: Exception, before: int) -> None:
 
 
 def raise_if_interrupted(error: Exception) -> None:
-    """Raise `error` again if it has replaced a Ctrl-C. That does not hold for one which the user's
-    code has converted on purpose, or which a caller is still handling.
+    """Raise `error` again if it has replaced a Ctrl-C, so that no combinator recovers from it.
+
+    A Ctrl-C does not count if the user's code has converted it on purpose, with `raise ... from`,
+    or if a caller is still handling it.
     """
     if not any(isinstance(earlier, KeyboardInterrupt) for earlier in _contexts(error)):
         return
     from traceback import walk_stack  # noqa: PLC0415
 
-    running = [frame for frame, _ in walk_stack(None)]
+    running_frames = [frame for frame, _ in walk_stack(None)]
     for later, earlier in pairwise(_contexts(error)):
-        if earlier.__traceback__ is None or earlier.__traceback__.tb_frame in running:
+        if earlier.__traceback__ is None or earlier.__traceback__.tb_frame in running_frames:
             return
         if isinstance(earlier, KeyboardInterrupt) and not later.__suppress_context__:
             raise error
 
 
 def chain(error: BaseException, cancellation: BaseException) -> BaseException:
-    """Return `error`, marked as one that replaces a cancellation."""
+    """Return `error`, with `cancellation` at the end of its chain of `__context__`s. By that,
+    `raise_if_replaced` recognizes an error that has replaced a cancellation.
+    """
     contexts = [*_contexts(error)]
     oldest = contexts[-1]
     if not any(earlier is cancellation for earlier in contexts):

@@ -4,6 +4,11 @@ There are two compilations. In the plain one a call costs no more than the user'
 combinators. The path of a failure is built while the error propagates, so a successful call does
 not pay for it. The traced compilation, used while a probe is active, also reports every node under
 its id in the graph.
+
+A *body* is the object that defines what a flow does, and its *parts* are the flows within it. A
+*node* is any flow in a composition, and its id is a *path* such as `pipe[1]/parse`. A *probe* is an
+observer that is told when each node starts and ends (see `flows.probe`). A *stop* is a reason, such
+as a timeout, why no further part may start (see `calling.stopping`).
 """
 
 from __future__ import annotations
@@ -53,6 +58,7 @@ def _sync_part(parent: Flow[Any, Any], part: Part) -> Any:
 
 
 def _async_part(parent: Flow[Any, Any], part: Part) -> Any:
+    """Return an awaitable callable for a part of an async flow, even if the part is sync."""
     child = part.flow
     if child.is_async or not summary_of(child).resources:
         call = located(child.compiled, parent, part, is_async=child.is_async)
@@ -158,6 +164,7 @@ def _report_sync(call: SyncCall, flow: Flow[Any, Any], path: str) -> SyncCall:
         if probe is None:
             return call(value)
         value = probe.enter(path, flow, value)
+        # The probe must not see the flows that the user's function calls in its own code.
         token = active_probe.set(None) if is_leaf else None
         try:
             result = call(value)
@@ -208,7 +215,9 @@ def rooted(call: Any, flow: Flow[Any, Any]) -> Any:
 
 
 def _is_cleanup() -> bool:
-    """Return whether a function calls a flow although it has to stop, as its cleanup may."""
+    """Return whether this flow is being called by the cleanup code of a user's function, and so may
+    run in spite of a stop.
+    """
     is_called_by_engine = isinstance(running_function.get(), FunctionCalls)
     return not is_called_by_engine and any(stop.spares_new_call() for stop in stops.get())
 

@@ -1,9 +1,11 @@
 """The options `retries`, `retry_on` and `timeout` of `flow`.
 
-They make layers around the flow that each attempt runs: `on_error` around `retry` around `timeout`.
-Every layer has the metadata of that flow, so that the whole stands for it. Only the flow itself has
-its isolation and its limits, which therefore apply to each attempt. To change an option, the layers
-are taken off and built again.
+Each option becomes a *layer*, a combinator around the flow. For example,
+`flow(f, retries=2, timeout=5, on_error=h)` is built like `on_error(retry(timeout(f)), h)`.
+
+Every layer has the metadata of `f`, so that the whole has the name and description of `f`. Only `f`
+itself has the isolation and the concurrency limits, which therefore apply to each attempt. To
+change an option, the layers are taken off and built again.
 """
 
 from __future__ import annotations
@@ -28,7 +30,8 @@ from holon_actors.typed_values.setting_checks import check_integer
 class _Layer(Body):
     """A combinator that counts as a part of the flow that it wraps, and not as a stage."""
 
-    # A layer claims to extend the path of a failure itself, and adds nothing to it.
+    # This keeps layers out of the path of a failure. True says that the body extends the path
+    # itself, and a layer never does.
     locates: ClassVar[bool] = True
 
     @property
@@ -55,11 +58,12 @@ class TimeoutOption(_Layer, TimeoutBody):
 def with_attempts(
     function: Any, options: Mapping[str, Any], change: Callable[[Any], AnyFlow]
 ) -> Any:
-    """Return a function or flow with these options, and with those of them that it already has.
-    `change` gets what each attempt runs, and returns it as a flow with all other options.
+    """Return a flow of `function` with layers for `options`, and for the options that it already
+    has.
 
-    Raises:
-        ConfigError: an option is invalid, or would have no effect.
+    `change` gets the function or flow within the layers. It returns that as a flow, with the
+    options that are no layers, such as `name`. Raises `ConfigError` if an option is invalid, or
+    would have no effect.
     """
     attempt, present, handlers = _without_layers(function)
     layered = change(attempt)
@@ -80,7 +84,9 @@ def with_attempts(
 
 
 def _without_layers(function: Any) -> tuple[Any, dict[str, Any], list[AnyFlow]]:
-    """Return what each attempt runs, the options, and the handlers from the outermost on."""
+    """Return the flow within the layers, the options that the layers stand for, and the `on_error`
+    handlers, outermost first.
+    """
     inner = function
     options: dict[str, Any] = {}
     handlers: list[AnyFlow] = []
@@ -103,6 +109,7 @@ def _without_layers(function: Any) -> tuple[Any, dict[str, Any], list[AnyFlow]]:
 
 
 def _check_effect(attempt: AnyFlow, options: Mapping[str, Any]) -> None:
+    """Raise `ConfigError` if the options could have no effect on this flow."""
     option_names = ", ".join(f"{name}=" for name in options)
     if attempt.meta.durable and isinstance(attempt.body, FunctionBody):
         reason = (
@@ -122,6 +129,7 @@ def _check_effect(attempt: AnyFlow, options: Mapping[str, Any]) -> None:
 
 
 def _as_layer(body: RetriesOption | TimeoutOption) -> Any:
+    """Return the flow of a layer, with the metadata of the flow within it and no settings."""
     attempt = body.per_attempt
     if goes_by_kind(attempt) and not isinstance(attempt.body, FunctionBody):
         # An unnamed composition stays unnamed, so the layer goes by its own kind.

@@ -26,8 +26,8 @@ _LISTS = (list, Sequence, MutableSequence, Collection, Iterable)
 def item_flow(batched: Flow[Any, Any]) -> Flow[Any, Any]:
     """Return a flow with the signature of one call. It only describes, and is never run."""
     entry = entry_of(batched)
-    name, takes = _input_of(entry)
-    hints = {name: takes, "return": _result_of(outcome_of(batched))}
+    name, input_hint = _input_of(entry)
+    hints = {name: input_hint, "return": _result_of(outcome_of(batched))}
     hints = {key: hint for key, hint in hints.items() if hint is not Any}
 
     def one_call(value: Any) -> Any:
@@ -44,6 +44,7 @@ def item_flow(batched: Flow[Any, Any]) -> Flow[Any, Any]:
 
 
 def _input_of(entry: Flow[Any, Any]) -> tuple[str, Any]:
+    """Return the name of the batched function's parameter, and the type of one item of it."""
     is_map = isinstance(entry.body, MapBody)
     body = entry_of(entry.body.parts[0].flow).body if is_map else entry.body
     if not isinstance(body, FunctionBody) or body.parameters.shape != "one":
@@ -55,6 +56,7 @@ def _input_of(entry: Flow[Any, Any]) -> tuple[str, Any]:
 
 
 def _result_of(outcome: Flow[Any, Any]) -> Any:
+    """Return the type of one item of the batched function's result."""
     is_map = isinstance(outcome.body, MapBody)
     body = outcome_of(outcome.body.parts[0].flow).body if is_map else outcome.body
     if not isinstance(body, FunctionBody):
@@ -64,6 +66,7 @@ def _result_of(outcome: Flow[Any, Any]) -> Any:
 
 
 def _item_of(hint: Any) -> Any:
+    """Return `T` for a hint such as `list[T]` or `tuple[T, ...]`, and otherwise `Any`."""
     hint = bare(hint)
     origin = get_origin(hint)
     arguments = get_args(hint)

@@ -4,6 +4,10 @@ A predicate sees the same input as the flow after it, and would use up an iterat
 `in_turn` gives the predicate a stand-in, and `again()` returns the input from its start.
 
 A *stand-in* acts like the iterator or file, but has its own position (see `read_once`).
+
+A *body* is the object that defines what a flow does, and its *parts* are the flows within it (see
+`calling.body`). `Rounds` marks a `FlowInputError` of a later round, because the call may have had
+an effect by then.
 """
 
 # A coroutine function also matches the overload for plain ones; mypy takes the first that matches.

@@ -6,6 +6,8 @@ are added to the exception as notes.
 
 A branch that calls `sys.exit()` fails like any other. In a task of its own the exit would otherwise
 end the event loop, and with it the whole program.
+
+A *stop* is a reason, such as a timeout, why no further part may start (see `calling.stopping`).
 """
 
 from __future__ import annotations
@@ -66,6 +68,7 @@ class HoldingExits(Coroutine[Any, Any, Any]):
 
 
 def _held(error: BaseException) -> BaseException:
+    """Wrap an exit in an `_Exit`, unless the user has interrupted the program."""
     return error if is_from_user(error) else _Exit(error)
 
 
@@ -118,6 +121,7 @@ class FailureOrder:
     def __init__(self) -> None:
         # By position: the task of each branch and, if the branch blocks, a future for its end.
         self._running: dict[int, tuple[Task[Any], Future[None] | None]] = {}
+        # The position of the earliest branch that has failed so far.
         self._failed_at: int | None = None
 
     async def run(
@@ -160,8 +164,8 @@ class FailureOrder:
 def gather_parts(
     blocking: frozenset[int], work: Sequence[tuple[Callable[..., Coroutine[Any, Any, Any]], Any]]
 ) -> Coroutine[Any, Any, list[Any]]:
-    """Like `gather_all`, for calls with their inputs. Those at the positions `blocking` have a
-    stage in a thread or a process.
+    """Like `gather_all`, for calls with their inputs. `blocking` has the positions of the calls
+    that have a stage in a thread or a process.
     """
     if not blocking:
         return gather_all([call(value) for call, value in work])
@@ -190,6 +194,7 @@ async def first_success(
     from asyncio import FIRST_COMPLETED, create_task, current_task, wait  # noqa: PLC0415
 
     is_over = False
+    # The tasks inherit this stop, so that the losers start no further part once the race is over.
     token = stops.set((*stops.get(), Stop(lambda: is_over)))
     tasks = [create_task(HoldingExits(branch, current_task())) for branch in branches]
     stops.reset(token)
@@ -224,6 +229,7 @@ async def first_success(
 
 
 def _failure(task: Task[Any]) -> BaseException | None:
+    """Return the error of a finished branch, or None if it has succeeded."""
     from asyncio import CancelledError  # noqa: PLC0415
 
     if task.cancelled():

@@ -2,6 +2,10 @@
 
 Each flow has its own state for each event loop. Calls in different event loops, and calls of two
 flows that were made with the same arguments, do not affect each other.
+
+A *burst* of `debounce` is a series of calls in quick succession, which share one run. A *turn* of
+`throttle` is a permission to start. A *permit* is a place within a flow's `max_concurrency`, which
+an engine grants. An *execution* is one call of a flow on an engine.
 """
 
 # A coroutine function also matches the overload for plain ones; mypy takes the first that matches.
@@ -71,10 +75,11 @@ class _Burst:
 
     def __init__(self) -> None:
         self.value: Any = None  # A function that returns the last caller's input, from its start.
+        # The time of the event loop at which the flow runs, unless another call comes first.
         self.due = 0.0
         self.is_taken = False  # True once a caller has received the result.
-        # The context of each caller that still waits, by its ticket, and of the last caller under
-        # None.
+        # The context of each caller that still waits, under its ticket, a unique object. The
+        # context of the last caller is also under the key None.
         self.callers: dict[object, Context] = {}
         self.run: SharedRun | None = None
 
@@ -191,6 +196,7 @@ class TurnQueue:
     __slots__ = ("_free_at", "_lock", "_waiting")
 
     def __init__(self) -> None:
+        # The time of the next turn if no burst is allowed.
         self._free_at = float("-inf")
         self._lock: Lock | None = None
         self._waiting = 0
@@ -238,8 +244,10 @@ class ThrottleBody(PacedBody):
 
     @cached_property
     def after_limit(self) -> Body:
-        """A copy with a state of its own. An engine paces a call again with it, if the call has
-        waited for a `max_concurrency` after its turn.
+        """A copy of this body with a state of its own.
+
+        Calls that have had their turns may then wait for a `max_concurrency`, and would start
+        together once permits are free. So an engine spaces them out again with this copy.
         """
         return replace(self)
 
@@ -307,6 +315,7 @@ class _Batch:
         self.is_due = False
         # A batch that is not full starts only while fewer than this many batches run.
         self.running_max = inf
+        # This event is set when the batch starts.
         self.ready = ready
         self.run: SharedRun | None = None
 
@@ -330,8 +339,9 @@ class _Batch:
 class _Batches:
     """The batch that calls can join, and the number of those that have started.
 
-    A batch that would only wait for the `max_concurrency` of its flow stays open. Otherwise calls
-    that are further apart than the delay would queue up for a slow model in batches of one.
+    If the flow is at its `max_concurrency`, a batch whose delay is over goes on taking inputs, as
+    it could not run anyway. Otherwise calls that are further apart than the delay would queue up
+    for a slow model in batches of one.
     """
 
     __slots__ = ("executions", "open", "running")
@@ -356,8 +366,8 @@ class _Batches:
         self._start_if_due()
 
     def lift_limit(self, batch: _Batch) -> None:
-        """Let a batch start beyond the limit. A running batch has joined it by recursion, and would
-        otherwise wait for itself.
+        """Let a batch start although the flow is at its limit. This is for a batch that a running
+        batch has joined by a recursive call: each of the two would otherwise wait for the other.
         """
         batch.running_max = inf
         self._start_if_due()
@@ -459,6 +469,7 @@ class BatchBody(PacedBody):
 
 
 def _list_of(label: str, outputs: Any, count: int) -> list[Any]:
+    """Return a batch's results. Raises `FlowOutputError` unless there is one for each input."""
     if not isinstance(outputs, list | tuple):
         raise FlowOutputError(label, f"a batch must return a list, got {type(outputs).__name__}")
     if len(outputs) != count:

@@ -148,6 +148,7 @@ class SegmentBody(PipeBody):
     """Adjacent stages of a pipe that an engine runs in one thread or process."""
 
     is_node: ClassVar[bool] = False
+    # The number of stages of the whole pipe that come before these.
     offset: int
 
     @property

@@ -1,8 +1,8 @@
 """Protects a reader that takes the next item of an iterator before it is done with the last one, as
 a concurrent `map` does.
 
-`itertools.groupby` empties a group when the next one is taken, so groups are read in time. A
-generator that refills one object and yields it again gets an error.
+`itertools.groupby` empties a group when the next one is taken, so each group is read into memory
+first. A generator that refills one object and yields it again gets an error.
 
 To *refill* an object is to overwrite its contents with those of the next item.
 """
@@ -34,8 +34,8 @@ def with_whole_group(item: Any) -> Any:
 
 
 def checked_for_refills(items: Iterable[Any], label: str) -> Iterator[Any]:
-    """Yield the items. Raises `FlowInputError` if a mutable one comes twice in a row, and has
-    changed in between. Nothing but the iterator may change the items meanwhile.
+    """Yield the items. Raises `FlowInputError` if the same mutable object comes twice in a row, and
+    has changed in between. The caller must ensure that only the iterator changes the items.
     """
     previous: Any = None
     content = None

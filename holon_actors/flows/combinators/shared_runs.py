@@ -2,6 +2,11 @@
 
 If one of the waiting callers is cancelled, the others go on waiting. When the last is cancelled,
 the run is cancelled too.
+
+`memoize`, `debounce` and `batch` use these runs: each is one task whose result goes to all its
+callers. An *execution* is one call of a flow on an engine, and its `host` is the engine's object
+that runs it. A *slot* is one of the places by which an engine limits how many calls run at once. A
+*stop* is a reason, such as a timeout, why no further part may start (see `calling.stopping`).
 """
 
 from __future__ import annotations
@@ -95,9 +100,11 @@ class SharedRun:
         self._task = task
         # If no caller is left to take the error, asyncio must not log it.
         self._task.add_done_callback(retrieve_exception)
+        # It is called when the last caller leaves before the run has ended.
         self._abandoned = abandoned
         self._waiting = 0
-        # The first caller takes the error itself, and leaves this for the others.
+        # The first caller raises the original error. It stores this, from which the others get
+        # copies.
         self._error: SharedError | None = None
 
     async def wait(self, on_leave: Check = bool, does_own_work: Check = bool) -> Any:
@@ -106,8 +113,9 @@ class SharedRun:
         On an engine the caller holds no slot meanwhile, because the run has one of its own.
         `on_leave` is called as soon as the wait ends, before the caller waits for its slot again.
 
-        The run may go on after this caller has left. The cleanup of a cancelled job waits for it
-        only if `does_own_work()` says that the run is working on this caller's own input.
+        The run may go on after this caller has left. The cleanup of a cancelled job waits for the
+        run only if `does_own_work()` says that the run is working on this caller's own input. Both
+        callbacks default to `bool`, as a function that does nothing and returns False.
         """
         execution = current_execution.get()
         if execution is None:
@@ -117,6 +125,7 @@ class SharedRun:
         finally:
             goes_on = not self._task.done() and execution.host.loop is self._task.get_loop()
             if goes_on and (not execution.is_stopping or does_own_work()):
+                # The run may still use this caller's input, which has to stay valid until then.
                 execution.host.input_users.add(execution, self._task)
 
     async def _wait(self, on_leave: Check) -> Any:
@@ -185,6 +194,9 @@ async def _watched(call: Callable[[Any], Any], value: Any) -> Any:
 async def _run(
     work: Callable[[], Coroutine[Any, Any, Any]], executions: list[Any], open_ended: bool
 ) -> Any:
+    """Await the work of a shared run, on the callers' engine if they have one. `executions` has the
+    execution of each caller, or None for a caller without an engine.
+    """
     first = next((execution for execution in executions if execution is not None), None)
     if first is not None:
         calls = first.host.common_resources.function_calls()

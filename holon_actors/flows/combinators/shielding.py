@@ -2,6 +2,8 @@
 
 The flow runs in a task of its own, without the stops of its caller. Unlike with `asyncio.shield`, a
 cancelled caller waits for that task to end, and raises the cancellation only then.
+
+A *stop* is a reason, such as a timeout, why no further part may start (see `calling.stopping`).
 """
 
 # A coroutine function also matches the overload for plain ones; mypy takes the first that matches.

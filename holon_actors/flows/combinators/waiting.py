@@ -2,6 +2,11 @@
 
 The bodies here define what they do without a store. With a store, the durable engine runs them
 itself. A durable function builds one of these flows for each call, so building does little work.
+
+A *body* is the object that defines what a flow does. A *durable function* runs as a job of a store.
+Each flow that it calls is a *step*, whose result is recorded. A *replay* runs the function again,
+with the recorded results. In a job, the active probe is a `Recorder`, which takes over the calls of
+flows.
 """
 
 # A coroutine function also matches the overload for plain ones; mypy takes the first that matches.
@@ -66,6 +71,7 @@ class _Wait(_Coroutine[Out]):
         return True
 
     def _expecting_await(self) -> Self:
+        """Tell the running job about this wait, so that it can warn if nothing awaits it."""
         recorder = active_probe.get()
         if isinstance(recorder, Recorder):
             recorder.expect_await(self.body, self.label)
@@ -85,8 +91,8 @@ class _Wait(_Coroutine[Out]):
         return self._resume(lambda run: run.throw(*error))
 
     def close(self) -> None:
-        """Note that the wait was not forgotten. There is nothing to close, as each task has its own
-        run.
+        """Mark the wait as used, so that the job does not warn that it was never awaited. There is
+        nothing to close, as each task has its own run.
         """
         vars(self.body)["_is_used"] = True
 
@@ -205,6 +211,7 @@ class EventBody(Body):
     """Ignores the input, and returns the next event with a name."""
 
     kind: ClassVar[str] = "wait_for_event"
+    # The name of the public function that makes this body, for error messages.
     made_by: ClassVar[str] = kind
     name: str
     type: Any
@@ -343,7 +350,9 @@ class _AroundFunction(AsyncFlow[Any, Any]):
 
 
 def called_as_its_part(body: AroundBody) -> Any:
-    """Return the flow of such a body, with the parameters of its function if it has one."""
+    """Return the flow of such a body. If the body wraps a single function, the flow is called with
+    the arguments of that function.
+    """
     return _AroundFunction(body) if body.flow._is_function else build(body)
 
 

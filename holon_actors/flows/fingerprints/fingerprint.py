@@ -10,6 +10,9 @@ notebook, counts by its bytecode, which differs between versions of Python.
 
 The name of the flow and the settings of where it runs as a whole do not count: a worker may change
 them.
+
+A *namespace*, or `space`, is the dict of a module's globals. The *home* of a file is the directory
+of its outermost package. A `Dotted` is a name such as `a.b.c`, as a tuple.
 """
 
 # `pathlib` takes too long to import.
@@ -93,14 +96,16 @@ class _Walk:
 
     def __init__(self, flow: AnyFlow) -> None:
         self._lines: list[str] = []
-        # With `retries` or `timeout`, this inner flow has the flow's own settings, which do not
-        # count.
+        # With the option `retries` or `timeout`, the flow's own settings are on this inner flow.
+        # `_object` leaves them out, because the settings of the flow as a whole do not count.
         self._attempt = flow.body.per_attempt
         self._pending: deque[Callable[[], None]] = deque([partial(self._fields, flow.body, True)])
         # By id: the number of each object, and the object itself, which keeps its id from being
         # reused.
         self._objects: dict[int, tuple[int, Any]] = {}
+        # The global names that have been described, each with the path of its file.
         self._names: set[tuple[str, Dotted]] = set()
+        # The paths of the files whose code has been described.
         self._files: set[str] = set()
         # The packages of the flow's functions are the user's if they use Holon, even if installed.
         files = (space.get("__file__") for space in _namespaces(flow))
@@ -125,7 +130,12 @@ class _Walk:
         return not is_installed(path) or path.startswith(self._homes)
 
     def _value(self, value: Any, is_fixed: bool = False) -> str:
-        """Return a string for a value. Mutable containers count only if `is_fixed`."""
+        """Return a string for a value. For a callable or a frozen dataclass that is a number, and
+        its description is queued.
+
+        The contents of a list, set or dict count only with `is_fixed`, which is for the arguments
+        of a combinator.
+        """
         kind = type(value)
         if value is None or kind in (bool, float, complex, str, bytes, range):
             return ascii(value)
@@ -148,6 +158,7 @@ class _Walk:
         return f"#{self._objects[id(value)][0]}"
 
     def _write(self, title: str, values: Iterable[Any] = (), is_fixed: bool = False) -> None:
+        """Add a line with a title and the strings of some values."""
         self._lines.append(f"{title} {[self._value(value, is_fixed) for value in values]}")
 
     def _object(self, value: Any) -> None:
@@ -181,6 +192,7 @@ class _Walk:
         self._write(type(value).__name__, values, is_fixed)
 
     def _class(self, cls: type) -> None:
+        """Describe a class of the user's by its statement, or else by its bases and methods."""
         self._write(f"class {cls.__qualname__}")
         space = namespace_of(cls)
         path = space.get("__file__")
@@ -196,6 +208,9 @@ class _Walk:
             self._write("methods", (*cls.__bases__, *methods))
 
     def _function(self, function: FunctionType) -> None:
+        """Describe a function of the user's by its code, closure and defaults. A library's function
+        counts by its name and by the callables that it wraps.
+        """
         code = function.__code__
         space = function.__globals__
         path = space.get("__file__")
@@ -234,6 +249,7 @@ class _Walk:
             self._write(code_digest(code), (space.get(n) for n in used if n not in assigned))
 
     def _definition(self, source: Source, definition: Definition) -> None:
+        """Add the digest of a definition, and queue the globals and imports that it uses."""
         self._files.add(source.path)
         self._lines.append(definition.digest)
         for use in definition.uses:
@@ -267,6 +283,7 @@ class _Walk:
                 self._lines.append(code_digest(loaded.__code__))
 
     def _import(self, source: Source, imported: Import) -> None:
+        """Queue what an import takes from a module of the user's. Other imports count by name."""
         path, rest = _locate(source.path, imported)
         if path is None or not self._is_own(path):
             self._lines.append(".".join(imported.target))

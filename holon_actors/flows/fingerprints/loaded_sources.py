@@ -2,6 +2,8 @@
 
 A file may be edited while the program runs, so it is read when its first flow is defined. This
 module is imported with `flow`: keep it light.
+
+A *namespace*, or `space`, is the dict of a module's globals.
 """
 
 # `pathlib` takes too long to import.
@@ -113,6 +115,7 @@ def is_standard_or_holon(path: str) -> bool:
 
 
 def _is_of(source: Source | None, namespace: dict[str, Any]) -> bool:
+    """Return whether a source was read for this module, and the module was not reloaded since."""
     return (
         source is not None
         and source.namespace is namespace

@@ -2,6 +2,8 @@
 
 A digest is made of the syntax tree, so it is the same in all versions of Python, and comments,
 docstrings, layout and line numbers do not count. Nothing here imports or runs the user's code.
+
+`fingerprint` uses this index to follow a flow's functions to the globals that they depend on.
 """
 
 from __future__ import annotations
@@ -59,6 +61,7 @@ class SourceIndex:
                 self._add(statement)
 
     def _add(self, statement: ast.stmt) -> None:
+        """Index a top-level statement under each name that it imports, binds or changes."""
         for node in _in_scope(statement):
             for name, imported in _imports(node):
                 self.imports.setdefault(name, []).append(imported)
@@ -87,12 +90,14 @@ class SourceIndex:
         )
         nodes = self._functions.get((closest.co_name, closest.co_firstlineno), [])
         if len(nodes) > 1:
-            # Several lambdas start in this line. The innermost one that has the code is the last.
+            # Several lambdas start in this line. Of those whose text contains the code, the
+            # innermost one comes last.
             nodes = [node for node in nodes if _contains(node.body, closest)] or nodes
         return nodes[-1] if nodes else None
 
     @cached_property
     def _codes(self) -> dict[str, list[CodeType]]:
+        """The code objects that the file compiles to, by their qualified names."""
         by_name: dict[str, list[CodeType]] = {}
         for code in nested(self._code):
             by_name.setdefault(code.co_qualname, []).append(code)
@@ -100,6 +105,7 @@ class SourceIndex:
 
     @cached_property
     def _functions(self) -> dict[tuple[str, int], list[Any]]:
+        """The nodes of functions and lambdas, by name and first line (decorators included)."""
         by_name: dict[tuple[str, int], list[Any]] = {}
         for node in ast.walk(self.tree):
             if isinstance(node, _FUNCTIONS):
@@ -277,6 +283,7 @@ def _uses(node: ast.AST, local: dict[str, Import | None]) -> Iterator[Dotted | I
 
 
 def _dotted(node: ast.AST) -> Dotted | None:
+    """Return `("a", "b")` for the expression `a.b`, and None for one that is no dotted name."""
     if isinstance(node, ast.Attribute):
         base = _dotted(node.value)
         return None if base is None else (*base, node.attr)

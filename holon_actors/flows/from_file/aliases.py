@@ -1,4 +1,9 @@
-"""Other names for the modules of flow files: a module is imported by one, and keeps its own.
+"""Lets the module of a flow file be imported under an *alias*, without being loaded twice.
+
+A *flow file* is a Python file that the user has named, as in `load_flow(path)`. Its *neighbours*
+are the modules beside it, which it may import by their plain names. A *source root* is a directory,
+such as `src`, that holds top-level packages. The module keeps its real `__name__`. There are three
+kinds of alias:
 
 - The plain name of a neighbour, while a flow file is loaded: for `import_module("place")` and the
   like, which are no import statements.
@@ -62,8 +67,8 @@ def spec_within_alias(name: str) -> ModuleSpec | None:
 
 
 def spec_through_root(name: str, path: Sequence[str]) -> ModuleSpec | None:
-    """Return a spec that leads to a module whose name was written with the root of a flow file in
-    it, or None for other names. Otherwise the module would be loaded twice.
+    """Return a spec for an alias that includes a source root, such as `src.shop` for `shop`, or
+    None for other names. Without this, the module would be loaded twice.
     """
     package, _, inner = name.rpartition(".")
     real_name = getattr(sys.modules.get(package), "__name__", package)

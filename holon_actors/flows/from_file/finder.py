@@ -3,6 +3,9 @@
 `naming` notes the *place*, a file or a directory, of each such module in `module_places.PLACES`.
 `PlaceFinder` looks names up there. Its loaders rewrite the imports in a module, so that they find
 the files beside it (see `neighbours`).
+
+A *flow file* is a Python file that the user has named, as in `load_flow(path)`. Its *neighbours*
+are the modules beside it, which it may import by their plain names.
 """
 
 from __future__ import annotations
@@ -94,6 +97,9 @@ class PlaceFinder:
 
 
 def _spec_at(name: str, place: Place, path: Sequence[str] | None) -> ModuleSpec | None:
+    """Return the spec of the module at a noted place, or None if the place is gone or the name
+    belongs to another module.
+    """
     ordinary = PathFinder.find_spec(name, path)
     where = Path(place.path)
     ordinary_places = set() if ordinary is None else _places_in(ordinary)
@@ -136,5 +142,6 @@ def _spec_within(directories: Iterable[str], name: str) -> ModuleSpec | None:
 
 
 def _places_in(spec: ModuleSpec) -> set[str]:
+    """Return the directories of a package, or the file of a module, as resolved paths."""
     places = spec.submodule_search_locations or [spec.origin or ""]
     return {str(Path(place).resolve()) for place in places}

@@ -9,6 +9,9 @@
 
 In this module, `lowest` is the innermost directory from which a file can be imported, and `source`
 is its source root (see `source_roots`), if it has one.
+
+A *source root* is a directory, such as `src`, that holds top-level packages. The *place* of a
+module is its file or directory. It is noted in `PLACES`, where `finder` looks it up.
 """
 
 from __future__ import annotations
@@ -124,7 +127,8 @@ def _ordinary_name(path: Path, lowest: Path, source: Path | None) -> str | None:
         return loaded
     here = Path.cwd()
     if source is not None:
-        # The current directory is in `sys.path` wherever the user happens to be.
+        # The current directory is in `sys.path` wherever the user happens to be. So it must not
+        # decide the name, and neither must an entry that `append_root` has added.
         below = (base for base in names if base.is_relative_to(source))
         chosen = (base for base in below if base != here and base not in _APPENDED)
         return names.get(next(chosen, source))
@@ -157,12 +161,12 @@ def _note_former_names(path: Path, lowest: Path, name: str) -> None:
 
     Earlier releases chose among these names by the current directory.
     """
-    # This counts the parts of the name below the outermost package.
-    inner = len(path.relative_to(lowest).parts) - 1
-    package = name.rsplit(".", inner)[0]
+    # This counts the parts of the name below the outermost package: 2 for `shop.orders.api`.
+    inner_count = len(path.relative_to(lowest).parts) - 1
+    package = name.rsplit(".", inner_count)[0]
     for _, other in _names(path, lowest):
         if other != name:
-            note_former_module(other.rsplit(".", inner)[0], package)
+            note_former_module(other.rsplit(".", inner_count)[0], package)
 
 
 def _own_name(path: Path, lowest: Path, source: Path | None) -> str:

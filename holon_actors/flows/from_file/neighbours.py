@@ -1,10 +1,12 @@
 """Finds out which module an import statement of a flow file means.
 
-A script may import the files of its directory by their plain names: `from place import NAME`. Two
-flow files can have different neighbours of that name, and `sys.modules` can hold only one
-`place`. The module of a neighbour therefore has a name of its own, such as `north.place`, and the
-import is compiled as if the file had `from north.place import NAME`. That also holds for imports
-in functions, which run later, and leaves other importers of a `place` alone.
+A *flow file* is a Python file that the user has named, as in `load_flow(path)`. Like a script, it
+may import its *neighbours*, the files of its directory, by their plain names:
+`from place import NAME`. Two flow files can have different neighbours of that name, and
+`sys.modules` can hold only one `place`. The module of a neighbour therefore has a name of its own,
+such as `north.place`, and the import is compiled as if the file had `from north.place import NAME`.
+That also holds for imports in functions, which run later, and leaves other importers of a `place`
+alone.
 """
 
 from __future__ import annotations
@@ -19,8 +21,9 @@ from typing import Any
 
 from holon_actors.flows.from_file.naming import name_module, places_of, root_of
 
-# `import holon_actors` needs these modules, so a program with neighbours of these names does not
-# run as a script either. The neighbours are there for other importers, as `package.types`.
+# These names always mean the standard library. `import holon_actors` needs them, so a neighbour
+# such as `types.py` that hid one would break the file as a script too. Such a neighbour is meant to
+# be imported with its package, as `package.types`.
 _ALWAYS_STANDARD = frozenset(sys.builtin_module_names) | frozenset(
     """
     abc ast codecs collections contextlib contextvars copy dataclasses dis encodings enum functools
@@ -79,8 +82,9 @@ def _neighbour_place(file: Path, top: str, ordinary: set[Path] | None) -> Path |
     directory = file.parent
     if not (directory / "__init__.py").is_file():
         return _module_in(directory, top)
-    # The modules of a package import what is beside the package. What is in their own directory has
-    # a plain name only when they run as a script, so it does not hide what is installed.
+    # The file is in a package, so the modules beside that package come first. A module in the
+    # file's own directory has a plain name only when the file runs as a script. So such a module
+    # does not hide an installed one.
     beside = _module_in(root_of(file), top)
     here = Path.cwd()
     if beside is not None:
@@ -100,6 +104,7 @@ def _module_in(directory: Path, name: str) -> Path | None:
 
 
 def _names_near(file: Path) -> set[str]:
+    """Return the names, without endings, of all entries beside a file or its outermost package."""
     names: set[str] = set()
     for directory in {file.parent, root_of(file)}:
         try:

@@ -1,8 +1,8 @@
 """Finds the directory of a project that contains its top-level packages, such as `src`.
 
-Such a directory has no `__init__.py`, and neither has a namespace package, so the file system alone
-cannot tell them apart. The evidence is, in this order: the project's `pyproject.toml`, the usual
-names, and the file's own absolute imports.
+Such a directory is a *source root*. It has no `__init__.py`, and neither has a namespace package,
+so the file system alone cannot tell them apart. The evidence is, in this order: the project's
+`pyproject.toml`, the usual names, and the file's own absolute imports.
 """
 
 from __future__ import annotations
@@ -46,8 +46,8 @@ def source_root(path: Path, lowest: Path) -> Path | None:
 
 
 def replaces_installed(package: Path, places: Iterable[Path]) -> bool:
-    """Return whether a package in a source root takes its name from the modules at `others`, which
-    it does if they are a copy that `pip install .` has made.
+    """Return whether a package in a source root gets its name although the modules at `places` have
+    that name too. It does if they are installed, as a copy that `pip install .` has made is.
     """
     return (
         all(other.parent.name in INSTALL_DIRECTORIES for other in places)
@@ -64,6 +64,7 @@ def _is_project(directory: Path) -> bool:
 
 
 def _declared(project: Path) -> Iterator[Path]:
+    """Yield the source roots that a project's `pyproject.toml` declares."""
     try:
         tools = tomllib.loads((project / "pyproject.toml").read_text("utf-8")).get("tool")
     except (OSError, ValueError):  # Reporting a broken file is left to the build tools.
@@ -87,8 +88,11 @@ def _values(table: Any, keys: tuple[str, ...]) -> Iterator[str]:
 
 
 def _usual(above: list[Path], project: Path | None) -> Path | None:
-    """Return the outermost directory with a usual name within the project. If there is no project,
-    an entry of `sys.path` is the limit: `/usr/src` is not the source root of `/usr/src/app`.
+    """Return the outermost directory within the project that has a usual name, such as `src`.
+    `above` has the candidates, innermost first.
+
+    If there is no project, an entry of `sys.path` is the limit: `/usr/src` is not the source root
+    of `/usr/src/app`.
     """
     entries = {Path(entry).resolve() for entry in sys.path}
     limit = project or next((directory for directory in above[1:] if directory in entries), None)

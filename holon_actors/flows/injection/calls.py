@@ -3,6 +3,10 @@
 A resource with the scope "engine" comes from the current `ResourceSet`. One with the scope "call"
 is opened before the call, and closed after it, or after the last item of a generator. A direct call
 has no engine, so it gets a `ResourceSet` of its own, which closes when the call ends.
+
+A *resource* is something that Holon opens for a function, such as a database connection. A
+`ResourceSet` holds the open instances. An *override* is a value that a test uses in place of a
+resource. A call is *stopped* once it was cancelled or has timed out (see `calling.stopping`).
 """
 
 from __future__ import annotations
@@ -102,6 +106,7 @@ class _Injector:
     """Calls one function with its resources. It has one method for each kind of function."""
 
     def __init__(self, body: FunctionBody, flow: str, *, is_stage: bool) -> None:
+        # If True, the function does not start if its call is stopped while the resources open.
         self._is_stage = is_stage
         self._function = body.receiver_of_needs(flow)
         self._needs = body.needs
@@ -109,6 +114,7 @@ class _Injector:
         self._positional = body.parameters.positional
         # The inputs behind a resource's parameter have to be passed by name.
         self._by_position = body.contract.inputs_before_resources
+        # True if a resource has to be closed after each call.
         self._closes = any(resource.scope == "call" for resource in self._needs.values())
 
     def _bind(
@@ -204,6 +210,7 @@ class _Injector:
 
 
 def _of_call(needed: dict[str, Resource[Any]]) -> int:
+    """Return how many of these resources have the scope "call"."""
     return sum(resource.scope == "call" for resource in needed.values())
 
 
@@ -270,6 +277,7 @@ def _keeping_open(resources: ResourceSet, result: Any) -> Any:
 
 
 def _items(resources: ResourceSet, items: Generator[Any, Any, Any]) -> Generator[Any, Any, Any]:
+    """Yield None, which `_keeping_open` takes, and then the items. Then close the resources."""
     try:
         yield None
         return (yield from items)

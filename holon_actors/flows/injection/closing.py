@@ -1,8 +1,12 @@
 """Lets the cleanup of an async resource finish, although its task is cancelled meanwhile.
 
-The cleanup stays in its task, as task groups and context variables around a `yield` require. Its
-own timeouts cancel that task too, and must not wait. Their callbacks run in a copy of the cleanup's
-context, by which they are told from others.
+The *cleanup* is the code after the `yield` of the resource. It cannot move to a shielded task,
+because task groups and context variables around the `yield` have to end in the task in which they
+started. So `Cleanup` stays in that task, and holds a cancellation back for a grace period.
+
+A timeout within the cleanup also works by cancelling the task, and that cancellation must not be
+held back. It is recognized by the variable `_running`: the callback of such a timeout runs in a
+copy of the cleanup's context.
 """
 
 from __future__ import annotations
@@ -32,6 +36,7 @@ class Cleanup:
         self._wait: _Wait | None = None
         # The timer of the grace period. It is set once a cancellation is held back.
         self._timer: asyncio.TimerHandle | None = None
+        # True once the grace period is over.
         self._is_overdue = False
         # True if the grace period has ended with no future to cancel. The next step then raises.
         self._is_thrown = False
@@ -48,7 +53,7 @@ class Cleanup:
     def __await__(self) -> Generator[Any, None, None]:
         before = cancellations()
         token = _running.set(self)
-        outer = stops.set(())
+        stops_token = stops.set(())
         try:
             yield from self._steps()
         except Exception as error:
@@ -61,7 +66,7 @@ class Cleanup:
             # A reset fails if the garbage collector closes the coroutine in another context.
             with suppress(ValueError):
                 _running.reset(token)
-                stops.reset(outer)
+                stops.reset(stops_token)
         if self._timer is not None and cancellations() > before:
             raise asyncio.CancelledError
 

@@ -6,6 +6,9 @@ thread of its own, so that loading it does not block the event loop. A failure t
 remembered: those who wait get the error, and the next call retries.
 
 Each instance has a *keeper*, which opens it, holds it and closes it in the right place.
+
+An *override* is a value that a test uses in place of a resource. A *direct call* is a call of a
+flow without an engine.
 """
 
 from __future__ import annotations
@@ -79,6 +82,7 @@ class ResourceSet:
         # A keeper comes after those of the resources that it needs, so they close in reverse order.
         self._keepers: dict[Hashable, _Keeper] = {}
         self._loop_thread: threading.Thread | None = None
+        # The number of `close` calls that it takes to close the resources: see `retain`.
         self._users = 1
         self.is_closed = False
         # True once a call has opened its resources, even if they all have the scope "call".
@@ -219,6 +223,7 @@ class ResourceSet:
         return list(reversed(keepers.values()))
 
     def _finish(self, keepers: list[_Keeper]) -> None:
+        """Stop the set's own event loop, if it has one, and raise the first error of closing."""
         if keepers and self._loop_thread is not None and self._loop is not None:
             self._loop.call_soon_threadsafe(self._loop.stop)
             self._loop_thread.join()
@@ -239,7 +244,9 @@ def _lasting(needed: Iterable[Resource[Any]]) -> Iterator[Resource[Any]]:
 
 
 def _key_of(resource: Resource[Any]) -> Hashable:
-    """Return the key of an instance. One that is built on an override is another instance."""
+    """Return the key under which a resource's instance is kept. If the resource depends on an
+    overridden one, the key includes that override, so that it gets a separate instance.
+    """
     tokens = tuple(_overrides_below(resource)) if OVERRIDES else ()
     return (resource, tokens) if tokens else resource
 
@@ -254,6 +261,7 @@ def _overrides_below(resource: Resource[Any]) -> Iterator[Hashable]:
 
 
 def _running_loop() -> AbstractEventLoop | None:
+    """Return the running event loop, even if a simulation has hidden it, or None."""
     import asyncio  # noqa: PLC0415
 
     try:
@@ -398,6 +406,7 @@ class _TaskKeeper(_Keeper):
         self._is_stopping = True
 
     async def _keep(self) -> None:
+        """Open the resource, wait until this task is cancelled, and then close the resource."""
         import asyncio  # noqa: PLC0415
 
         try:

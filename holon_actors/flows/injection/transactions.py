@@ -3,6 +3,9 @@
 As a step of a job, the flow writes its result, the *receipt*, through the same connection as its
 own changes. Both commit together when the resource closes. So after a crash, either the receipt is
 there and the step is done, or nothing has changed and the step can run again.
+
+A *body* is the object that defines what a flow does. A *step* is a call of a flow whose result a
+durable job records.
 """
 
 from __future__ import annotations
@@ -106,6 +109,7 @@ class TransactionBody(FunctionBody):
     async def _checked(
         self, label: str, raw_connection: object, receipt: OpenReceipt
     ) -> AppConnection:
+        """Adapt the resource's connection, and check that it can write the receipt."""
         where = f"flow {label!r} with transaction={self.transaction.name}"
         is_async = None if self.is_async else False
         connection = await adapt(where, raw_connection, is_async=is_async)
@@ -153,6 +157,7 @@ def _own_receipt(label: str) -> Iterator[OpenReceipt | None]:
 
 
 def _report_part_of_step(label: str) -> None:
+    """Warn, once for each flow and engine, that a flow within a step gets no receipt."""
     reported = _reported.setdefault(current_resources(), set())
     if label not in reported:
         reported.add(label)

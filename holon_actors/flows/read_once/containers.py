@@ -140,7 +140,7 @@ class BranchCopy:
         self._copy = duplicate
         self._stand_ins = stand_ins
         self._label = label
-        # The entries of both at the last exchange.
+        # The entries that the original and the copy had when they last exchanged changes.
         self._in_original = entries_of(original)
         self._in_copy = entries_of(duplicate)
 
@@ -192,6 +192,7 @@ class BranchCopy:
         return id(entries.get(key, _ABSENT)) in self._stand_ins
 
     def _check_only_stand_ins_moved(self, before: dict[Any, Any], now: dict[Any, Any]) -> None:
+        """Raise `FlowInputError` if a branch has changed more of a list than its own stand-ins."""
         old = [part for part in before.values() if id(part) not in self._stand_ins]
         new = [part for part in now.values() if id(part) not in self._stand_ins]
         if len(old) != len(new) or not all(map(is_, old, new)):
@@ -207,6 +208,8 @@ def _changed_keys(before: dict[Any, Any], now: dict[Any, Any]) -> list[Any]:
 
 
 def _is_same_flag(one: Any, other: Any) -> bool:
-    """Return whether two branches have set the same status. Equal numbers may be two increments."""
+    """Return whether two branches have set an entry to the same flag, such as True or "done", which
+    is no conflict. Equal numbers do not count: both branches may have added 1 to a counter.
+    """
     is_flag = one is None or one is _ABSENT or isinstance(one, bool | str | Enum)
     return is_flag and one is other

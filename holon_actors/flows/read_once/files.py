@@ -88,6 +88,7 @@ class FileView(StandIn):
         # A view is retired once the next reader has the file. If this view's thread still reads
         # after that, each of its calls puts the file back to where it found it.
         self._is_retired = False
+        # The descriptor that `fileno()` has opened for this view alone, if any.
         self._descriptor: int | None = None
         self._descriptor_offset = 0  # The offset at which this view has left its descriptor.
 
@@ -147,6 +148,9 @@ class FileView(StandIn):
             return int(file.fileno()) if self._descriptor is None else self._descriptor
 
     def _open_descriptor(self, offset: int) -> None:
+        """Open the file again through `/proc`, which gives a descriptor with a position of its own.
+        If that is not possible, `_descriptor` stays None.
+        """
         file = self._shared.target
         file.fileno()  # This fails for a file in memory, and moves a spooled file to the disk.
         raw_file = _raw_file(file)
@@ -179,6 +183,7 @@ class FileView(StandIn):
                     shared.target.seek(previous_offset)
 
     def _call_in_place(self, method: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+        """Call a method of the file, whose real position this view owns already."""
         if self._descriptor is None:
             return method(*args, **kwargs)
         # To the reader, the view and its descriptor have one position. So the file is moved to
@@ -295,6 +300,7 @@ def _raw_file(file: Any) -> FileIO | None:
 
 
 def _close_descriptor(descriptor: int, status: os.stat_result, raw_file: FileIO) -> None:
+    """Close the descriptor of a view that is gone. `status` is its `fstat` when it was opened."""
     import fcntl  # noqa: PLC0415  # Windows has none, and never gets here
 
     # The reader may have closed the descriptor, and another file may have its number now.
@@ -304,7 +310,8 @@ def _close_descriptor(descriptor: int, status: os.stat_result, raw_file: FileIO)
         query = _LOCK.pack(fcntl.F_WRLCK, os.SEEK_SET, 0, 0, 0)
         *_, process_id = _LOCK.unpack(fcntl.fcntl(descriptor, fcntl.F_OFD_GETLK, query))
         if process_id == os.getpid():
-            # Closing any descriptor of a file would release the program's `lockf` on it.
+            # This process holds a `lockf` on the file, and closing any descriptor of the file would
+            # release it. So the descriptor stays open as long as the file object lives.
             finalize(raw_file, os.close, descriptor)
         else:
             os.close(descriptor)

@@ -2,6 +2,9 @@
 
 A hint is *plain* if it allows only simple values, and containers and records of them. `Any`, a bare
 `list` and a hint that cannot be resolved are not plain.
+
+Before a combinator gives one value to several readers, such as attempts, `search` looks through the
+value for iterators and files. A *record* is a class with declared fields, such as a dataclass.
 """
 
 from __future__ import annotations
@@ -24,6 +27,7 @@ SCALARS = frozenset({int, str, bool, float, bytes, type(None)})
 _MODULES_OF_VALUES = ("datetime", "decimal", "fractions", "ipaddress", "pathlib", "uuid")
 _CONCRETE = (list, tuple, set, frozenset, dict, deque, defaultdict, OrderedDict)
 _ABSTRACT = (abc.Sequence, abc.MutableSequence, abc.Mapping, abc.MutableMapping, abc.Set)
+# A hint with one of these origins is plain if its arguments are, as in `list[int]`.
 _AS_PLAIN_AS_ARGUMENTS = (*_CONCRETE, *_ABSTRACT, Union, UnionType, Required, NotRequired)
 
 
@@ -99,6 +103,9 @@ def _is_plain(hint: Any, visited: set[type]) -> bool:
 
 
 def _is_plain_record(cls: Any, visited: set[type]) -> bool:
+    """Return whether a class has only plain fields. `visited` ends the recursion of a recursive
+    type.
+    """
     if cls in visited:
         return True
     visited.add(cls)

@@ -1,8 +1,13 @@
 """Guesses from the code of an ordinary class whether its iterators and files may be replaced.
 
-They may in a *holder*, which has no methods, and in a *wrapper*, whose `__iter__` or `read` only
+Each reader of a value, such as an attempt or a branch, should get the iterators and files in it
+from their start. For that they are replaced by objects with a position of their own. This is
+allowed in a *holder*, a class without methods, and in a *wrapper*, whose `__iter__` or `read` only
 passes on what it reads, as an upload of Starlette does. Any other object may keep track of what it
 has read, as a parser does, so all readers share it.
+
+A *source of ids* is an iterator such as `itertools.count()`, from which each reader should get new
+values. It is never replaced.
 
 This guess is frozen. No declaration distinguishes a wrapper from a parser, or an input from a
 source of ids, but programs depend on these documented results. Add no rule to it.
@@ -24,10 +29,14 @@ DATA_DESCRIPTORS = (MemberDescriptorType, GetSetDescriptorType)
 ENDLESS = (count, cycle, repeat)
 _ITERATING = frozenset({"__iter__", "__aiter__"})
 _READING = _ITERATING | {"read"}
+# A holder may have methods whose names start like these.
 _OF_HOLDERS = ("__init__", "__repr__", "__str__", "__eq__", "__ne__", "__hash__", "__annotate")
+# These methods of a wrapper are not examined.
 _NOT_READING = ("write", "save", "close", "aclose")
 _CLOSING = ("close", "aclose", "__exit__", "__aexit__")
+# A class with one of these methods is no wrapper, because its objects cannot be copied safely.
 _PREVENTING_COPIES = ("__del__", "__new__", "__setattr__", "__getattribute__")
+# Code that uses one of these names may assign an attribute.
 _ASSIGNING = frozenset({"setattr", "__setattr__", "__dict__", "vars"})
 
 
@@ -71,18 +80,24 @@ def only_passes_on(cls: type, attribute: str, *, is_file: bool) -> bool:
 
 
 def is_constant(part: Any) -> bool:
-    """Return whether a wrapper cannot keep track of its reads in this attribute."""
+    """Return whether an attribute's value is immutable, so that a wrapper cannot use it to keep
+    track of what it has read.
+    """
     cls = type(part)
     return cls in SCALARS or (issubclass(cls, Mapping) and not issubclass(cls, MutableMapping))
 
 
 def is_started(part: Any) -> bool:
-    """Return whether a value is a generator in use. In a holder, that is a source of ids."""
+    """Return whether a value is a generator that has been started. In a holder, such a generator is
+    taken for a source of ids.
+    """
     return type(part) is GeneratorType and getgeneratorstate(part) != GEN_CREATED
 
 
 def is_endless(items: Any) -> bool:
-    """Return whether an iterator has no end. In an attribute, that is a source of ids."""
+    """Return whether an iterator has no end. In an attribute of an object, such an iterator is
+    taken for a source of ids.
+    """
     cls = type(items)
     if cls is map:
         _function, *iterators = items.__reduce__()[1]

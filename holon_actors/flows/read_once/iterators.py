@@ -2,8 +2,8 @@
 which acts like the iterator.
 
 An iterator cannot be rewound, so a `Buffer` keeps its latest items and errors. Each stand-in is a
-position in that buffer. The one that is furthest ahead advances the iterator. A stand-in that needs
-an item that was dropped raises `FlowInputError`.
+position in that buffer. The stand-in that is furthest ahead advances the iterator. A stand-in that
+needs an item that was dropped raises `FlowInputError`.
 
 Some methods, such as `fetchall()`, read past the buffer. The stand-in that calls one uses the
 iterator *directly* from then on, and the others fail.
@@ -48,7 +48,8 @@ _WITHIN_ITEM = (
 )
 _ENDS = (StopIteration, StopAsyncIteration)
 
-# How the names of methods start in the standard library, DB-API, SQLAlchemy and pandas.
+# How the names of the methods that bypass the buffer start, in the standard library, DB-API,
+# SQLAlchemy and pandas. `_READING_ROWS` and `_QUERYING` apply only to cursors.
 _READING = ("read", "fetch", "recv", "send", "asend", "iter_", "get_chunk")
 _READING_ROWS = ("all", "first", "one", "scalar", "mappings", "partitions", "scroll", "freeze")
 _RESTARTING = ("seek",)
@@ -68,6 +69,7 @@ class Buffer(SharedInput):
     def __init__(self, items: Any, label: str, for_branches: bool) -> None:
         super().__init__(unwrapped(items))
         self.label = label
+        # True if the readers may read at the same time, and False if they follow one another.
         self.for_branches = for_branches
         # What `next` is called on: the target, or what its `__iter__` has returned.
         self.steps = self.target
@@ -83,6 +85,7 @@ class Buffer(SharedInput):
         self.lock = RLock()
         self.async_lock: Any = None
         is_sized = hasattr(type(self.target), "__len__")
+        # The length of the iterator before any reader had read it, if it has a length.
         self.first_length = len(self.target) if is_sized else None
         self._bytes = 0
         self._sizes = ItemSizes()
@@ -117,7 +120,9 @@ class Buffer(SharedInput):
             self.why_lost = _REFILLED
         size = 0 if is_raised else self._sizes.measure(outcome)
         if not self.count:
-            size = 0  # the first item has the parts that all items share, which cost nothing
+            # The first item is not counted. Its size includes the parts that all items share, and
+            # keeping those takes no extra memory.
+            size = 0
         entries.append(_Entry(outcome, is_raised, size, self._line_num))
         self.count += 1
         self._bytes += size
@@ -155,8 +160,10 @@ class Buffer(SharedInput):
 
 
 def unwrapped(items: Any) -> Any:
-    """Return the iterator behind a stand-in that has nothing left to do, or else `items`. Without
-    this, each round of a `loop` would add one more stand-in.
+    """Return the iterator behind a stand-in if that stand-in has nothing to replay and is the only
+    user. Otherwise return `items`.
+
+    Without this, each round of a `loop` would wrap the input in one more stand-in.
     """
     if not issubclass(type(items), _Reader):
         return items
@@ -192,6 +199,7 @@ class _Reader(StandIn):
     def __init__(self, buffer: Buffer) -> None:
         super().__init__(buffer)
         self._position = 0
+        # True once this stand-in uses the iterator itself, and not the buffer.
         self._is_direct = False
 
     def __getattr__(self, name: str) -> Any:
@@ -212,6 +220,7 @@ class _Reader(StandIn):
         return name.startswith(_READING + _RESTARTING) and name not in ("readable", "seekable")
 
     def _call_past_buffer(self, name: str, method: Any, /, *args: Any, **kwargs: Any) -> Any:
+        """Call a method that reads or restarts the iterator without going through the buffer."""
         buffer = self._shared
         is_rewound = name == "scroll" and "absolute" in (*args, *kwargs.values())
         if is_rewound or name.startswith(_RESTARTING + _QUERYING):
@@ -230,6 +239,7 @@ class _Reader(StandIn):
         return self._shared.entries[-self._behind()]
 
     def _peek_behind(self, peek: Any, *args: Any, **kwargs: Any) -> Any:
+        """Do what `peek` does, for a reader whose next entry is in the buffer."""
         # Only the `peekable` of more-itertools is known to peek at exactly one item.
         if self._shared.target.__class__.__name__ != "peekable":
             self._check_is_ahead()
@@ -270,6 +280,7 @@ class _Reader(StandIn):
         return 0 if self._is_direct else self._shared.count - self._position
 
     def _check_is_kept(self) -> None:
+        """Raise `FlowInputError` if the buffer has dropped entries that this reader still needs."""
         if not (self._is_direct or self._shared.has(self._position)):
             raise FlowInputError(self._shared.label, None, self._shared.why_lost)
 
@@ -292,6 +303,9 @@ class _Reader(StandIn):
         return self._is_direct
 
     def _iterate(self, start: Callable[[Any], Any]) -> Any:
+        """Return this stand-in for `iter` or `aiter`, which is `start`. If the reader has nothing
+        to replay, `start` is also applied to the real iterator.
+        """
         buffer = self._shared
         if self._is_direct or not (self._behind() or buffer.is_taken):
             buffer.steps = start(buffer.target)  # an `__iter__` may set up or restart its iterator

@@ -6,6 +6,9 @@ get a *stand-in*, which has its own position. The stand-in for a file is a *view
 Readers *take turns*, as attempts do, or they are *branches*, which may read at the same time.
 Readers that take turns get the real file, which is rewound between them. They get views of it only
 if they *overlap*: after a timeout, the thread of an attempt may go on reading during the next one.
+
+An *input* is also the word for such an iterator or file within a value. Each has a `Source`, which
+decides what the next reader gets in its place.
 """
 
 from __future__ import annotations
@@ -25,7 +28,9 @@ from holon_actors.flows.read_once.search import is_input, is_plain, search
 from holon_actors.flows.read_once.sources import IteratorSource, Source, needs_buffer, source_of
 from holon_actors.flows.stages import STAGE_THREAD, summary_of
 
-_EXCHANGED_ENTRIES_MAX = 200  # larger copies are written back only when their branch ends
+# An async branch exchanges changes with the original containers whenever it is suspended. If its
+# copies have more entries than this, they are written back only when the branch ends.
+_EXCHANGED_ENTRIES_MAX = 200
 _OWN_ERROR = "the input has raised this error, and can be read only once; retry what makes it"
 _REPLACED = "the attempt has read an iterator in its input, and has put another in its place"
 
@@ -63,7 +68,9 @@ def in_turn(
 
 
 def may_be_used(value: Any) -> bool:
-    """Return whether a value that a reader got as it is may have lost items, or may still."""
+    """Return whether a value has an iterator or a file, which a reader that got the value itself
+    may have used up, or may still be reading.
+    """
     return not is_plain(value) and bool(search(value).inputs)
 
 
@@ -97,9 +104,11 @@ class Readers:
         self._label = label
         self._overlap = overlap
         self._are_branches = are_branches
+        # The substitution that was made for the latest reader.
         self._latest: Substitution | None = None
         # The `Substitution.originals` of all substitutions that were made in place.
         self._originals: dict[int, tuple[Any, Any]] = {}
+        # The inputs that `peek` has made, and `next` has not returned yet.
         self._peeked: list[Any] = []
         self._is_finished = False
         self._branches_started = 0
@@ -190,7 +199,8 @@ class Readers:
 
     def _substitute(self, stand_in_of: Callable[[Source], Any]) -> Any:
         """Return the value with `stand_in_of(source)` in place of each input."""
-        # The thread of a stage may look into its container late, so the next readers get copies.
+        # The thread of an earlier attempt may still be running, and take a stand-in out of its
+        # container only now. So that container stays as it is, and later readers get copies.
         is_watched = self._overlap == STAGE_THREAD and self._latest is not None
         in_place = not (self._are_branches or is_watched)
         stand_ins = {id(source.original): stand_in_of(source) for source in self.sources}

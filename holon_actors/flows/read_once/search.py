@@ -2,6 +2,10 @@
 
 The search enters containers, records (dataclasses and models) and the objects that `holders`
 accepts. It goes level by level, so that built-in functions do most of the work.
+
+An *input* here is an iterator, a file or an upload. A combinator has to find them before it gives
+the value to several readers, such as attempts or branches, because one reader would use them up for
+the next.
 """
 
 from __future__ import annotations
@@ -50,6 +54,7 @@ _ARGUMENTS_MAX = 20
 # Up to `_LARGE`, a search looks at everything. Beyond that it may skip what `_Tables` knows.
 _LARGE = 2_000
 _COST_OF_LEVEL = 20
+# The cost that large searches add up to between two checkpoints: see `_Tables`.
 _CHECKPOINT = 5_000_000
 
 
@@ -81,6 +86,7 @@ kind_of: Callable[[Any], str | None] = lru_cache(1024)(_kind_of)
 
 
 def _input_kind(cls: Any) -> str | None:
+    """Return the one of `INPUT_KINDS` that a class belongs to, or None."""
     module = str(cls.__module__)
     if any((base.__module__, base.__name__) == _UPLOAD for base in cls.__mro__):
         return "upload"
@@ -179,6 +185,9 @@ def _parts_of_record(record: Any) -> list[Any]:
 
 
 def _inputs_of_object(value: Any) -> list[Any]:
+    """Return the inputs in the attributes of an ordinary object that may be replaced. There are
+    none if the object may keep track of what it has read (see `holders`).
+    """
     cls: Any = type(value)
     attributes = attributes_of(value)
     if holders.is_holder(cls):
@@ -197,6 +206,7 @@ def _inputs_of_object(value: Any) -> list[Any]:
 
 
 def _is_replaceable(part: Any) -> bool:
+    """Return whether each reader may get its own version of this attribute's value."""
     kind = kind_of(type(part))
     if kind == "file":
         return is_input(part) and position_of(part) is not None
@@ -286,19 +296,25 @@ def search(value: Any) -> Findings:
 class _Tables:
     """Keeps the search linear if many values refer to the same large table or graph.
 
-    After every `_CHECKPOINT` values, a large search is a *checkpoint*. A container without inputs
-    that is part of two checkpoints in a row is a *constant*: from then on, a large search looks
-    only at what is appended to it.
+    Without it, a `map` over rows that all refer to one table would search that table for each row.
+
+    Whenever large searches have looked at another `_CHECKPOINT` values, the current one becomes a
+    *checkpoint*. A container without inputs that is part of two checkpoints in a row is a
+    *constant*: from then on, a large search looks only at what is appended to it.
 
     A list or a dict has no weak references, so these containers stay alive until the next full
     garbage collection. That also keeps other objects from getting their ids.
     """
 
     def __init__(self) -> None:
-        # Both are by id. With one dict of pairs, making the pairs would start a full collection.
+        # `constants` has each constant by its id, and `_lengths` its length when it was last
+        # searched. They are two dicts, because making a pair for each constant would start a full
+        # collection.
         self.constants: dict[int, Any] = {}
         self._lengths: dict[int, int] = {}
+        # The containers without inputs that the latest checkpoint has entered, by id.
         self._checkpoint: dict[int, Any] = {}
+        # The cost of the large searches since that checkpoint.
         self._cost = 0
 
     def parts_to_search(self, container: Any, allowance: int) -> Iterable[Any]:
@@ -334,6 +350,7 @@ class _Tables:
                 gc.callbacks.append(self._release)
 
     def _release(self, phase: str, info: dict[str, int]) -> None:
+        """Forget all containers when a full garbage collection starts."""
         if phase == "start" and info["generation"] == 2:
             self.constants = {}
             self._lengths = {}

@@ -3,6 +3,9 @@
 Plain data and records count by their size, and arrays and tables by the size that they report.
 Any other object counts as `OBJECT_BYTES`, because it may hold something scarce, such as an open
 file.
+
+`iterators.Buffer` keeps the items of an iterator for its next reader, and uses these sizes to stay
+within its limit. A *record* is a dataclass, a model or an object without methods.
 """
 
 from __future__ import annotations

@@ -5,6 +5,8 @@ or a `tap`. A *stand-in* acts like the input, but has its own position. That of 
 
 Each input has one *source*, which holds what its readers share: the start of an iterator over a
 list, the buffer of any other iterator, or the starting position of a file.
+
+An *output* is a file that can be written, and is at its end when it is passed in.
 """
 
 from __future__ import annotations

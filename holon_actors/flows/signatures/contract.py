@@ -2,6 +2,9 @@
 
 Binding, validation, schemas, routes, protobuf messages, digests and commands derive from it.
 Nothing else inspects the function, so they cannot disagree about it.
+
+The *input rule* says how one input value becomes the arguments of a function (see `flows.inputs`).
+A *resource* is something that Holon opens and passes to a parameter. Such a parameter is no input.
 """
 
 from __future__ import annotations
@@ -107,6 +110,7 @@ class Contract:
 
     @cached_property
     def _declared(self) -> Signature | None:
+        """The signature as it was written, or None if the callable has no readable one."""
         try:
             return signature_of(self.function)
         except (TypeError, ValueError):
@@ -114,6 +118,7 @@ class Contract:
 
     @cached_property
     def _inputs(self) -> Signature:
+        """The signature without resources, and with the real default in place of a `Field(...)`."""
         return _without(with_real_defaults(self._declared or _ONE_VALUE), self._resources)
 
     @cached_property

@@ -2,6 +2,10 @@
 
 `InputTypes.fit` gives a `Decimal` all digits of its number and bytes their content, and finds the
 keys that no field takes. Invalid values are left for `coerce_input` to reject.
+
+To *coerce* an input is to validate it and convert it by the flow's type hints. A *core schema* is
+the nested dicts into which pydantic translates a type hint. A *record* is a type with named fields,
+such as a model.
 """
 
 from __future__ import annotations
@@ -92,6 +96,7 @@ class InputTypes:
 
 
 def _unknown_key(path: Path, key: str, unused_fields: tuple[str, ...], is_kept: bool) -> UnknownKey:
+    """Describe an entry of `Fitting.unknown`, with the unused field that its key resembles most."""
     text = f".{key}"
     while path:
         path, step = path

@@ -2,6 +2,10 @@
 
 Both are resolved as soon as the flow is known. So a call has one form, whichever way it was
 written: for validation, in a store, in digests and as the key of a cache.
+
+For example, `Args(1, 2)` becomes `[1, 2]` for a function with two parameters, and `Args(x=1)`
+becomes `1` for a function whose only parameter is `x`. `NO_INPUT` stands for a call without an
+input. `CallArguments` are arguments that are passed on as they are.
 """
 
 from __future__ import annotations

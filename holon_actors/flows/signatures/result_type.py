@@ -108,6 +108,7 @@ def _hint_of(flow: Flow[Any, Any], input_hint: Any) -> Any:
 
 
 def _of_branches(body: ParallelBody | SplitBody, input_hint: Any) -> Any:
+    """Return the result type of all branches: a tuple, or a `TypedDict` if they have names."""
     from typing_extensions import TypedDict  # noqa: PLC0415  # comes with pydantic
 
     branch_input = input_hint if isinstance(body, ParallelBody) else Any

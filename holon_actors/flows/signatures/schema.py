@@ -8,6 +8,10 @@ that pydantic cannot check, accepts any value; the others are checked.
 A *check* is a function that returns a value validated and coerced, or raises. A *coercer* is the
 check of a flow's whole input. It is built once from the checks of the parameters, and kept in the
 flow's `__dict__`.
+
+An input is *external* if a client or a broker has sent it. The *entry* of a flow is the innermost
+part that receives its whole input, and the *outcome* is the one whose result is that of the whole.
+A *setting* is a keyword-only parameter with a default.
 """
 
 from __future__ import annotations
@@ -52,6 +56,7 @@ if TYPE_CHECKING:
 UNSETTABLE = "a keyword-only parameter with a default is a setting, which this call cannot set"
 _SET_WITH_ARGS = "; in Python pass Args({name}=...), or remove the * before the parameter"
 _NO_KEYWORDS: dict[str, Any] = {}
+# The key in a flow's `__dict__` under which `note_item_flow` stores the flow for its items.
 _ITEM_FLOW = "_secret_item_flow"
 
 
@@ -142,7 +147,9 @@ def _call_coercer(flow: Flow[Any, Any], external: bool) -> Check:
 
 
 def _whole(flow: Flow[Any, Any], check: Check) -> Check:
-    """Return `check`. For a `result` that takes invalid input, it returns the error as a value."""
+    """Return `check` as the check of a whole flow. If the flow is a `result` with
+    `takes_invalid_input`, the check returns an `InvalidInput` instead of raising.
+    """
     if not (isinstance(flow.body, ResultBody) and flow.body.takes_invalid_input):
         return check
 
@@ -201,8 +208,11 @@ def _as_it_is(value: Any) -> Any:
 
 
 def _each(check: Check, check_call: Check, reads_ahead: bool) -> Check:
-    """Return the check of the items of any iterable. Unless they are in memory, they are checked
-    while they are read, as reading may block.
+    """Return the check for the input of a `map` or `filter`. Items that are in memory are checked
+    at once, and others while they are read, as reading may block.
+
+    `check` is for a plain item, and `check_call` also takes one such as `Args`. `reads_ahead` is
+    True if the combinator takes the next item while it still needs the previous one.
     """
     if check is _as_it_is:
         return check
@@ -218,8 +228,8 @@ def _each(check: Check, check_call: Check, reads_ahead: bool) -> Check:
         return valid
 
     def check_whole(item: Any) -> Any:
-        # The group is read first, because a check may wrap it, and `map` would then not recognize
-        # it.
+        # A group of `itertools.groupby` is read into memory before the check. The check may wrap
+        # the group, and `map` would then not recognize it as one.
         return check_call(with_whole_group(item))
 
     def coerce(value: Any) -> Any:

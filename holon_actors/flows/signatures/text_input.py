@@ -22,7 +22,8 @@ if TYPE_CHECKING:
     from holon_actors.flows.flow import Flow
 
 
-# Padded base64 looks like a pair: "aGk=" has the name "aGk". These are the values that it can have.
+# Padded base64 looks like a pair: "aGk=" splits into the name "aGk" and the value "", and "aA=="
+# into "aA" and "=". A single pair with such a value may therefore be one plain string.
 PADDING = ("", "=")
 
 
@@ -99,7 +100,7 @@ def _is_alone(flow: Flow[Any, Any], names: Collection[str]) -> bool:
 def _fields_of(schema: Mapping[str, Any]) -> tuple[set[str], bool]:
     """Return the fields of the object that a JSON Schema describes, and whether it may have others.
 
-    Both are empty if it describes no object.
+    If it describes no object, the result is an empty set and False.
     """
     definitions = schema.get("$defs", {})
     for choice in (schema, *schema.get("anyOf", ())):
