@@ -4,6 +4,9 @@ pydantic only checks such values with `isinstance`, so it would reject the lists
 `with_arrays` puts a *reader*, a function that builds the array or frame, in front of that check.
 `labelled` goes the other way. NumPy and pandas are slow to import, so they are looked up in
 `sys.modules`: a program that has not loaded them has no such values.
+
+A *core schema* is the nested dicts into which pydantic translates a type hint. A *dtype* is the
+type of an array's elements, such as `np.float32`.
 """
 
 from __future__ import annotations
@@ -33,6 +36,7 @@ def with_arrays(schema: Any, hint: Any) -> Any:
 
 
 def _with_readers(schema: Any, dtypes: Iterator[Any]) -> Any:
+    """Put a reader before each array and frame in a schema. Each array takes the next dtype."""
     cls = schema["cls"] if schema["type"] == "is-instance" else None
     dtype = next(dtypes, None) if _is_array(cls) else None
     read = reader_of(cls, dtype)

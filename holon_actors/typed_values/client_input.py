@@ -1,8 +1,9 @@
 """An input as a client sends it: the JSON values from which validation makes the same input again.
 
-A result is dumped for a reader. An input is the caller's own value, so secrets and excluded fields
-are sent, unset fields are not, and a field has the key by which it is read. A serializer is used
-only where validation needs what it writes, as for `Base64Bytes`.
+pydantic's `model_dump` does not serve for this, because the server has to get the caller's own
+value back. So secrets and excluded fields are sent, and unset fields are not. Each field is sent
+under the key by which validation reads it. A serializer is used only where validation needs what it
+writes, as for `Base64Bytes`.
 
 `_Writer` walks the input. For each model or dataclass, a `_Layout` says how pydantic reads it.
 """
@@ -31,7 +32,9 @@ from holon_actors.util.values.core_schemas import with_parts
 from holon_actors.util.values.lazy_items import has_lazy_fields, with_lists
 
 _CLASSES = ("model", "dataclass")
+# The types of core schema that convert their input, and so may need what a serializer writes.
 _READERS = ("json", "function-before", "function-after", "function-wrap", "function-plain")
+# What `_Layout.dump` returns if pydantic's serializer gives no value.
 _NOTHING: Any = object()
 
 Check = Callable[[Any], Any]
@@ -145,6 +148,9 @@ class _Writer:
         return _parts_or_scalar(value)
 
     def _object(self, value: Any, walk: Check) -> Any:
+        """Convert a model or a dataclass: field by field, or by its own serializer if it needs
+        that.
+        """
         cls: type = type(value)
         layout = _layout_of(cls)
         if has_lazy_fields(cls):
@@ -154,6 +160,7 @@ class _Writer:
         return _read_as(value, layout.check, as_fields, as_dumped)
 
     def _fields(self, value: Any, layout: _Layout, walk: Check) -> Any:
+        """Convert the fields of an object. Those that need not be sent are noted in `unset`."""
         is_root = getattr(value, "__pydantic_root_model__", False)
 
         def add(name: str, field_value: Any, written: ObjectFields) -> None:
@@ -386,6 +393,7 @@ def _is_tag(schema: Mapping[str, Any]) -> bool:
 
 
 def _field_of(name: str, field: Mapping[str, Any], definitions: list[Any], config: Any) -> _Field:
+    """Return how one field is read, from its part of pydantic's core schema."""
     parts = _own_schemas(field["schema"])
     kinds = {part["type"] for part in parts}
     check = encode = None

@@ -60,6 +60,7 @@ class UploadFile:
         self.file.close()
 
     def _append(self, data: bytes) -> None:
+        """Add received bytes. Above `SPOOL_BYTES`, the content moves to a temporary file."""
         if self._path is None and self.size + len(data) > SPOOL_BYTES:
             self.file.seek(0)
             so_far = self.file.read()
@@ -143,7 +144,8 @@ class FileResponse:
     A missing file is a 500. Under an idempotency key, the whole content is stored.
     """
 
-    # In an unpickled copy, the `_identity_of` the file that the original object had open.
+    # Set only in an unpickled copy. It identifies the file that the original object had open: see
+    # `_identity_of`.
     _identity: tuple[int, ...] | None = None
     # The size of the file and the time of its last change, when this object was made.
     _written: tuple[int, int] = (0, 0)
@@ -247,6 +249,7 @@ def _identity_of(file: IO[bytes], size: int) -> tuple[int, ...]:
 
 
 def _is_at(file: IO[bytes], path: Any) -> bool:
+    """Return whether `path` still leads to this open file."""
     try:
         return os.path.samestat(os.fstat(file.fileno()), path.stat())
     except OSError:

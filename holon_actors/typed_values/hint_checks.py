@@ -3,8 +3,12 @@
 Start at `check_of`, in the last section. It takes pydantic's core schema for the hint, and passes
 it through the rewrites of the earlier sections, each of which corrects one behaviour of pydantic.
 
-A name in a dataclass that exists for type checkers only stands for any value. A type that pydantic
-cannot check has no adapter, and its check accepts any value.
+If a dataclass has a hint that cannot be resolved, such as a name imported under `TYPE_CHECKING`,
+that name stands for any value. A type that pydantic cannot check has no adapter, and its check
+accepts any value.
+
+A *core schema* is the nested dicts into which pydantic translates a type hint. An *adapter* is
+pydantic's `TypeAdapter` for a hint, which has the core schema and a validator.
 """
 
 from __future__ import annotations
@@ -177,6 +181,7 @@ def _spreadsheet_date(days: float) -> str:
 
 
 def _ambiguous(number: float, date: str, whole_days: bool) -> Exception:
+    """Return the error for a number that may mean `date`, or else a time since 1970."""
     from pydantic_core import PydanticCustomError  # noqa: PLC0415
 
     unit = "seconds"
@@ -224,6 +229,7 @@ _READERS: dict[str, Callable[[Any], Any]] = {
 # it is read. Any other iterable, which may be endless, is still validated while it is read.
 
 _EAGER_ITEMS_MAX = 100_000
+# The types of schema that read the items of an iterator.
 _READ_ITEMS = ("list", "tuple", "set", "frozenset", "generator")
 
 
@@ -260,7 +266,12 @@ def _eager(schema: dict[str, Any], for_json: bool) -> Any:
 
 
 def _of_union(schema: dict[str, Any]) -> Any:
-    """Return the wrapper of a union in which one choice would use up an iterator for the next."""
+    """Return a validator to put around a union, or None if the schema needs none.
+
+    A choice such as `list[int]` uses up an iterator even if it then rejects the items, and leaves
+    nothing for the next choice. So the validator passes an iterator on unread if a choice takes it
+    like that, and otherwise makes it a list first.
+    """
     choices = choices_of(schema) if schema["type"] == "union" else []
     reading = [choice["type"] for choice in choices if choice["type"] in _READ_ITEMS]
     accepted_unread = tuple(
@@ -472,6 +483,7 @@ def _labelled(original: Any, choice: Any) -> Any:
 
 
 def _validate_and_keep(declared: Container[str], value: Any, validate: Callable[[Any], Any]) -> Any:
+    """Validate a dict, and put back the keys that the `TypedDict` does not declare."""
     valid = validate(value)
     if not isinstance(value, Mapping):
         return valid
@@ -520,6 +532,7 @@ def _is_own_code(schema: Mapping[str, Any]) -> bool:
 
 
 def _check_by(adapter: TypeAdapter[Any], hint: Any, keep_undeclared: bool, by_name: bool) -> Check:
+    """Return the check for an adapter's schema, with the rewrites of the sections above."""
     schema = with_arrays(with_compact_dates(adapter.core_schema), hint)
     if keep_undeclared:
         schema = with_undeclared_keys(schema)

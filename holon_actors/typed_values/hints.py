@@ -3,6 +3,9 @@
 A hint may name a type that exists for type checkers only (imported under `TYPE_CHECKING`) or a
 class that is local to a function. Such a hint is left out. The others are resolved all the same.
 That holds for annotations that are strings, and for the lazy ones of Python 3.14.
+
+The *layers* of a callable are the callable itself and what it wraps, such as the function of a
+`partial` (see `layers_of`).
 """
 
 from __future__ import annotations
@@ -52,8 +55,10 @@ def with_constraints(hint: Any, field: Any) -> Any:
     from pydantic import Field  # noqa: PLC0415  # it is loaded
 
     names = "title", "description", "examples", "discriminator"
-    facts = {name: getattr(field, name) for name in names if getattr(field, name) is not None}
-    return Annotated[hint, *field.metadata, Field(**facts)]
+    descriptions = {
+        name: getattr(field, name) for name in names if getattr(field, name) is not None
+    }
+    return Annotated[hint, *field.metadata, Field(**descriptions)]
 
 
 def with_real_defaults(signature: Signature) -> Signature:

@@ -11,6 +11,10 @@ Two types of schema are Holon's own, from `flows.signatures.json_input`: "input"
 each class of value, and "every" has one for each branch of a `parallel`.
 
 A *marked text* is a string that stands for bytes: their base64 behind `json_values.MARK`.
+
+A *core schema* is the nested dicts into which pydantic translates a type hint. A *record* is a type
+with named fields, such as a model. A `JsonFloat` is a float that also keeps the digits of its JSON
+text.
 """
 
 from __future__ import annotations
@@ -61,10 +65,12 @@ class Fitting:
         self._plain = without_marks if exact else _as_it_is
         self._simple = _SIMPLE if exact else _SIMPLE | {str}
         self.unknown: list[tuple[Path, str, tuple[str, ...], bool]] = []
+        # True while the walk is within a pydantic model, where undeclared keys are never kept.
         self._in_model = False
         # The cost of the conversions so far, by which a union picks its member.
         self._changes = 0
         self._definitions: dict[str, Schema] = {}
+        # A cache of each record and its config, by the ids of the schema and config that led to it.
         self._records: dict[tuple[int, int], tuple[RecordSchema, Schema]] = {}
 
     def fit(self, schema: Schema, value: Any, path: Path = (), config: Schema = _NO_CONFIG) -> Any:
@@ -120,6 +126,7 @@ class Fitting:
         return self._plain(value)
 
     def _container(self, schema: Schema, value: Any, path: Path, config: Schema) -> Any:
+        """Fit a list or a dict to a schema that is no record."""
         if schema["type"] in _SCALARS or schema["type"] == "float":
             return MISFIT
         items = schema.get("items_schema")
@@ -143,6 +150,7 @@ class Fitting:
         return self._list(schemas, value, path, config)
 
     def _record(self, record: RecordSchema, config: Schema, value: Any, path: Path) -> Any:
+        """Fit a value to a record, and note the keys that no field takes."""
         fields = record.fields
         if type(value) is not dict:
             if type(value) is not list:
@@ -248,7 +256,9 @@ class Fitting:
         return first_value
 
     def _behind_function(self, schema: Schema, value: Any, path: Path, config: Schema) -> Any:
-        """Fit a value that a validator sees before the schema. The user's own may take any key."""
+        """Fit a value that a validator function sees before the schema does. If that is the user's
+        own validator, it may use any key, so no key is noted as unknown.
+        """
         before = list(self.unknown)
         fitted = self.fit(schema["schema"], value, path, config)
         function = schema["function"]["function"]

@@ -2,6 +2,8 @@
 
 A record is a type with named fields: a model, a dataclass, a `TypedDict` or a named tuple. pydantic
 describes each of them differently, and `record_of` gives all of them one form.
+
+A *core schema* is the nested dicts into which pydantic translates a type hint.
 """
 
 from __future__ import annotations

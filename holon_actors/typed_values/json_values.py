@@ -22,12 +22,13 @@ from typing import Any
 MARK = "\udcff\udcfe"
 _MARK_IN_JSON = r"\udcff\udcfe"
 
-# A whole text whose first character, one of base64, is an escape.
+# Matches a whole JSON string of base64 whose first character is written as an escape.
 _ESCAPED = re.compile(
     r'(?<!\\)"\\u00(2[bf]|3\d|[46][1-9a-f]|[57][\da])([A-Za-z0-9+/]{3}(?:[A-Za-z0-9+/]{4})*|'
     r'(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}=|[A-Za-z0-9+/]==))"'
 )
-# Stands for a number while Python, which would round it, writes the rest of the JSON.
+# `json.dumps` would round a `JsonFloat`. So `exact_json` passes its digits as a string with this
+# prefix, and then removes the prefix and the quotes from the JSON.
 _DIGITS = "\udcfd"
 _DIGITS_IN_JSON = re.compile(r'"\\udcfd([^"]*)"')
 _MARKED = re.compile(f"(?:{MARK}|{re.escape(_MARK_IN_JSON)})(.)")

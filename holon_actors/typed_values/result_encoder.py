@@ -12,6 +12,9 @@ ways, from the fastest to the most general:
 
 *Marked text* stands for bytes until the JSON is written: it is their base64 behind a random prefix
 (see `served_values`).
+
+A *core schema* is the nested dicts into which pydantic translates a type hint. A *record* is a
+model, a dataclass or a typed dict.
 """
 
 from __future__ import annotations
@@ -48,6 +51,7 @@ Schema = Mapping[str, Any]
 Check = Callable[[Any], bool]
 
 _SCALARS = frozenset({str, int, float, bool, type(None)})
+# pydantic would not look at the items of these containers, so the hint gets another container.
 _REPLACED: dict[Any, Any] = {Collection: Iterable, defaultdict: dict}
 
 
@@ -148,6 +152,8 @@ class _Checks:
 
 
 def _keys_check(required: set[str], parts: list[tuple[Any, Check]]) -> Check:
+    """Return the check of a typed dict: it has the `required` keys, and its `parts` pass theirs."""
+
     def check_keys(value: Any) -> bool:
         if not isinstance(value, dict):
             return value is None
@@ -225,6 +231,7 @@ class ResultEncoder:
 
     @cached_property
     def _for_values(self) -> tuple[Any, bool]:
+        """The serializer for `values`, and whether its output may have marked text."""
         rules = ResultRules(self._schema, _untyped_text, keeps_bytes=True)
         return rules.serializer(), rules.has_bytes
 
@@ -249,6 +256,7 @@ class _FittingEncoder:
         return without_marked(_leniently(self._whole, fitted))
 
     def _part(self, schema: Any, config: Any, value: Any) -> Any:
+        """Write a union or a computed field, by the member of its type that the value fits best."""
         member, fitted = self._fitting.member_for(schema, value)
         # The union may still have a member that takes the value, such as a scalar.
         if fitted is MISFIT:
@@ -260,6 +268,7 @@ class _FittingEncoder:
 
 
 def _leniently(serializer: Any, value: Any) -> Any:
+    """Serialize a value. A part that does not match its type is written by its own type."""
     return serializer.to_python(
         value, mode="json", by_alias=True, warnings=False, fallback=_untyped_text
     )

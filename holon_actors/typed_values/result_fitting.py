@@ -6,6 +6,8 @@ stays missing, and a part that has nothing in common with its type stays as it i
 
 A *record* is a model, a dataclass or a typed dict. A *score* is a tuple that says how well a value
 fits a member of a union. The highest score wins, and its first number is one of the ranks below.
+
+A *core schema* is the nested dicts into which pydantic translates a type hint.
 """
 
 from __future__ import annotations
@@ -100,6 +102,7 @@ class ResultFitting:
         return value if fitted is MISFIT else fitted
 
     def _fit(self, schema: Schema, value: Any) -> Any:
+        """Return a value in the classes of a schema, or `MISFIT`."""
         if value is None and self.innermost(schema, until="nullable")["type"] == "nullable":
             return None
         schema = self.innermost(schema)
@@ -119,6 +122,7 @@ class ResultFitting:
         return value if "serialization" in schema or kind != "any" else MISFIT
 
     def _items(self, schema: Schema, value: Any) -> Any:
+        """Fit a value to the schema of a list, a set or a tuple. A table counts as its rows."""
         rows = None if type(value) is list else labelled(value, "$")
         if rows is not None:
             value = rows
@@ -147,6 +151,7 @@ class ResultFitting:
         return schema["cls"].model_construct(self._part(schema["schema"], root))
 
     def _record(self, schema: Schema, value: Any) -> Any:
+        """Copy the declared fields of a value into a model, a dataclass or a typed dict."""
         if type(value) is list:  # The flow has returned several records in place of one.
             items = [self._record(schema, part) for part in value]
             return MISFIT if any(part is MISFIT for part in items) else items
@@ -224,6 +229,9 @@ class ResultFitting:
         return (_SAME_CONTAINER,)
 
     def _record_score(self, schema: Schema, value: Any) -> tuple[int, ...]:
+        """Return how well a value fits a record. An instance of its class is best. Otherwise the
+        fewest wrong literals win, then the fewest missing fields, and then the most fields present.
+        """
         if schema["type"] != "typed-dict" and isinstance(value, schema["cls"]):
             return _IS_INSTANCE, len(schema["cls"].__mro__)  # The most specific class wins.
         if schema.get("root_model"):

@@ -3,6 +3,11 @@
 Within a pydantic model, pydantic's own rules hold. Outside of one, values keep the forms that they
 have in `to_json.py`: a `timedelta` is seconds, bytes are base64, and a set is sorted. So a type
 that is used in both places has two definitions.
+
+A *core schema* is the nested dicts into which pydantic translates a type hint. A *definition* is a
+named part of it, to which other parts refer. A *record* is a model, a dataclass or a typed dict. To
+*fit* a result is to copy it into its declared classes (see `result_fitting`). *Marked text* stands
+for bytes until the JSON is written.
 """
 
 from __future__ import annotations
@@ -38,9 +43,10 @@ _OWN_FORMS: dict[str, Any] = {
 
 
 class ResultRules:
-    """`schema` is the rewritten schema. `untyped` returns the JSON form of a value by its own type.
-    With `keeps_bytes`, bytes in a model that are no UTF-8 are marked and not an error, and
-    NaN and infinities stay as they are.
+    """Rewrites the core schema `declared`. The attribute `schema` is the result.
+
+    `untyped` returns the JSON form of a value by its own type. With `keeps_bytes`, bytes in a model
+    that are no UTF-8 are marked and not an error, and NaN and infinities stay as they are.
 
     `write_part` writes unions with records and computed fields in place of pydantic, which would
     write all fields of a value that does not fit exactly. It gets a schema, its config and a value.
@@ -57,15 +63,18 @@ class ResultRules:
         self._write_part = write_part
         self._untyped = untyped
         self._keeps_bytes = keeps_bytes
-        # While this is False, the untyped form of a result is the same, and no slower to write.
+        # False if writing a result by its own type gives the same JSON as pydantic, and is no
+        # slower.
         self.needs_pydantic = False
         # True if the output may have marked text (see `served_values.marked`).
         self.has_bytes = False
         # True if every result must be fitted, as pydantic would not notice one that does not fit.
         self.needs_fitting = False
+        # The definitions of the declared schema, by name.
         self._given = {
             definition["ref"]: definition for definition in declared.get("definitions", ())
         }
+        # The rewritten definitions, by their new names.
         self._made: dict[str, Schema] = {}
         # The config of the model around the schema that is being rewritten.
         self._config: Any = None
@@ -133,6 +142,9 @@ class ResultRules:
         return {**outer, "serialization": {"type": "function-plain", "function": function}}
 
     def _union_written_apart(self, union: Schema) -> Schema:
+        """Let `write_part` write a union. If the union has a serializer, that is possible only
+        within one that wraps the default serialization.
+        """
         serializer = union.get("serialization")
         if serializer is None:
             return self._written_apart(union, union)
@@ -249,6 +261,7 @@ def _has_rules(schema: Any) -> bool:
 
 
 def _checked(classes: Any, write: Callable[[Any], Any], value: Any) -> Any:
+    """Return `write(value)` if the value is an instance of `classes`, and raise otherwise."""
     if not isinstance(value, classes):
         from pydantic_core import PydanticSerializationUnexpectedValue  # noqa: PLC0415
 

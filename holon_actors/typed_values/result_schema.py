@@ -47,8 +47,9 @@ class ResultSchema(GenerateJsonSchema):
 class NumberedSchema(ResultSchema):
     """Describes a result for gRPC, which numbers properties in their order.
 
-    Order and types are those of `ResultSchema`, by which clients have been generated. The names are
-    those that are sent, and a serializer's return annotation replaces the type of its field.
+    The order and the types are those of `ResultSchema`, because existing clients were generated
+    from that schema. The names are those that are sent, and a serializer's return annotation
+    replaces the type of its field.
     """
 
     def generate_inner(self, schema: Any) -> dict[str, Any]:

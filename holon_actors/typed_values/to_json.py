@@ -87,7 +87,9 @@ _walk = json_walker(convert_other=_rich, convert_key=_key)
 
 
 def _instead(value: Any) -> Any:
-    """Convert a value that represents another one. The walker continues in a dict or a list."""
+    """Convert a value that takes the place of another, such as the value of an enum member. A dict
+    or a list is returned as it is, because the walker converts its items next.
+    """
     return value if type(value) in (dict, list) else _walk(value)
 
 
