@@ -2,8 +2,10 @@
 
 A `ContextVar` cannot be pickled, but both processes can find it: as a global variable of a module
 that both have loaded. Variables of the main script, which the other process does not load, get a
-number when code that uses them is pickled. Values that cannot be pickled are left out, and so are
-variables that the code in the other process cannot know, as their module is not loaded there.
+number when code that uses them is pickled.
+
+A value is left out if it cannot be pickled, or if the other process has not loaded the module of
+its variable. A *place* is the name of a global variable with its module, such as "app.log:user".
 
 The tables are global, as context variables are.
 """
@@ -35,8 +37,8 @@ _EVENT_LOOP = "sniffio:current_async_library_cvar"
 # their methods, and a copy would give each process the same numbers.
 _GENERATORS = {"random": "random:_inst", "numpy.random.mtrand": "numpy.random.mtrand:_rand"}
 
-# The key of each variable seen: the places where it is a global variable, such as "app.log:user",
-# or "#" and a number; "" if the other process cannot know it.
+# The key under which each variable is sent. It is the variable's places, separated by spaces, or
+# "#" and a number if it has none. It is "" for a variable that is not sent.
 _keys: dict[ContextVar[Any], str] = {}
 _numbers = count()
 # The variables by their keys, in the receiving process.
@@ -128,6 +130,7 @@ def _is_arrow_without_columns(value: Any) -> bool:
 
 
 def _reduced(variable: ContextVar[Any]) -> tuple[Any, ...]:
+    """Tell pickle how the other process gets a variable: by importing it, or else by its number."""
     places = _places_of(variable)
     if places:
         # The module that defines the variable is likely to be smaller than those that import it.
@@ -158,6 +161,7 @@ def _split(place: str) -> tuple[str, str]:
 
 
 def _variable_of(key: str) -> ContextVar[Any] | None:
+    """Return this process's variable for a key of the other process, or None if it has none."""
     variable = _variables.get(key)
     if variable is not None or key.startswith("#"):
         return variable
@@ -175,6 +179,7 @@ def _imported(place: str) -> Any:
 
 
 def _numbered(key: str, name: str, *default: Any) -> ContextVar[Any]:
+    """Return the variable for a key such as "#3". It is created when the key first arrives."""
     if key not in _variables:
         _variables[key] = ContextVar(name, default=default[0]) if default else ContextVar(name)
     return _variables[key]

@@ -8,6 +8,8 @@ Many exceptions can be pickled but not unpickled, because the arguments that the
 class are not those of their own constructor. Such exceptions are rebuilt without a call of the
 constructor. Every form is tried out in the sending process. An exception that cannot be sent in any
 form is replaced by a description, and does not affect the others.
+
+A *reduction* is what `__reduce__` returns: the recipe by which pickle rebuilds an object.
 """
 
 from __future__ import annotations
@@ -117,6 +119,9 @@ def _own_traceback(error: BaseException) -> str:
 
 
 def _reduction(error: BaseException, form: _Form, notes: Any, links: Any) -> _Reduction:
+    """Return the reduction of an exception in the form "whole" or "parts". `links` are its cause,
+    its context and its `__suppress_context__`, or None to leave them out.
+    """
     cls = type(error)
     reduce = copyreg.dispatch_table.get(cls)
     # Dask registers tblib's reducer for all exceptions, and it loses the arguments of built-in
@@ -184,6 +189,7 @@ def _pickled(error: BaseException, reduced: Callable[[BaseException], _Reduction
 
 
 def _picklers() -> Iterator[Any]:
+    """Yield the pickler classes to try, the faster one first."""
     yield _PlainPickler
     # Sends classes of the main script as code. Takes a while to import, and is rarely needed.
     from holon_actors.interprocess.context_parts import code_pickler  # noqa: PLC0415

@@ -1,7 +1,8 @@
 """Lets `cloudpickle` send code that has lazy annotations (Python 3.14) or lazy imports (3.15).
 
 By itself it fails for a function whose annotation cannot be evaluated, and it drops the annotations
-of a class. Here they are evaluated as far as possible. The other names are sent as names.
+of a class. Here annotations are evaluated as far as possible. A name that cannot be resolved is
+sent as a `ForwardRef`.
 """
 
 from __future__ import annotations
@@ -31,6 +32,7 @@ def reduce_lazy_code(value: Any, reduce: Callable[[Any], Any]) -> Any:
 
 
 def _reduced_function(function: FunctionType, reduce: Callable[[Any], Any]) -> Any:
+    """Reduce a function. If its annotations fail, reduce a copy that has them evaluated already."""
     try:
         return reduce(function)
     except Exception:  # an annotation may raise anything

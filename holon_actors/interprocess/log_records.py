@@ -3,12 +3,16 @@
 Each process sends its records over a socket of their own, as one datagram each. So records of
 threads and of forked processes cannot mix, and what was sent before a process died still arrives.
 
-In the child process, a `LogSender` takes the records above the root logger. The root logger has no
-handler there, so `logging.basicConfig` works as in any program. If the program sets up handlers in
-the child, the same loggers of the main process do not handle the record a second time.
+In the child process, a `LogSender` is the handler of an extra logger, which is made the parent of
+the root logger. The root logger has no handler there, so `logging.basicConfig` works as in any
+program. If the program sets up handlers in the child, the same loggers of the main process do not
+handle the record a second time.
 
 The same socket carries what a task prints, and the output of a durable job (see
 `runtime.processes.worker_output`). Every message has the number of the request that it belongs to.
+
+A *request* is one call that the main process has sent to the child. A long message is split into
+*parts*, each of which is a datagram.
 """
 
 from __future__ import annotations
@@ -100,6 +104,7 @@ class LogSender(logging.Handler):
 
     def __init__(self, link: socket.socket) -> None:
         super().__init__()
+        # The number of messages sent so far.
         self.sent = 0
         self._link = link
         self._numbers = itertools.count()
@@ -133,6 +138,7 @@ class LogSender(logging.Handler):
     def send(self, data: bytes) -> None:
         """Send a pickled record, or printed text."""
         parts = range(0, len(data), _PART_BYTES)
+        # The number includes the process id, so that the messages of a forked process differ.
         number = os.getpid() << 32 | next(self._numbers) & 0xFFFFFFFF
         self.sent += 1
         try:
@@ -207,8 +213,8 @@ def _set_level(name: str, setting: tuple[int, bool]) -> None:
 
 
 def _fields(record: logging.LogRecord) -> tuple[dict[str, Any], dict[str, tuple[bytes, str]]]:
-    """Return the attributes of a record: those of built-in types, and the others pickled and as
-    text.
+    """Return the attributes of a record as two dicts. The first has the values of built-in types.
+    The second has each other value both pickled and as a string, in case it cannot be unpickled.
     """
     fields = dict(vars(record))
     args = record.args
@@ -262,9 +268,12 @@ class LogReceiver:
         self._link, self.other_end = socket.socketpair(socket.AF_UNIX, socket.SOCK_DGRAM)
         self.other_end.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _BUFFER_BYTES)
         self._link.setblocking(False)
+        # For each message that still lacks parts, by its number: the parts so far, by their index.
         self._incomplete: dict[int, dict[int, bytes]] = {}
+        # The number of the latest request. Only its messages go to `_output`.
         self._request = 0
         self._output: Output | None = None
+        # It is called with each message that carries the output of a durable job.
         self.on_job_output: Callable[..., None] = lambda *content: None
         loop.add_reader(self._link, self.receive, _TURN_MAX)
 
@@ -343,6 +352,7 @@ class LogReceiver:
 def _rebuilt(
     fields: dict[str, Any], pickled_fields: dict[str, tuple[bytes, str]]
 ) -> logging.LogRecord:
+    """Make a log record of the two dicts of `_fields`."""
     record = logging.makeLogRecord({})
     start = record.created - record.relativeCreated / 1000
     fields["relativeCreated"] = (fields["created"] - start) * 1000

@@ -3,6 +3,9 @@
 A flow file need not be on `sys.path`, so its module cannot be imported by name in another process.
 Pickles of its flows therefore record where it is. Worker processes import this module: keep it
 light.
+
+A *flow file* is a Python file that the user has named, as in `load_flow(path)`. The *place* of a
+module is its file, or the directory of a package.
 """
 
 from __future__ import annotations
@@ -107,6 +110,7 @@ def _plain_places() -> dict[str, tuple[str, bool]]:
 
 
 def _second(_first: Any, second: Any) -> Any:
+    """Return the second argument. The first is pickled only for the effect of unpickling it."""
     return second
 
 

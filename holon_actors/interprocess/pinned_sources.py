@@ -5,6 +5,8 @@ edit would change a part of the running code, or break it. So the command keeps 
 has imported, and each new process imports those. Installed packages are left out.
 
 Worker processes import this module, so it must stay light.
+
+To *pin* a source is to make the import system use the kept text in place of the file.
 """
 
 from __future__ import annotations

@@ -4,6 +4,8 @@ Both programs exchange messages over a socket pair with the process that started
 process holds an end of the pair, so messages may contain pickled data, and need no sequence
 numbers, acknowledgements or heartbeats: the stream ends when a process does. Import only light
 modules here, as a worker process imports this module when it starts.
+
+A *message* is a list of *frames*, and each frame is a string of bytes.
 """
 
 from __future__ import annotations
@@ -53,10 +55,11 @@ class FrameReader:
     def __init__(self, frames_max: int = _FRAMES_MAX) -> None:
         self._frames_max = frames_max
         self._data = bytearray()  # received, and not yet copied into a frame
-        # The incomplete message: the lengths of its frames, the frames so far, and the number of
-        # bytes that the last frame has.
+        # The lengths of the frames of the incomplete message. None until its header has been read.
         self._sizes: tuple[int, ...] | None = None
+        # The frames of that message so far. Each has its full length from the start.
         self._frames: list[bytearray] = []
+        # The number of bytes that the last of these frames has received.
         self._filled = 0
 
     def free_space(self) -> memoryview | None:
@@ -83,11 +86,11 @@ class FrameReader:
         end = len(data)
         while end - begin > _SINGLE.size:
             count, size = _SINGLE.unpack_from(data, begin)
-            head = begin + _SINGLE.size
-            if count != 1 or head + size > end:
+            frame_start = begin + _SINGLE.size
+            if count != 1 or frame_start + size > end:
                 break
-            begin = head + size
-            messages.append([data[head:begin]])
+            begin = frame_start + size
+            messages.append([data[frame_start:begin]])
         if begin < end:
             self._data += data[begin:]
             messages += self._messages()

@@ -2,6 +2,8 @@
 
 Whatever a task calls runs in a copy of its context, in Holon's threads too, so a context variable
 has the task's `Output`. Worker processes import this module, so it must stay light.
+
+A *tee* wraps `sys.stdout` or `sys.stderr`, and copies what is written to the task's `Output`.
 """
 
 from __future__ import annotations
@@ -20,7 +22,8 @@ _CALL_HANDLERS = logging.Logger.callHandlers.__code__
 _HANDLER_FRAMES = 12  # the most stack frames between a logger and the stream of its handler
 
 _replacing = threading.Lock()  # the streams belong to the process
-# `print` holds no reference to `sys.stdout`: freeing a tee while a thread prints crashes Python.
+# The latest tees that were removed are kept alive here. `print` holds no reference to `sys.stdout`,
+# so freeing a tee while a thread prints to it crashes Python.
 _removed: deque[_Tee] = deque(maxlen=32)
 
 

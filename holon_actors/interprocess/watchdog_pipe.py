@@ -1,6 +1,8 @@
 """The pipe over which a process of `holon serve --processes` reports to its supervisor.
 
 The pipe belongs to the whole process, because every engine in it reports the renewals of its lease.
+
+A durable engine renews its *lease* regularly, which keeps other engines from taking over its jobs.
 """
 
 from __future__ import annotations
