@@ -7,6 +7,12 @@ actor stay in the mailbox.
 An `Actor` holds only the user's state. The kernel keeps everything else in the actor's *cell*,
 which survives restarts, so most methods here pass the call on to the cell. The module also has the
 two kinds of timers, which are cancelled when their actor stops or restarts.
+
+A restart replaces the *instance*, which is the `Actor` object, and the cell's *generation* counts
+those replacements. A *pipe* is a task that `Actor.pipe_to_self` has started. Messages of timers and
+pipes carry an `OwnSource` with their generation, so that a new instance does not get those of the
+old one. An *envelope* is the tuple `(message, sender, reply)`, where `reply` is the future of an
+ask, or None.
 """
 
 from __future__ import annotations
@@ -86,9 +92,9 @@ class Timer:
         self._cell = cell
         self._message = message
         self._every_s = every_s
-        self._due = 0.0
+        self._due = 0.0  # When the timer fires next, by the event loop's clock.
         self._handle: asyncio.TimerHandle | None = None
-        self._active = cell._uncommon().timers
+        self._active = cell._uncommon().timers  # The actor's running timers, as an ordered set.
         self._source = OwnSource(cell.generation)
         self.cancelled = False
 
@@ -149,7 +155,9 @@ class ReceiveTimer:
         loop = self._cell.system.loop
         now = loop.time()
         if self._cell._flags & ~ELSEWHERE or self._cell._queue:
-            self._quiet_since = now  # A busy actor, or one with unread messages, is not quiet.
+            # The actor is not quiet if it has unread messages, or if a flag shows that it is busy
+            # or paused. ELSEWHERE is ignored, as it only says where the actor's code runs.
+            self._quiet_since = now
         if now - self._quiet_since >= self._timeout_s - 1e-6:  # A timer may fire a tick early.
             self._quiet_since = now
             self._cell._signal(ReceiveTimeout())
@@ -180,10 +188,11 @@ class Actor:
     __slots__ = ("_cell",)
 
     _cell: Cell
-    _has_started_hook: ClassVar[bool] = False
-    _has_stopped_hook: ClassVar[bool] = False
+    _has_started_hook: ClassVar[bool] = False  # Whether the class overrides `started`.
+    _has_stopped_hook: ClassVar[bool] = False  # Whether the class overrides `stopped`.
+    # True for a `Supervisor`, whose children start in order.
     _orders_children: ClassVar[bool] = False
-    _shutdown_s: ClassVar[float | None] = None
+    _shutdown_s: ClassVar[float | None] = None  # The `shutdown=` of the class statement.
 
     def __init_subclass__(cls, *, shutdown: float | None = None, **kwargs: Any) -> None:
         super().__init_subclass__(**kwargs)
@@ -351,7 +360,8 @@ class Actor:
         envelope = self._current("stash")
         rare = cell._uncommon()
         message, _, reply = envelope[:3]
-        # What belongs to this instance is stashed with its `OwnSource`, so that a restart drops it.
+        # A message from this instance's timer or pipe, or a signal about something that this
+        # instance owns, is stashed together with an `OwnSource`. That lets a restart drop it.
         if is_own_message(cell._current):
             envelope = cell._current
         elif reply is None and _is_own_signal(cell, message):
@@ -481,7 +491,7 @@ class Actor:
             rare.receive_timeout = None
         if timeout_s is None or not self._cell.is_alive:
             return
-        self._cell._attended = True
+        self._cell._attended = True  # Have each turn end with a call of `ReceiveTimer.touch`.
         rare.receive_timeout = ReceiveTimer(self._cell, timeout_s)
 
     def pipe_to_self(self, awaitable: Awaitable[Any]) -> None:
@@ -495,6 +505,7 @@ class Actor:
         self._cell.system._on_loop(self._start_pipe, awaitable, source)
 
     def _start_pipe(self, awaitable: Awaitable[Any], source: OwnSource) -> None:
+        """Start the task of `pipe_to_self`, unless the instance that called it has ended."""
         cell = self._cell
         rare = cell._uncommon()
         if not cell.is_alive or source.generation != cell.generation:

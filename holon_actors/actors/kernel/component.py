@@ -73,6 +73,7 @@ class Component(Watcher):
         self._options = spawning.Options(
             name, supervision=supervision, own_strategy=kernel_strategy
         )
+        # The strategy for replacing a failed actor, or None if the actor is not to be replaced.
         self._replacing = strategy if replace else None
         self._on_replace = on_replace
         self._on_end = on_end
@@ -122,6 +123,7 @@ class Component(Watcher):
             self._on_failure(error)
 
     def _on_failure(self, error: BaseException) -> None:
+        """Replace the failed actor, now or after a backoff, or call `on_end` if it may not be."""
         if self._replacing is None:
             self._on_end(error)
             return
@@ -137,6 +139,7 @@ class Component(Watcher):
             self._backoff = system.loop.call_later(decision.delay_s, self._replace)
 
     def _replace(self) -> None:
+        """Spawn a new actor under the name of the failed one, unless the system is stopping."""
         self._backoff = None
         if self._system._user.is_ending or not self._system._user.is_alive:
             self._on_end(None)
@@ -146,7 +149,7 @@ class Component(Watcher):
         except ActorError as error:  # The name is taken, or the system has `max_actors`.
             self._on_failure(error)
             return
-        succeed(successor, self._cell)
+        succeed(successor, self._cell)  # It takes the old actor's place in the order of stops.
         self._cell = successor
         successor._add_watcher(self)  # type: ignore[arg-type]  # A `Watcher` acts as a cell.
         self._on_replace()

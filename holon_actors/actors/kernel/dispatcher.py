@@ -13,6 +13,11 @@ call adds to the cost of every message. For the same reason other modules read `
 instead of the clock. That is the time of the last clock reading, at most one turn ago.
 
 `LoopWatchdog` reports a handler that is blocking the loop, and `MeteredDispatcher` times handlers.
+
+A *cell* is the kernel's record of one actor. Its `_flags` are the reasons why it cannot just handle
+the next message, such as BUSY for a handler that is waiting. An *item* is an entry of a mailbox,
+and an *envelope* is the item `(message, sender, reply)`. A *step* of an async handler is the code
+between two of its waits.
 """
 
 from __future__ import annotations
@@ -113,6 +118,7 @@ class LoopWatchdog:
             self._thread.join()
 
     def _watch(self) -> None:
+        """Run the thread: report a handler that stays in the same step for a whole period."""
         dispatcher = self._dispatcher
         assert dispatcher is not None
         last_item: Any = None
@@ -220,10 +226,10 @@ class Dispatcher:
         self._loop = loop
         self.clock = _clock_of(loop)
         self._context = context
-        self._slow_s = slow_s
+        self._slow_s = slow_s  # A turn or step that takes longer is reported as blocking.
         self._report_slow = report_slow
         self._watchdog = watchdog
-        self._thread = threading.get_ident()
+        self._thread = threading.get_ident()  # The id of the event loop's thread.
         self._run_now_left = RUN_NOW
         self._reported_at = 0.0  # When a slow step was last reported.
         self.ready: deque[Cell] = deque()
@@ -270,6 +276,7 @@ class Dispatcher:
             self.awake = False
 
     def _turn(self) -> None:
+        """Give turns to the ready actors. This is the callback that the event loop runs."""
         self.turns += 1
         try:
             self._run_ready()
@@ -404,8 +411,9 @@ class Dispatcher:
     def call_listener(self, listener: Callable[[Any], object], event: Any) -> float:
         """Call a listener of events, and return the seconds for which it blocked the loop.
 
-        Return 0 if that needs no report. Otherwise the actor whose turn published the event is not
-        blamed for the time.
+        Return 0 if the listener was quick, or if the delay has been reported already. A slow
+        listener is noted in `_reported_at`, so that the turn which published the event is not
+        reported as slow too.
         """
         outer, self.listener = self.listener, listener
         started = self.clock()
@@ -424,8 +432,8 @@ class Dispatcher:
     def may_run_now(self) -> bool:
         """Return whether an idle actor may handle an ask now, without a turn.
 
-        The number between two turns is limited, as a chain of asks would otherwise block the event
-        loop.
+        Only `RUN_NOW` asks may do so between two calls of `_turn`. Such an ask need not yield to
+        the event loop, so a long series of them would block the loop.
         """
         if self._run_now_left <= 0:
             return False
@@ -464,7 +472,7 @@ class Dispatcher:
 
 
 def _end_with(cell: Cell, item: Any, count: int) -> int:
-    """Deliver an item as the last of a turn of `count` messages. Returns `count`."""
+    """Deliver `item` as the last of the `count` messages of a turn. Returns `count`."""
     cell._processed += count
     if deliver(cell, item):
         cell.after_batch()
@@ -517,8 +525,8 @@ class HandlerTimes:
 class MeteredDispatcher(Dispatcher):
     """A dispatcher that times handlers.
 
-    `inspection.observed.measure` changes the class of a plain dispatcher to this one at the first
-    scrape, so it may add no fields.
+    `inspection.observed.measure` changes the class of a plain dispatcher to this one when metrics
+    are first read. For that to work, this class may add no fields.
 
     It times whole turns, and counts each message with the mean time of its turn. A handler that
     waits is timed until its end, and a process actor includes the round trip. Recording a turn

@@ -4,6 +4,9 @@ An *event* is a frozen value that the kernel publishes. A *listener*, which is a
 actor, subscribes to event classes, and also gets their subclasses. A subscription that involves an
 actor ends with that actor, so that it cannot leak. While there are no subscriptions, publishing
 costs one look at an empty dictionary.
+
+A *cell* is the kernel's record of one actor. A restart keeps the cell, and replaces the *instance*,
+which is the user's object. The cell's *generation* counts those replacements.
 """
 
 from __future__ import annotations
@@ -203,15 +206,17 @@ class Subscription:
         self._events = events
         self._listener = listener
         self._cancelled = False
-        # The listener is a path whose last actor has terminated. A new actor may take that path,
-        # so the subscription must not be cancelled for a dead listener.
+        # True if the listener refers to a path on another node, and the last actor at that path has
+        # terminated. A new actor may take the path, so the subscription must not be cancelled
+        # although the listener is not alive.
         self._is_by_path = (
             isinstance(listener, ActorRef) and not listener.is_alive and may_be_alive(listener)
         )
         self._cell: Cell | None = None  # The actor whose end cancels this subscription.
-        # If one actor has subscribed another, this is the uid and the generation of the former.
+        # The uid and the generation of the actor that called `subscribe`, if it did so for another
+        # actor. See `_replace_earlier`.
         self._made_by = (0, 0)
-        self._number = next(events._numbers)
+        self._number = next(events._numbers)  # Listeners are called in the order of these numbers.
         self.types = types
 
     def cancel(self) -> None:
@@ -274,8 +279,9 @@ class Events:
         self._system = system
         self._numbers = count()
         self._subscriptions: dict[type, dict[Subscription, None]] = {}  # By the subscribed class.
-        # A cache of the subscriptions for each published class. A change of the subscriptions
-        # replaces it instead of clearing it, as the event loop may be filling it on another thread.
+        # A cache of the subscriptions for each published class. When the subscriptions change, this
+        # dictionary is replaced and not cleared, because the change may come from another thread
+        # while the event loop is filling the dictionary.
         self._by_type: dict[type, tuple[Subscription, ...]] = {}
 
     def subscribe(
@@ -303,7 +309,9 @@ class Events:
         listener: Any = subscription._listener
         caller = running_cell(self._system)
         if not isinstance(listener, ActorRef):
-            # Holon's components, which an actor may start, cancel their own subscriptions.
+            # The subscription of a function ends with the calling instance. Holon's own code is
+            # exempt: a user's actor may start one of Holon's components, which cancels its
+            # subscriptions itself.
             if caller is not None and not (caller._is_internal() or is_of_holon(listener)):
                 subscription._end_with(caller, is_owned=True)
             return

@@ -5,8 +5,9 @@ event loop that runs, and its callers would wait for ever. This module therefore
 once, in the new process: their actors count as ended (reason "forked"), and what needs the event
 loop raises `SystemNotRunning`. Nothing is checked per message.
 
-The copies own nothing. A message or a listener may close a socket that the first process still
-uses when it is freed, so `_abandon` keeps a reference to all that it removes.
+The forked process must not free what it has copied. Freeing a message or a listener could close a
+socket that the original process still uses. So `_abandon` keeps a reference to everything that it
+removes from a system.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel.system_base import SystemBase
 
 
-# Only forked processes read this.
+# The systems of this process that have been started. The set is read only after a fork.
 _systems: weakref.WeakSet[SystemBase] = weakref.WeakSet()
 
 
@@ -40,6 +41,7 @@ def _mark_all() -> None:
 
 
 def _abandon(system: SystemBase) -> None:
+    """Disable the copy of a system: detach it from its event loop, and end all its actors."""
     dispatcher = system._dispatcher
     dispatcher._thread = 0  # No thread has this id, so no caller counts as being on the event loop.
     dispatcher.lock = threading.Lock()  # A thread that was not copied may hold the old lock.

@@ -1,8 +1,9 @@
 """Named groups, through which actors find each other without passing references around.
 
 Actors can join and leave a group, list its members, and subscribe to changes. An actor that ends
-leaves its groups. For that, a local actor's cell lists its groups, and any other actor is watched.
-All changes are made on the event loop's thread.
+leaves its groups. For that, a local actor has its groups listed in its *cell*, the kernel's record
+of the actor. An actor in another process or on another node is watched instead. All changes are
+made on the event loop's thread.
 """
 
 from __future__ import annotations
@@ -45,8 +46,9 @@ class Group:
 
     def __init__(self) -> None:
         self.members: dict[ActorRef[Any], None] = {}  # In the order of joining.
-        # For each subscriber, the generation of the instance that was sent the members. It is None
-        # if the subscriber is not a local actor.
+        # For each subscriber, its generation (the count of its replaced instances) when it was sent
+        # the members. A subscriber that has restarted since is sent them again if it subscribes
+        # again. The value is None if the subscriber is not a local actor.
         self.subscribers: dict[ActorRef[Any], int | None] = {}
 
 
@@ -135,13 +137,13 @@ class Groups:
             subscriber.tell(change)
 
     def _tidy(self, name: str, group: Group, ref: ActorRef[Any]) -> None:
-        """Forget the actor if it has no part in the group, and the group if nobody has."""
+        """Release `ref` if it is neither member nor subscriber, and drop the group if empty."""
         self._release(name, group, ref)
         if not group.members and not group.subscribers:
             self._groups.pop(name, None)
 
     def _release(self, name: str, group: Group, ref: ActorRef[Any]) -> None:
-        """Undo `_remember` if the actor has no part in the group any more."""
+        """Undo `_remember` if the actor is neither a member nor a subscriber of the group."""
         if ref not in group.members and ref not in group.subscribers:
             if isinstance(ref, Cell):
                 ref._uncommon().groups.pop(name, None)

@@ -17,6 +17,10 @@ part, because an object for each message would slow down every `tell`:
     (message, sender, reply, trace)           A *traced* message: see `inspection.traced`.
     (message, sender, reply, trace, arrival)  A *pooled* item, which may move to another worker:
                                               see `cells.node_pool`. Its trace may be None.
+
+A *signal* is a message from the kernel, such as `Terminated`. A *pipe* is a task that
+`Actor.pipe_to_self` has started. The *stash* holds the messages that a handler has put aside with
+`Actor.stash`.
 """
 
 from __future__ import annotations
@@ -66,8 +70,8 @@ def is_marker(item: Any) -> bool:
 class OwnSource:
     """A timer or a pipe, as the mailbox knows it. It has at most one message there."""
 
-    generation: int  # The generation of the instance that owns the timer or pipe.
-    is_queued: bool = False
+    generation: int  # How often the actor had restarted when it started the timer or pipe.
+    is_queued: bool = False  # Whether a message of this source is in the mailbox.
 
 
 def is_own_message(item: Any) -> bool:
@@ -435,8 +439,8 @@ class PriorityQueue(QueueBase):
         self._key = spec.key
         self._report = report
         self._lock = allocate_lock()
-        self._stage = 0
-        self._arrivals = 0
+        self._stage = 0  # The stage for new messages: 0, or 3 after the marker of a draining stop.
+        self._arrivals = 0  # The arrival number of the newest item.
         self.capacity = spec.capacity
         self._limit = math.inf if spec.capacity is None else spec.capacity
         self.waits = spec.capacity is not None
@@ -456,6 +460,7 @@ class PriorityQueue(QueueBase):
         self._add(item, math.inf)
 
     def _add(self, item: Any, limit: float) -> Any:
+        """Add an item unless the queue has `limit` items. Return the item if it was not added."""
         failures: _Failures = []
         rank = self._rank(item, self._stage, failures)
         with self._lock:
@@ -487,7 +492,7 @@ class PriorityQueue(QueueBase):
         self._report_all(failures)
 
     def _rank(self, item: Any, stage: int, failures: _Failures) -> tuple[int, Any]:
-        # `tell` never raises, so an exception of the key function may not reach it.
+        # An exception of the key function goes to `failures`, because `tell` must never raise.
         try:
             return (stage, self._key(opened(item)[0]))
         except EXITS:

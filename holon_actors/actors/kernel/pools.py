@@ -14,6 +14,9 @@ The *members* are the workers that have not been removed and are not stopping. A
 while it keeps failing to start, and gets no messages then, unless all members are unable.
 
 `cells.node_pool` extends this for `size=PerNode(n)`, where messages do move.
+
+A *cell* is the kernel's record of one actor, and is also its reference. A failure *escalates* when
+the worker passes it on, so that the pool itself fails.
 """
 
 from __future__ import annotations
@@ -134,7 +137,10 @@ class Worker:
         return self.cell.load
 
     def is_idle(self, now: float) -> bool:
-        """Return whether a stop would lose nothing. Pipes count for only `DEFAULT_S` seconds."""
+        """Return whether stopping this removed worker would lose nothing.
+
+        Work of `pipe_to_self` delays the stop by at most `DEFAULT_S` seconds after the removal.
+        """
         cell = self.cell
         if cell.has_work or self.waits or cell._uncommon().senders:
             return False
@@ -269,7 +275,7 @@ class PoolCell(Cell, PoolRef[Any]):
         if not worker.cell.has_backpressure:
             await send()
             return True
-        wait = asyncio.timeout(None)
+        wait = asyncio.timeout(None)  # It has no deadline until `_end_futile_waits` sets one.
         try:
             async with wait:
                 worker.waits[wait] = None
@@ -287,6 +293,7 @@ class PoolCell(Cell, PoolRef[Any]):
             if worker is not None and worker not in self._workers:
                 waits, worker.waits = worker.waits, {}
                 for wait in waits:
+                    # A deadline in the past expires the timeout at once.
                     wait.reschedule(-math.inf)
 
     def _nobody_left(self) -> ActorStopped:
@@ -295,6 +302,7 @@ class PoolCell(Cell, PoolRef[Any]):
         return ActorStopped(self.address, self._reason or STOPPED, error)
 
     def _pick(self, workers: tuple[Worker, ...], message: Any) -> tuple[Worker, ...]:
+        """Return the workers that get a message: one, or for a broadcast `workers` itself."""
         try:
             return self._route(workers, message)
         except EXITS:
@@ -306,6 +314,7 @@ class PoolCell(Cell, PoolRef[Any]):
             return (workers[0],)
 
     def _update_routing(self) -> None:
+        """Recompute which workers get messages, after a change of the members."""
         members = () if self._draining else tuple(self._members.values())
         able = tuple(worker for worker in members if worker.cell not in self._unable)
         with self._lock:
@@ -396,6 +405,7 @@ class PoolCell(Cell, PoolRef[Any]):
             self._members[worker.cell] = worker
 
     def _check_removed_later(self) -> None:
+        """Schedule the next check for idle removed workers. The checks slow down over time."""
         system = self.system
         if self._idle_check is not None:
             self._idle_check.cancel()
@@ -470,6 +480,7 @@ class PoolCell(Cell, PoolRef[Any]):
             self._last_worker_stops(child)
 
     def _last_worker_stops(self, child: Cell) -> None:
+        """Stop the pool: as failed if a worker has ended by a failure, unless the pool drains."""
         if self._error is None or self._draining:
             transitions.stop(self, STOPPED)
         else:

@@ -1,8 +1,8 @@
 """Lets an actor reply to an ask after its handler has returned.
 
 Normally the handler's result is the reply. `Actor.defer_reply` takes the reply over in a
-`DeferredReply`, so the actor can handle other messages meanwhile. The cell keeps each open handle,
-in order to fail its ask if the actor stops or restarts first.
+`DeferredReply`, so the actor can handle other messages meanwhile. The actor's *cell*, the kernel's
+record of it, keeps each open handle, in order to fail its ask if the actor stops or restarts first.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ class DeferredReply:
 
     def __init__(self, cell: Cell, envelope: Envelope) -> None:
         self._cell = cell
-        self._envelope = envelope
+        self._envelope = envelope  # The message, its sender, and the future of an ask or None.
         self._used = False
         reply = envelope[2]
         if reply is not None:

@@ -112,7 +112,9 @@ class HashRing:
         for index, name in enumerate(names):
             points += [(_point(f"{name}#{replica}"), index) for replica in range(self.POINTS)]
         points.sort()
+        # The positions on the ring, in ascending order.
         self._points = [point for point, _ in points]
+        # For each position, the index of the name that owns it.
         self._owners = [index for _, index in points]
 
     def index_of(self, key: Any) -> int:
@@ -149,6 +151,7 @@ def _has_own_hash(cls: type) -> bool:
 
 
 def _number_text(number: Any) -> str:
+    """Return the same string for equal numbers of any type, such as 1, 1.0 and `Decimal(1)`."""
     if isinstance(number, Integral):
         return str(int(number))
     if not isinstance(number, Decimal | Fraction):
@@ -160,6 +163,7 @@ def _number_text(number: Any) -> str:
 
 
 def _object_text(key: Any) -> str:
+    """Return `_key_text` for a key that is no string, real number, bytes or collection."""
     cls: Any = type(key)
     if isinstance(key, datetime) and key.utcoffset() is not None:
         return key.astimezone(UTC).isoformat()
@@ -190,4 +194,5 @@ def _has_own_equality(cls: type) -> bool:
 
 
 def _point(text: str) -> int:
+    """Return the position of a string on the hash ring."""
     return int.from_bytes(blake2b(text.encode(), digest_size=8).digest(), "big")

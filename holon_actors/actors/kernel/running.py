@@ -3,6 +3,8 @@
 The kernel needs the calling actor, for example to tie a subscription to it, or to detect a
 deadlock. On the event loop the dispatcher knows it. Constructors, and code in an actor's thread,
 run outside of the dispatcher, so `call_as` records their actor in a thread-local variable.
+
+The actor is returned as its *cell*, the kernel's record of it.
 """
 
 from __future__ import annotations

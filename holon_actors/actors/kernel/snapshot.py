@@ -1,7 +1,7 @@
 """Describes the living actors at one moment, for people and tools.
 
-A snapshot is read from the fields of the cells. It sends no message, so it also shows actors that
-are stuck, and it costs the actors nothing.
+A snapshot is read from the *cells*, which are the kernel's records of the actors. It sends no
+message, so it also shows actors that are stuck, and it costs the actors nothing.
 """
 
 from __future__ import annotations

@@ -1,9 +1,10 @@
 """A ready-made supervisor: a fixed list of children, started in order and stopped in reverse order.
 
-The restart types are those of Erlang/OTP. Every child gets its instance from an ordered start, so
-an error of its constructor is its own failure, about which the strategy decides. A "permanent"
-child that ends without a failure is started as a new actor of the same name, with the same backoff
-and restart budget.
+The restart types are those of Erlang/OTP. All children are first created without an instance of
+their class, and are then constructed one after another. An error of a constructor is therefore not
+raised in the supervisor. It is a failure of that child, about which the strategy decides. A
+"permanent" child that ends without a failure is started as a new actor of the same name, with the
+same backoff and restart budget.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ if TYPE_CHECKING:
 
 RestartType: TypeAlias = Literal["permanent", "transient", "temporary"]
 
-_SHUTDOWN_S = 5.0
+_SHUTDOWN_S = 5.0  # The time that a child has to stop, if nothing else sets a limit.
 
 
 @wire_named("holon_actors.actors.supervisor.Child")
@@ -92,8 +93,11 @@ class Child:
 
 
 def _has_own_limit(cls: type[Actor], dispatcher: str | Remote) -> bool:
-    """Return whether the class, or the `Child` of each of its children, limits the time of a stop.
-    A process or a host may hang as a whole, so the limits inside it are not enough.
+    """Return whether a child needs no default time limit for its stop.
+
+    It needs none if its class sets `shutdown`, or if it is a `Supervisor` in this process, whose
+    children each have a limit. A `Supervisor` in another process or on another node does need one,
+    because that process may hang as a whole.
     """
     if getattr(cls, "_shutdown_s", None) is not None:
         return True
@@ -137,8 +141,9 @@ class Supervisor(Actor):
         self._cell._policy = self._strategy
         set_start_timeout(self._cell, start_timeout)
         self._specs = tuple(children)
-        # The cell of each child and its index in `_specs`. The cell is stored as well, because in a
-        # process the reference in a `Terminated` is only equal to the cell.
+        # For the reference of each child: its cell (the kernel's record of it) and its index in
+        # `_specs`. The key cannot serve as the cell: if this supervisor runs in a process of its
+        # own, the reference in a `Terminated` is equal to the cell, but is another object.
         self._running: dict[ActorRef[Any], tuple[Cell, int]] = {}
         # Replacements for permanent children, which start on their own and not with their siblings.
         self._successors: set[Cell] = set()
@@ -157,8 +162,8 @@ class Supervisor(Actor):
             for index in range(len(self._specs)):
                 self._add_child(index)
         finally:
-            # Start the children so far even after an invalid `Child`: the supervisor may be
-            # resumed.
+            # Even if an invalid `Child` has raised, start the children that were added before it.
+            # The supervisor's parent may decide to resume the supervisor after that error.
             transitions.restart([child for child, _ in self._running.values()])
 
     def _add_child(self, index: int) -> Cell:

@@ -5,6 +5,8 @@ class has the ways to get there: `_on_loop` does not wait for the call, `_from_l
 has a result, and `_across` awaits it from another event loop.
 
 `actors.system.ActorSystem` derives from this class, and adds the tree of actors and other nodes.
+
+A *cell* is the kernel's record of one actor. A *scrape* is one reading of the system's metrics.
 """
 
 from __future__ import annotations
@@ -67,11 +69,12 @@ class SystemBase:
         self._restarts: Counter[type] = Counter()  # Counts restarts by the class of the actor.
         # Each of these is called at a scrape, to add the metrics of a component.
         self._metric_sources: dict[Source, None] = {}
+        # The unfinished tasks that the system has started.
         self._tasks: dict[asyncio.Task[Any], None] = {}
         # The actor of each task that is running a lifecycle step.
         self._step_cells: dict[asyncio.Task[Any] | None, Cell] = {}
         self._abandoned: set[asyncio.Task[Any]] = set()  # Tasks that have ignored a cancellation.
-        self._made_in = os.getpid()
+        self._made_in = os.getpid()  # The process that created the system, for errors after a fork.
         # This is set only in a forked process. It keeps alive what `forked.py` has removed.
         self._left_in_fork: list[Any] | None = None
         # Each of these is called with the cell whenever an instance is built, at a spawn or a
@@ -286,7 +289,8 @@ class SystemBase:
         message = current_message(cell)
         message_type = "a hook" if message is None else type(message).__name__
         blocking = BlockingHandler(cell, message_type, seconds, messages)
-        # An engine logs its own warning, which names the flow instead of the actor.
+        # If the actor is one of Holon's, such as an engine's, no warning is logged here. An engine
+        # logs its own warning, which names the flow instead of the actor.
         if not cell._cls.__module__.startswith("holon_actors."):
             self._log.blocking(blocking)
         self.events.publish(blocking)

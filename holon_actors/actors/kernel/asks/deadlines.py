@@ -18,9 +18,9 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel.ref import ActorRef
 
 
-# The number of buckets that keep their timer while they are empty. A caller that computes its
-# limit, such as the time left until a deadline, needs a new bucket for each ask. Those must not
-# pile up.
+# The number of buckets that keep their timer while they are empty. Any further bucket is dropped
+# with its last ask. Otherwise empty buckets would pile up if a caller computes a different limit
+# for each ask, such as the time left until a deadline.
 _LASTING_BUCKETS = 32
 
 # Builds the error of an expired ask from its target, its message and its time limit.
@@ -33,7 +33,7 @@ class _Bucket:
 
     _loop: asyncio.AbstractEventLoop
     _timeout_s: float
-    _drop: Callable[[float], object]
+    _drop: Callable[[float], object]  # Removes this bucket from `AskDeadlines`, by its time limit.
     _is_lasting: bool  # Whether the bucket stays after its last ask, until the timer fires.
     _error_of: _ErrorOf
     _timer: asyncio.TimerHandle | None = None
@@ -59,6 +59,7 @@ class _Bucket:
             self._drop(self._timeout_s)
 
     def _expire(self) -> None:
+        """Fail the asks whose deadline has passed, and set the timer for the next deadline."""
         self._timer = None
         now = self._loop.time()
         expired = []

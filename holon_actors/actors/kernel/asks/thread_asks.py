@@ -4,6 +4,10 @@ The calling thread puts the message into the mailbox itself, as with `tell`, so 
 place among that thread's messages. An asyncio future is not thread-safe, so the reply goes to an
 object with the same methods: an `AskFuture`, which the caller can pass around and cancel, or a
 cheaper `BlockedAsk` if the caller only blocks until the reply arrives.
+
+A *cell* is the kernel's record of one actor. It is also that actor's reference. A function that
+blocks its thread calls `release_loop` first. That ends the wait of a `spawn` which is blocking the
+event loop for the calling constructor: see `lifecycle.construction`.
 """
 
 from __future__ import annotations
@@ -57,8 +61,9 @@ class AskFuture(Future[Any]):
         """End the ask, unless it has ended. The message may still be handled."""
         if not super().cancel():
             return False
-        # `concurrent.futures.wait` notices a cancellation only after this call, which may be made
-        # only once. The lock is never released, so it admits the first caller alone.
+        # `concurrent.futures.wait` notices a cancellation only after
+        # `set_running_or_notify_cancel`, which may be called only once. The lock is never released,
+        # so only the first caller of `cancel` gets it.
         if self._cancel_lock.acquire(blocking=False):
             self.set_running_or_notify_cancel()
         return True
@@ -208,6 +213,7 @@ def ask_in_task(ref: ActorRef[Any], asking: Coroutine[Any, Any, Any]) -> AskFutu
 
 
 async def _resolve(reply: AskFuture, asking: Coroutine[Any, Any, Any]) -> None:
+    """Await an ask, and copy its outcome to the future `reply`."""
     try:
         reply.set_result(await asking)
     except asyncio.CancelledError:
@@ -218,6 +224,7 @@ async def _resolve(reply: AskFuture, asking: Coroutine[Any, Any, Any]) -> None:
 
 
 def _cancel(reply: Future[Any], task: asyncio.Task[None]) -> None:
+    """Cancel the task of an ask if the asker has cancelled the ask's future."""
     if reply.cancelled():
         task.cancel()
 

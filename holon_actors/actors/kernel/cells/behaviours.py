@@ -1,9 +1,13 @@
 """Replaces the handler of an actor: for `become` and `unbecome`, and to observe its messages.
 
 The dispatcher calls `cell._handler`, or the actor's `receive` if that is None. `become` pushes the
-current handler on a stack, and `unbecome` pops it. An *observer*, such as `holon trace`, sees each
-message because its wrapper takes the handler's place. An actor without an observer thus pays
-nothing for a message. `Actor.tell` and `Actor.ask` report sent messages to the cell's observer.
+current handler on a stack, and `unbecome` pops it. An *observer*, such as `holon trace`, is shown
+each message. For that, `cell._handler` is set to a wrapper that passes the real handler to the
+observer. The dispatcher therefore never has to check whether there is an observer. `Actor.tell` and
+`Actor.ask` report sent messages to the cell's observer.
+
+A *cell* is the kernel's record of one actor. A running turn of the dispatcher keeps the handler in
+a local variable, so a change of the handler ends that turn with `cell.end_batch`.
 """
 
 from __future__ import annotations
@@ -72,7 +76,8 @@ def unbecome(cell: Cell) -> None:
     """Return to the handler before the last `become`, if there is one."""
     behaviours = cell._uncommon().behaviours
     if behaviours:
-        # Freeing the old handler may run a `__del__` that sends a message, which needs the lock.
+        # Keep the old handler alive until the lock is released. Freeing it may run a `__del__` that
+        # sends a message, and sending may need the same lock.
         old_handler = cell._handler
         with cell._dispatcher.lock:
             _install(cell, behaviours.pop())

@@ -1,7 +1,8 @@
 """The cell: the kernel's record of a living actor, which is also that actor's reference.
 
-This module has the way of a message into the mailbox (`tell`, `ask`, `send`), and the parts of a
-*turn*, one go of the actor on the event loop, that do more than handle messages. These rules hold:
+This module puts messages into the mailbox (`tell`, `ask`, `send`). The dispatcher takes them out in
+*turns*: runs of one actor on the event loop. The parts of a turn that do more than handle messages
+are here too. These rules hold:
 
 - All methods but `tell`, `ask`, `send`, `stop` and `kill` run on the event loop's thread.
 - An actor handles one message at a time. The flag `BUSY` is set while its handler waits.
@@ -14,6 +15,11 @@ each call would add to the cost of every message.
 
 The cell's fields are in `cell_base`, its start, failure, restart and stop in
 `lifecycle.transitions`, and the order in which actors run in `dispatcher`.
+
+The *instance* is the object of the user's `Actor` class, which a restart replaces. An *item* is an
+entry of a mailbox, and an *envelope* is the item `(message, sender, reply)`. A *signal* is a
+message from the kernel, such as `Terminated`. A *marker* is a signal of the kernel that waits in
+the mailbox behind the earlier messages. A *pipe* is a task that `Actor.pipe_to_self` has started.
 """
 
 from __future__ import annotations
@@ -62,7 +68,7 @@ from holon_actors.actors.kernel.supervision import FailureDecision
 async def wait_for_space(cell: Cell, sender: object) -> None:
     """Wait until a bounded mailbox has space, or its actor starts to stop. This is backpressure."""
     senders = cell._uncommon().senders
-    cell._attended = True
+    cell._attended = True  # Have each turn of the actor end with `admit_senders`.
     # Senders get slots in the order in which they came. A new sender waits if others do. A sender
     # that was woken, but whose slot was taken by a `tell`, goes back to the front.
     newcomer = True
@@ -72,7 +78,7 @@ async def wait_for_space(cell: Cell, sender: object) -> None:
         if not is_behind_others and not _is_full(cell):
             return
         if cell._flags & WAITING:
-            note_request(cell, sender)
+            note_request(cell, sender)  # Avoid a deadlock with an ordered restart.
         slot_is_free: asyncio.Future[None] = cell.system.loop.create_future()
         if newcomer:
             senders.append(slot_is_free)
@@ -280,8 +286,9 @@ class Cell(CellBase):
     def _post_own(self, message: Any, source: OwnSource, *, repeats: bool = False) -> None:
         """Queue the message of a timer or a pipe, even in a full mailbox.
 
-        The message is skipped if the source's previous message is still unread, or if the instance
-        that owns the source has been replaced. Only the cell in a process uses `repeats`.
+        `source` stands for the timer or pipe. The message is skipped if the source's previous
+        message is still unread, or if the instance that owns the source has been replaced.
+        `repeats` is True for a periodic timer, and only the override in `process_child` reads it.
         """
         if source.is_queued or source.generation != self.generation:
             return
@@ -305,7 +312,8 @@ class Cell(CellBase):
     def _hand(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
         """Like `tell`, but let an idle actor handle the message now.
 
-        This is for callbacks of the event loop, where a turn would cost as much as a small handler.
+        This is for callers that are callbacks of the event loop. Scheduling a turn would cost about
+        as much as running a small handler.
         """
         dispatcher = self._dispatcher
         if self._idle and dispatcher.may_run_now():
@@ -358,7 +366,8 @@ class Cell(CellBase):
     def _signal(self, signal: Signal, sender: ActorRef[Any] | None = None) -> None:
         """Queue a kernel signal ahead of the unread messages.
 
-        `Terminated` goes behind them instead, as the actor that has ended may have sent some.
+        `Terminated` goes behind the unread messages instead. Some of them may come from the actor
+        that has ended, and must be handled before the news of its end.
         """
         if isinstance(signal, Terminated) and (self._queue or self._first is not None):
             self._mark(signal, sender)
@@ -428,7 +437,7 @@ class Cell(CellBase):
         self._reschedule()
 
     def _next_signal(self) -> Envelope | None:
-        """Take the next signal. Return None if it is a `Terminated` that is no longer wanted."""
+        """Take the next signal, or return None for a `Terminated` whose watch was cancelled."""
         rare = self._uncommon()
         assert rare.signals is not None
         envelope = rare.signals.popleft()
@@ -485,7 +494,10 @@ class Cell(CellBase):
             self._schedule()
 
     def end_batch(self) -> None:
-        """End the running turn after the current message, as the turn has a stale handler."""
+        """End the running turn after the current message.
+
+        A turn looks up the handler and the context only once, so it must end when they change.
+        """
         if self._dispatcher.current is self:
             self._flags |= CONTROL  # No lifecycle step is due, so this flag only ends the batch.
 
@@ -540,7 +552,7 @@ class Cell(CellBase):
         self.system._publish_failure(failed)
 
     def _construct(self) -> None:
-        """Start making the instance of an actor whose code runs ELSEWHERE."""
+        """Start making the instance of an actor whose code does not run on this event loop."""
         raise NotImplementedError
 
     def _wait_constructed(self) -> None:
@@ -560,8 +572,8 @@ class Cell(CellBase):
     def _reject_vain_requests(self) -> None:
         """Fail the calls that this actor's thread or process would wait for forever.
 
-        Those are `ask` and `send` calls to an actor that resumes only after this one has stopped:
-        see `ordering.is_in_vain`.
+        These are its `ask` and `send` calls to another actor which resumes only after this actor
+        has stopped: see `ordering.is_in_vain`.
         """
 
     def _starts_children_elsewhere(self) -> bool:

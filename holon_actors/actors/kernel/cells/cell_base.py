@@ -7,6 +7,13 @@ fields. Other packages use the cell's properties and methods, and `inspection.ba
 To save more memory, an actor gets its queue only with its second message, as many actors never get
 one. The first message waits in the slot `_first`. Any thread may call `tell`, so the functions at
 the end of this module create and remove the queue under the dispatcher's lock.
+
+The *instance* is the object of the user's `Actor` class, which a restart replaces. A *turn* is one
+run of an actor on the event loop, in which it handles a batch of messages. An *item* is an entry of
+a mailbox, and an *envelope* is the item `(message, sender, reply)`. A *marker* is a signal of the
+kernel that waits in the mailbox behind the earlier messages. BUSY, PAUSED and WAITING are bits of
+`_flags`: see `flags.py`. A *guest* is an actor that runs here, but that another node, its *home*,
+has spawned.
 """
 
 from __future__ import annotations
@@ -120,16 +127,18 @@ class CellBase(ActorRef[Any]):
         self._scheduled = False  # Whether the dispatcher owes this cell a turn.
         self._flags = 0
         self._state = State.RUNNING
-        self._processed = 0
+        self._processed = 0  # The number of messages that the actor has taken.
         self._current: Any = None  # The message that is being handled, as the queue held it.
         self._started_at = 0.0  # When a BUSY actor started on its current message.
-        # Whether `after_batch` must run after each turn, for a waiting `send` or a receive timer.
+        # Whether `Cell.after_batch` must run after every turn. Usually the dispatcher skips that
+        # call, but a waiting `send` or a receive timeout, for example, depends on it.
         self._attended = False
         # Whether the handler has sent or deferred the reply to the current ask by itself.
         self._replied = False
         self._task: Any = None  # The work that a BUSY actor waits for. It has a `cancel` method.
         self._awaited: Cell | None = None  # The actor that the handler awaits in `ask` or `send`.
-        self._context: Context | None = None  # The instance's variables, created on first use.
+        # The instance's context variables, created on first use.
+        self._context: Context | None = None
         self._children: dict[str | int, Cell] | None = None  # By name, or else by uid.
         self._rare: Rare | None = None
         self._reason: str | None = None  # Why the actor has ended, or is about to end.
@@ -236,8 +245,9 @@ class CellBase(ActorRef[Any]):
     def _next_context(self) -> Context:
         """Return the context variables of the instance, for its next handler or hook.
 
-        The result is a copy that replaces the previous context. A context cannot be entered twice,
-        and the code that starts a task, or an abandoned thread, may still be in the previous one.
+        The result is a copy that replaces the previous context. Python does not let code enter a
+        context that is already in use, and the previous one may still be: by the code that is
+        starting a task, or by a thread that the cell has given up waiting for.
         """
         previous = self.system._context if self._context is None else self._context
         context = self._context = previous.copy()
@@ -282,8 +292,8 @@ class CellBase(ActorRef[Any]):
         """Report that the user's key function has raised for a message. The message was queued all
         the same.
         """
-        # Events are left out. If a subscriber's key raised for them, each report would cause
-        # another.
+        # A failure for an event is not reported. The report is an event itself, so if this actor
+        # subscribes to it, the key function could raise again and again.
         if not isinstance(message, ActorEvent) and self._state is not State.STOPPED:
             failed = ActorFailed(self, error, message, Directive.RESUME)
             self.system._on_loop(self.system._publish_failure, failed)
@@ -503,7 +513,8 @@ def take_unread(cell: Cell) -> tuple[Any, Queue | None]:
 def refuse(cell: Cell, item: Any) -> None:
     """Reject an item that a full mailbox has no space for. With "drop-old" it is the oldest item.
 
-    A marker is carried out instead: it was the oldest item, so no message is left before it.
+    A marker is not rejected, but its signal takes effect now. A mailbox drops a marker only as its
+    oldest item, so the marker has no earlier message left to wait for.
     """
     if is_marker(item):
         cell.system._on_loop(cell._reach, item)

@@ -1,6 +1,9 @@
 """The bits of `cell._flags`. Each one is a reason why a turn cannot just handle the next message.
 
 They share one integer so that the dispatcher tests them all at once, after every message.
+
+A *cell* is the kernel's record of one actor, and a *turn* is one run of that actor on the event
+loop. A *lifecycle step* is a part of a start, a restart or a stop.
 """
 
 from __future__ import annotations
@@ -11,7 +14,7 @@ CONTROL = 4  # A lifecycle step is due.
 PAUSED = 8  # The actor's state is not RUNNING.
 ELSEWHERE = 16  # The actor's messages are not handled on the event loop. This is never cleared.
 HELD = 32  # An attached client has paused the actor: see `inspection.holding`.
-WAITING = 64  # The actor waits for its turn in an ordered start: see `lifecycle.ordering`.
+WAITING = 64  # The actor waits while siblings start or restart in order: see `lifecycle.ordering`.
 
 # While any of these is set, the actor handles neither messages nor signals.
 CLOSED = PAUSED | HELD | WAITING

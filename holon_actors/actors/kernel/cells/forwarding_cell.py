@@ -1,11 +1,16 @@
 """The cell of an actor whose code runs on another node, and which keeps many messages in flight.
 
 Waiting for each message to be handled would cost a round trip per message. So this cell passes
-messages on as long as the connection has free slots, and is never BUSY with one. It has ELSEWHERE
-set, so the dispatcher leaves each turn to `gated_turn`.
+messages on as long as the connection has free slots, and does not wait for their handlers. A
+message is *in flight* from then until the other node reports it as handled.
 
 The *real instance* is the user's object on the other node. The instance here is only a proxy, whose
 hooks start and end the real one. `placement.cell` adds the connection.
+
+A *cell* is the kernel's record of one actor, and a *turn* is one run of that actor on the event
+loop. This cell always has the flag ELSEWHERE, so the dispatcher leaves each turn to `gated_turn`.
+`_flags == ELSEWHERE` means that no other flag keeps it from passing messages on. A *marker* is a
+signal of the kernel that waits in the mailbox behind the earlier messages.
 """
 
 from __future__ import annotations
@@ -158,7 +163,10 @@ class ForwardingCell(ProxyCell):
         self._replied = reply is not None
 
     def stop_if_drained(self) -> None:
-        """Carry out `stop(drain=True)` without a real instance, if no message comes before it."""
+        """Carry out a pending `stop(drain=True)` while there is no real instance.
+
+        The actor stops only if the mailbox has no message ahead of the `Drained` marker.
+        """
         for item in self._queue or ():
             if not is_marker(item):
                 return
@@ -194,7 +202,7 @@ class ForwardingCell(ProxyCell):
 
     @property
     def age_rank(self) -> tuple[float, int]:
-        """A key that sorts siblings in start order."""
+        """A key that sorts siblings in start order: the place in a `Supervisor`, then the uid."""
         return self._order.position, self._uid
 
     def fail_at(self, error: BaseException, message: Envelope | None) -> None:

@@ -9,6 +9,10 @@ The spawning system is the guest's *home*. It has the actor's mailbox, in a `For
 
 Messages from this system do not travel through home, but go directly into the guest's queue.
 Otherwise a child's `Terminated` would overtake that child's last message.
+
+A *cell* is the kernel's record of one actor. The *instance* is the object of the user's `Actor`
+class, which a restart replaces. A guest is *retired* while it has no instance. Home gives each
+message that it sends a *number*, counted from 1, and the reports name messages by those numbers.
 """
 
 from __future__ import annotations
@@ -46,10 +50,10 @@ _popleft = deque.popleft
 class Home(Protocol):
     """What a guest knows of its home, and reports to it."""
 
-    ref: ActorRef[Any]
-    parent: ActorRef[Any]
-    shutdown_s: float
-    stash_capacity: int | None
+    ref: ActorRef[Any]  # The reference to the actor's cell at home.
+    parent: ActorRef[Any]  # The actor's parent at home.
+    shutdown_s: float  # The time that the actor has to stop.
+    stash_capacity: int | None  # The most messages that the guest may stash, or None for no limit.
 
     def progressed(self) -> None:
         """Report the messages that the `Inbox` has noted as handled or stashed, if any."""
@@ -101,15 +105,14 @@ class Inbox(deque[Any], QueueBase):
         super().__init__()
         self.capacity = None
         self.numbers: dict[int, int] = {}  # Home's number for each unread or stashed item, by id.
-        # The numbers that have not been reported to home yet.
-        self.handled: deque[int] = deque()
-        self.stashed: deque[int] = deque()
+        self.handled: deque[int] = deque()  # Numbers of handled messages, not reported yet.
+        self.stashed: deque[int] = deque()  # Numbers of stashed messages, not reported yet.
         self.longest_s = 0.0  # The time of the slowest handler since the last report.
         self.current = 0  # The number of the message that is being handled, or 0 if it has none.
         self.began = 0.0  # When the current message was taken.
         self.is_announced = False  # Whether `on_news` was called, and its report is still to come.
         self._clock = clock
-        self._on_news = on_news
+        self._on_news = on_news  # Called when there are handled messages to report.
 
     def popleft(self) -> Any:
         item = _popleft(self)
@@ -133,7 +136,10 @@ class Inbox(deque[Any], QueueBase):
             self.current = 0
 
     def keep(self, item: Any) -> int:
-        """Note that the current message stays unhandled, as `item`. Returns its number, or 0."""
+        """Note that the current message was not handled, but is kept for later as `item`.
+
+        Return home's number for the message, or 0 if it has none.
+        """
         number, self.current = self.current, 0
         if number:
             self.numbers[id(item)] = number
@@ -173,7 +179,7 @@ class GuestCell(Cell):
         self.inbox = self._queue = Inbox(self._dispatcher.clock, self._announce_news)
         self.inbox.capacity = home.stash_capacity  # This limits only the stash, not `append`.
         self._uncommon().stash = _Stash(self.inbox)
-        self._attended = True
+        self._attended = True  # Have `_after_messages` run after each turn, to report to home.
         # The error and the message of a failure about which home has not decided yet.
         self._own_failure: tuple[BaseException, Any] | None = None
 
@@ -197,6 +203,7 @@ class GuestCell(Cell):
 
     @property
     def _recipient(self) -> ActorRef[Any]:
+        """Where messages for this reference go: to this cell while it is alive, and then home."""
         return cast("ActorRef[Any]", super()) if self.is_alive else self.home.ref
 
     def tell(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
@@ -267,7 +274,7 @@ class GuestCell(Cell):
     def finish_by_reply(self, number: int) -> bool:
         """Return whether the reply to ask `number` also reports its message as handled.
 
-        That is so if the reply is the result of a handler that has just returned on the event loop.
+        It does if the reply is the result of a handler that has just returned on the event loop.
         The inbox then forgets the message, which saves a separate report.
         """
         is_on_loop = self._dispatcher.current is self and not self._flags & BUSY
@@ -286,6 +293,7 @@ class GuestCell(Cell):
         super().put_back(envelope)  # type: ignore[misc]
 
     def _announce_news(self) -> None:
+        """Have the event loop report the handled messages soon. Any thread may call this."""
         loop = self.system.loop
         call = loop.call_soon if self._dispatcher.on_loop else loop.call_soon_threadsafe
         call(self._read_news)
@@ -305,6 +313,7 @@ class GuestCell(Cell):
         self.home.progressed()
 
     def _drop_unread_of_home(self) -> None:
+        """Drop the unread and stashed messages that came from home, which still has them."""
         inbox = self.inbox
         inbox.finish()
         self._take_unread(lambda item: id(item) in inbox.numbers)

@@ -6,6 +6,11 @@ message.
 
 This code runs for every message. It reads items by position instead of calling helpers: an
 envelope is `(message, sender, reply)`, and `mailbox.py` describes the longer tuples.
+
+A *cell* is the kernel's record of one actor, and a *turn* is one run of that actor on the event
+loop. BUSY is the cell's flag for a handler that has not finished. A *marker* is a signal of the
+kernel that waits in the mailbox behind the earlier messages. An *own message* comes from the
+actor's timer or from `pipe_to_self`.
 """
 
 from __future__ import annotations
@@ -99,7 +104,9 @@ def conclude(cell: Cell, item: Any, result: Any) -> None:
             if cell._flags & CONTROL:
                 limit_if_ending(cell)
         elif cell._queue:
-            # The turn must end, because it runs in the context that the task's copy has replaced.
+            # The handler has finished without waiting, but `_next_context` has given the cell a new
+            # context. This turn still runs in the old context, so it must end before the next
+            # message.
             cell.end_batch()
     else:
         reply(cell, enveloped(item), result)
@@ -116,7 +123,8 @@ def reply(cell: Cell, envelope: Envelope, result: Any) -> None:
             cell.system._late_reply(cell, message)
         else:
             future.set_result(result)
-            # A message class as a reply is probably a mistake for one of its instances.
+            # The handler has returned a message class, such as `Done` for `Done()`, probably by
+            # mistake.
             if type(result) is type and "__wire_name__" in vars(result):
                 cell.system._log.class_as_reply(cell, result, message)
 
@@ -187,8 +195,9 @@ def _after_task(
 def _interrupted(cell: Cell, envelope: Envelope, cancelled: BaseException) -> BaseException | None:
     """Decide what a CancelledError from a handler means, and return the error to go on with.
 
-    That is None after a kill or a time limit, the CancelledError itself if other code cancelled the
-    task, and `HandlerCancelled` if the task was not cancelled and the handler merely raised it.
+    If the kernel cancelled the task, for a kill or a time limit, return None. If other code
+    cancelled the task, stop the actor and return the CancelledError. If nobody cancelled the task
+    and the handler merely raised the error, return a `HandlerCancelled`.
     """
     message, _, future = envelope[:3]
     is_by_kernel = cell._reason == KILLED or cell._limit.cancelled is cell._task

@@ -12,7 +12,11 @@ When messages move depends on the routing:
   ones that its host returns.
 - With "broadcast", never.
 - With any other routing, the backlog is shared out evenly whenever the workers change.
-- With any other routing, the backlog is levelled whenever the workers change.
+
+A *cell* is the kernel's record of one actor. A *host* is another node on which workers run. As in
+`pools.py`, the *members* are the workers that are neither removed nor stopping, and a member is
+*unable* while it keeps failing to start. A *marker* is a signal of the kernel that waits in the
+mailbox behind the earlier messages.
 """
 
 from __future__ import annotations
@@ -97,7 +101,10 @@ def level(queues: Sequence[Queue], more: list[Any]) -> None:
 
 
 def _evenly(picks: int, count: int) -> Callable[[Any], bool]:
-    """Return a test that accepts `picks` of the next `count` pooled items, at even distances."""
+    """Return a test that accepts `picks` of the next `count` pooled items, at even distances.
+
+    For example, `_evenly(2, 6)` accepts the third and the sixth.
+    """
     credit = 0
 
     def accepts(item: Any) -> bool:
@@ -111,9 +118,11 @@ def _evenly(picks: int, count: int) -> Callable[[Any], bool]:
 
 
 def _dealt(items: list[Any], counts: list[int]) -> list[list[Any]]:
-    """Deal the items round-robin, like cards, until each hand has its count.
+    """Split the items round-robin into lists, called hands, whose lengths are `counts`.
 
-    Each pass deals by slices to all hands that still need items, until the smallest one is full.
+    For example, the items a, b, c, d with the counts [1, 3] give [a] and [b, c, d]. A count below 1
+    gives an empty hand. Each pass fills all hands that still need items, by slices, until the
+    smallest of them is full.
     """
     hands: list[list[Any]] = [[] for _ in counts]
     start = 0
@@ -285,6 +294,7 @@ class NodePoolCell(PoolCell):
             await self._send_while_able(worker, partial(self._send_copy, worker.cell, envelope))
 
     async def _send_copy(self, cell: Cell, envelope: Envelope) -> None:
+        """Send one worker its copy of a broadcast. If it has ended, that is a dead letter."""
         if not await self._enter(cell, envelope, None):
             if self._reason is not None or self._is_drained:
                 raise self._nobody_left()
@@ -322,6 +332,7 @@ class NodePoolCell(PoolCell):
     # --- the backlog ---
 
     def _update_routing(self) -> None:
+        """Recompute which workers get messages, and have the backlog shared out among them."""
         members = tuple(self._members.values())
         able = tuple(worker for worker in members if worker.cell not in self._unable)
         workers = able or members
@@ -331,7 +342,8 @@ class NodePoolCell(PoolCell):
             if workers != self._workers:
                 self._workers = workers
             if self._is_shared:
-                # Share the backlog later, and so only once for all workers of a host.
+                # Share the backlog in a later callback. The workers of a host come and go together,
+                # and this way the messages move only once for all of them.
                 self.note_hosts()
             if not self._is_shared or not self._routed:
                 self._share_backlog()
@@ -375,6 +387,7 @@ class NodePoolCell(PoolCell):
         return by_arrival(items)
 
     def _share_by_key(self, workers: tuple[Worker, ...], items: list[Any]) -> None:
+        """Put each item into the mailbox of the worker that its key belongs to."""
         shares: dict[Cell, list[Any]] = {}
         for item in items:
             message = item[0]
@@ -406,6 +419,7 @@ class NodePoolCell(PoolCell):
             self.system.loop.call_soon(self._update, context=self.system._context.copy())
 
     def _update(self) -> None:
+        """Give workers to the eligible hosts that have none yet, and share out the backlog."""
         self._is_update_due = False
         if self._reason is not None or self._is_drained:
             return
@@ -537,6 +551,7 @@ def _broadcast(workers: tuple[Worker, ...], item: Any) -> None:
 
 
 def _pass_outcome(reply: Any, combined: Future[Any]) -> None:
+    """Copy the combined replies of a broadcast, or their error, to the asker's future."""
     if combined.cancelled() or reply.done():
         return
     error = combined.exception()

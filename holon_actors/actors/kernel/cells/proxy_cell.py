@@ -3,6 +3,9 @@
 A `ProxyCell` has the mailbox, the supervision and the time limits. Its instance is a proxy, which
 passes on one message at a time and waits. A `HostedCell` runs the real instance at the other end.
 `process.cell` and `process_child.system` derive from the two, and add the connection between them.
+
+A *cell* is the kernel's record of one actor, and the *instance* is the object whose handler and
+hooks the cell calls.
 """
 
 from __future__ import annotations
@@ -54,7 +57,10 @@ class ProxyCell(Cell):
             stash.append(self._current)
 
     def fail_aside(self, error: BaseException) -> None:
-        """Fail the actor with an error that the present message, if any, has not caused."""
+        """Fail the actor with an error that no message has caused, such as its process's death.
+
+        If a handler or hook is running, the failure takes effect after it has finished.
+        """
         if self._flags & BUSY:
             transitions.due(self, partial(transitions.fail, self, error))
         else:

@@ -4,6 +4,10 @@ A cell creates its `Rare` record when it first needs a stash, a timer, a watcher
 also holds three records that each belong to one module of `lifecycle/`: `LifecycleRecord` to
 `transitions`, `OrderRecord` to `ordering`, and `LimitRecord` to `shutdown_limit`. Only that module
 writes the record. Other modules of the kernel may read it.
+
+A *cell* is the kernel's record of one actor. The *instance* is the object of the user's `Actor`
+class, which a restart replaces. A *pipe* is a task that `Actor.pipe_to_self` has started. A *step*
+is a part of a start, a restart or a stop, and the cell's flag CONTROL says that a step is due.
 """
 
 from __future__ import annotations
@@ -29,6 +33,7 @@ if TYPE_CHECKING:
     from holon_actors.actors.kernel.supervision import Strategy
 
 
+# How long a starting child may delay its next sibling, unless its `Supervisor` sets another time.
 START_TIMEOUT_S = 10.0
 
 # The most entries in `Rare.marks`. Beyond that, every other entry is removed.
@@ -38,9 +43,9 @@ _MARKS = 64
 class Phase(enum.Enum):
     """How far a restart has come with the old instance."""
 
-    ACTIVE = "active"
+    ACTIVE = "active"  # No restart has begun to end the instance.
     RETIRING = "retiring"  # The cell waits for the handler, the `restarting` hook or the children.
-    RETIRED = "retired"  # There is no instance, and the next one waits for its turn.
+    RETIRED = "retired"  # There is no instance, and the next one has not been started yet.
 
 
 @dataclass(slots=True, eq=False, repr=False)
@@ -55,13 +60,14 @@ class LifecycleRecord:
     # The error and the failed message that the hooks of the next restart get.
     cause: tuple[BaseException, Any] | None = None
     error: BaseException | None = None  # The failure that ended the actor.
-    restarts: int = 0
+    restarts: int = 0  # The number of completed restarts.
     past: tuple[float, ...] = ()  # The times of this actor's restarts within the strategy's window.
     # The times of the children's restarts, for strategies that count them together.
     group_past: tuple[float, ...] = ()
     own_strategy: Strategy | None = None  # If set, it applies instead of the parent's strategy.
     temporary: bool = False  # The actor is never restarted, whatever the strategy decides.
     escalated: bool = False  # The actor has failed, and has passed the failure on to its parent.
+    # The children that have passed a failure on to this actor, and wait for the decision about it.
     escalated_children: tuple[Cell, ...] = ()
     stops_children: bool = False  # The actor is waiting for its children to stop.
     ended: tuple[asyncio.Future[None], ...] = ()  # These are resolved when the actor has ended.
@@ -91,9 +97,9 @@ class LimitRecord:
     """The time limit of a stop or a restart."""
 
     shutdown_s: float | None = None  # The `shutdown` that the actor's `Child` specifies.
-    shutdown_timer: asyncio.TimerHandle | None = None
+    shutdown_timer: asyncio.TimerHandle | None = None  # Fires when the time limit expires.
     is_lifted: bool = False  # Only `ref.stop()` waits for the actor, so the timer merely warns.
-    is_overdue: bool = False
+    is_overdue: bool = False  # The time limit has expired.
     cancelled: object = None  # The task that was cancelled so that the actor can stop or restart.
     has_abandoned_code: bool = False  # A handler or hook of this instance may still be running.
 
@@ -105,11 +111,13 @@ class Rare:
     # The handler that was in place before each `become`, the latest last.
     behaviours: list[Callable[[Any, Any], Any] | None] = field(default_factory=list)
     stash: list[Envelope] = field(default_factory=list)
-    signals: deque[Envelope] | None = None
+    signals: deque[Envelope] | None = None  # These are handled ahead of the mailbox.
     # A future for each caller that waits in `send` for space, in the order in which they came.
     senders: list[asyncio.Future[None]] = field(default_factory=list)
+    # The replies that `defer_reply` has taken over, and whose asks are still open.
     deferred: dict[DeferredReply, None] = field(default_factory=dict)
-    # Each mark is the number of the newest message, and the time of that count. See `arrival`.
+    # Each mark `(n, t)` says that the messages up to number `n` had arrived by the time `t`.
+    # Messages are numbered in the order of arrival. `arrival` reads the marks.
     marks: list[tuple[int, float]] = field(default_factory=list)
     # Timers and pipes are cancelled when the instance ends.
     timers: dict[Cancellable, None] = field(default_factory=dict)
@@ -117,9 +125,10 @@ class Rare:
     receive_timeout: ReceiveTimer | None = None
     # The event subscriptions that end with the actor. Those marked True end at a restart too.
     subscriptions: dict[Subscription, bool] | None = None
-    # `watchers` are told when this actor ends. This actor is told when one in `watching` ends.
+    # The actors that are notified when this actor ends.
     watchers: dict[Cell, None] = field(default_factory=dict)
-    watching: dict[Any, None] = field(default_factory=dict)
+    watching: dict[Any, None] = field(default_factory=dict)  # The actors that this actor watches.
+    # The groups that this actor is a member or a subscriber of.
     groups: dict[str, None] = field(default_factory=dict)
     lifecycle: LifecycleRecord = field(default_factory=LifecycleRecord)
     order: OrderRecord = field(default_factory=OrderRecord)

@@ -8,8 +8,8 @@
 
 An actor is RUNNING when it is made. If it has a `started` hook, it turns to STARTING at once.
 
-STARTING, RUNNING and RESTARTING turn to FAILED if a hook fails, or a child that escalates. STOPPED
-is final.
+STARTING, RUNNING and RESTARTING turn to FAILED if a hook fails, or if a child *escalates*: passes
+its own failure on to this actor. STOPPED is final.
 """
 
 from __future__ import annotations

@@ -10,6 +10,11 @@ ignores the thread's result, and continues with a new thread.
 
 The thread is that of a Pykka `ThreadingActor`. It is removed from Pykka's registry at once, because
 a program that uses Pykka itself may stop all actors there.
+
+A *cell* is the kernel's record of one actor, and BUSY is its flag for code that has not finished.
+Functions that handle messages in the thread return an *outcome*. That is None if nothing is left to
+do, or else the pair `(item, result)` of a mailbox item that the event loop must finish, and the
+exception or awaitable of its handler.
 """
 
 from __future__ import annotations
@@ -68,7 +73,8 @@ class Threads:
     __slots__ = ("_alive", "_changed", "_ending", "blocked_asks")
 
     def __init__(self) -> None:
-        # The threads that have run their last callback. Only the latest can still be running.
+        # The threads that have run their last callback, for `wait_ended` to join. Only the most
+        # recent of them can still be running, so older ones are dropped.
         self._ending: deque[threading.Thread] = deque(maxlen=64)
         self._alive: dict[threading.Thread, str] = {}  # The path of each thread's actor.
         self._changed: Callable[[], object] | None = None  # Wakes `wait_ended`.
@@ -143,6 +149,7 @@ def _close_coroutine(outcome: tuple[Any, Any] | None) -> None:
 
 
 def _close_result(done: Future[Any]) -> None:
+    """Close the coroutine that an abandoned hook has returned, if it has returned one."""
     if not done.cancelled() and done.exception() is None:
         _close_coroutine((None, done.result()))
 
@@ -294,6 +301,7 @@ class ThreadCell(Cell):
     # --- in the thread ---
 
     def _handle_one(self, envelope: Envelope, running: _ThreadWork) -> tuple[Any, Any] | None:
+        """Handle a single signal or message, unless the work was abandoned. Return its outcome."""
         with running.lock:
             if running.abandoned:
                 return None
@@ -347,14 +355,15 @@ class ThreadCell(Cell):
         if reply is not None and not running.abandoned:
             replied, self._replied = self._replied, False
             if not replied:
-                # `handling.reply` cannot be used: by the time it ran on the loop, `_replied` would
-                # belong to a later message.
+                # `handling.reply` cannot be used, because it reads `_replied` on the event loop. By
+                # then this thread may have changed `_replied` for a later message.
                 self.system._on_loop(self._answer, message, reply, result)
         return None
 
     # --- back on the loop ---
 
     def _answer(self, message: Any, reply: asyncio.Future[Any], result: Any) -> None:
+        """Reply to an ask with the result of a handler that has returned in the thread."""
         if reply.done():
             self.system._late_reply(self, message)
         else:
@@ -363,6 +372,7 @@ class ThreadCell(Cell):
                 self.system._log.class_as_reply(self, result, message)
 
     def _batch_done(self, outcome: tuple[Any, Any] | None) -> None:
+        """Free the cell after the thread's work, and finish the item in `outcome`, if any."""
         self._task = None
         self._flags &= ~BUSY
         item, result = outcome or (None, None)

@@ -4,6 +4,9 @@ Tools show the age of the oldest unread message, but a timestamp on each message
 every `tell`. Instead, messages are numbered by their position. If a turn leaves messages unread,
 the cell records a *mark*: the number of the newest message, and the time. A message's arrival time
 is that of the first mark that covers it, which is exact to within one turn of the event loop.
+
+A *cell* is the kernel's record of one actor. A *turn* is one run of an actor on the event loop, in
+which it handles a batch of messages.
 """
 
 from __future__ import annotations
@@ -24,7 +27,8 @@ if TYPE_CHECKING:
 def note_backlog(cell: Cell, unread: Sized) -> None:
     """Record when the messages left after a turn arrived, and check how many there are."""
     taken = _taken(cell)
-    # A queue that reorders may still hold the very first message.
+    # The marks of the messages up to number `gone` can be dropped. A queue that reorders may still
+    # hold the very first message, so it keeps all marks.
     gone = taken if _reordering(cell) is None else 0
     cell._uncommon().note_arrivals(gone, taken + len(unread), cell._dispatcher.now)
     watch_depth(cell, unread)
@@ -36,7 +40,8 @@ def watch_depth(cell: Cell, unread: Sized) -> None:
     if type(mailbox) is not Unbounded:
         return
     if len(unread) > mailbox.high_water:
-        # Keeps this function called after each turn, so that it notices when the number falls.
+        # With `_attended`, the cell calls this function after every turn, even with an empty
+        # mailbox. That is how the function notices that the number has fallen again.
         cell._attended = True
         cell.system._high_water(cell, len(unread))
     elif cell._attended and len(unread) < mailbox.high_water / 2:
@@ -57,8 +62,9 @@ def oldest_arrival(cell: Cell) -> float | None:
 
 
 def _taken(cell: Cell) -> int:
-    """Return how many messages have left the queue, handled or dropped. Unread messages are
-    numbered from there.
+    """Return how many messages have left the queue, handled or dropped.
+
+    If that is n, the unread messages have the numbers n + 1, n + 2 and so on.
     """
     queue = cell._queue
     taken = queue.taken if isinstance(queue, QueueBase) else None

@@ -3,6 +3,10 @@
 A *held* actor has the flag HELD, so it starts no message. It keeps its mailbox and its place in the
 tree. It can be stopped and restarted, and stays held after a restart. Messages to a pool go to its
 workers, so holding a pool holds them too. All functions run on the event loop's thread.
+
+A *cell* is the kernel's record of one actor, and HELD is one of its flags. A *signal* is a message
+from the kernel, such as `Terminated`. A *marker* is a signal of the kernel that waits in the
+mailbox behind the earlier messages.
 """
 
 from __future__ import annotations
@@ -81,11 +85,13 @@ def handle_next(cell: Cell) -> Any:
 
 
 def _begin(cell: Cell, item: Any) -> None:
+    """Start the handler for one item, in the actor's thread or on the event loop."""
     if isinstance(cell, ThreadCell):
         cell._run_in_thread(partial(cell._handle_one, item), cell._batch_done)
         return
     if not is_pooled(item):
         item = opened(item)
     cell._dispatcher.run_now(cell, item)
-    # `run_now` has counted the item, but `handle_next` counts messages itself, and not signals.
+    # Undo the count that `run_now` has made. `handle_next` has counted a message already, and a
+    # signal must not be counted at all.
     cell._processed -= 1

@@ -25,8 +25,9 @@ if TYPE_CHECKING:
 
 
 _PER_SECOND = 10
-# The actors in these packages serve Holon's own protocols, so users cannot change their mailboxes.
-# Other packages are left out because their actors, such as proxies, have a user's mailbox.
+# The actors in these packages get no warning about a long mailbox. They serve Holon's own
+# protocols, so users cannot change their mailboxes. Holon's other packages are not listed, because
+# their actors, such as proxies, have a mailbox that a user has chosen.
 _OWN_PACKAGES = tuple(
     f"holon_actors.{name}."
     for name in ("runtime", "serving", "mesh", "distributed", "viz", "integrations", "cli")

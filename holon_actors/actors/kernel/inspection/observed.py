@@ -2,6 +2,9 @@
 
 A flag that the dispatcher checked in each turn would slow down systems that use neither. So the
 dispatcher object changes its class instead, to a subclass that does the extra work.
+
+The *dispatcher* runs the actors on the event loop, each for a *turn* in which it handles a batch of
+messages. Traces are sampled: `tracer.left` counts down the messages until the next trace starts.
 """
 
 from __future__ import annotations
@@ -22,7 +25,8 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-# This is called in every turn, where a look-up through `super()` would be a noticeable cost.
+# `_TracingDispatcher` calls this in every turn, where a look-up through `super()` would be a
+# noticeable cost.
 _run = Dispatcher._run
 
 
@@ -78,6 +82,7 @@ _KINDS: dict[tuple[bool, bool], type[Dispatcher]] = {
 
 
 def _adapt(dispatcher: Dispatcher) -> None:
+    """Give the dispatcher the class that matches its fields `times` and `tracer`."""
     if type(dispatcher) in _KINDS.values():
         is_measuring = dispatcher.times is not None
         is_tracing = dispatcher.tracer is not None

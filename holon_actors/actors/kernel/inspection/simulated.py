@@ -1,7 +1,9 @@
 """The two things that a simulation does to a cell from inside the kernel.
 
-A real turn handles a batch of messages. `single_turn` handles only one, so that the simulation can
-choose which actor runs after each message. `crash` ends actors as the death of their process would.
+A *cell* is the kernel's record of one actor, and a *turn* is one run of that actor on the event
+loop. A real turn handles a batch of messages. `single_turn` handles only one, so that the
+simulation can choose which actor runs after each message. `crash` ends actors as the death of their
+process would.
 """
 
 from __future__ import annotations
@@ -23,7 +25,10 @@ _LOOK_EVERY = 64
 
 
 def single_turn(cell: Cell, record: Callable[[Cell, Envelope], None]) -> None:
-    """Let an actor handle one message, which `record` gets first, or do a step that is due."""
+    """Let an actor handle one message, or take a lifecycle step that is due.
+
+    `record` is called with the message's envelope before the handler.
+    """
     try:
         if cell._flags:
             cell.gated_turn()
@@ -59,8 +64,10 @@ def _handle_one(cell: Cell, record: Callable[[Cell, Envelope], None]) -> None:
 
 
 def _reports_turns(cell: Cell) -> bool:
-    """Return True if each turn of the actor has to be reported, to a pending `send`, a receive
-    timer or the home of a guest.
+    """Return whether every turn of the actor must end with `after_batch`.
+
+    It must if a `send` waits for space, if the actor has a receive timeout, or if the actor is a
+    guest, which reports its progress to the node that has spawned it.
     """
     rare = cell._rare
     if rare is None:

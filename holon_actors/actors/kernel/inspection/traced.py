@@ -8,6 +8,10 @@ context variable.
 
 New traces are sampled. `tracer.left` counts down the messages until the next one, and the
 dispatcher in `observed` then starts a trace with a message that has none.
+
+A *span* is the record of one piece of work in a trace, here of one handler call. A *cell* is the
+kernel's record of one actor. A *turn* is one run of an actor on the event loop, in which it handles
+a batch of messages. An *envelope* is the mailbox entry `(message, sender, reply)`.
 """
 
 from __future__ import annotations
@@ -87,9 +91,9 @@ class TracedCell(Cell):
         return message, sender, None, trace
 
     def run_traced(self, envelope: Envelope, tracer: Tracer) -> bool:
-        """Queue an ask for a turn if it belongs to a trace or starts one, and return whether so.
+        """Queue an ask for a turn if it belongs to a trace or starts one. Return True if queued.
 
-        The ask could be handled at once, but only a turn records spans.
+        The actor is idle and could handle the ask at once, but spans are recorded only in turns.
         """
         trace = current_trace.get()
         if trace is None:
@@ -146,9 +150,10 @@ class TracedCell(Cell):
         return _Wait(self, type(message), tracer, span, "", self._started_at, awaitable)
 
     def _has_queue(self) -> bool:
-        """Create the queue if needed, as the slot `_first` has no place for a trace.
+        """Make sure that the cell has a queue. Return False if the actor has ended.
 
-        Return False if the actor has ended.
+        A cell without a queue keeps its first message in `_first`, which is not used for a message
+        with a trace.
         """
         if self._queue is None:
             with self._dispatcher.lock:

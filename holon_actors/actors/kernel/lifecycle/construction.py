@@ -21,9 +21,9 @@ class Construction:
     __slots__ = ("_ended", "_progress", "_settled", "error", "supervised")
 
     def __init__(self) -> None:
-        self._ended = False
+        self._ended = False  # Whether the constructor has returned or raised.
         self._progress = threading.Event()  # Set when the constructor ends or needs the event loop.
-        self._settled = threading.Event()
+        self._settled = threading.Event()  # Set when the event loop has dealt with that end.
         self.error: BaseException | None = None
         self.supervised = False  # True once `spawn` has returned, so the supervisor gets the error.
 
@@ -59,7 +59,7 @@ class Construction:
 
 
 def release_loop() -> None:
-    """End the wait of a `spawn` that blocks the event loop for the calling constructor, if any.
+    """If the caller is a constructor for which `spawn` blocks the event loop, end that wait.
 
     Call this before blocking a thread until the event loop has done something.
     """

@@ -3,6 +3,9 @@
 A hook may be async, so it runs as part of a *step*: a coroutine in a task that keeps the cell BUSY.
 If a hook ignores its cancellation at a time limit, the cell abandons the step and goes on. Should
 the hook return after all, `_Abandoned` ends the step before it can change the cell.
+
+A *cell* is the kernel's record of one actor. While its flag BUSY is set, the actor starts no
+message. The *instance* is the object of the user's `Actor` class, which a restart replaces.
 """
 
 from __future__ import annotations
@@ -57,6 +60,7 @@ def run_step(cell: Cell, step: Coroutine[Any, Any, None]) -> None:
 
 
 async def _as_step(cell: Cell, step: Coroutine[Any, Any, None]) -> None:
+    """Await a step, and then free the cell, unless the cell has abandoned the step meanwhile."""
     task = asyncio.current_task()
     step_cells = cell.system._step_cells
     step_cells[task] = cell

@@ -11,6 +11,11 @@ later restart takes the actor over in whatever phase it is, and the earlier one 
 Actors that wait for each other could block this order until a time limit. For example, a handler
 that must finish before its actor stops may ask a sibling that resumes only after the restart. Such
 a request is *in vain*. `note_request` and `waits_in_vain` recognize the usual cases at once.
+
+A *cell* is the kernel's record of one actor. The *instance* is the object of the user's `Actor`
+class, which a restart replaces. To *retire* an instance is to end it for a restart. The cell's flag
+WAITING keeps an actor from handling messages during the restart, and BUSY means that a handler or
+hook is running.
 """
 
 from __future__ import annotations
@@ -49,7 +54,7 @@ class OrderedRestart:
         system = cells[0].system
         self._cells = cells
         self._loop = system.loop
-        self._start_at = self._loop.time() + delay_s
+        self._start_at = self._loop.time() + delay_s  # When the backoff is over.
         self._retire = retire
         self._start = start
         self._take_over()
@@ -57,7 +62,8 @@ class OrderedRestart:
     def _take_over(self) -> None:
         """Own the actors, and keep them from taking further messages.
 
-        The healthy siblings before a busy actor continue, because its handler may need them.
+        If an actor is busy, the running siblings that come before it are not paused, because its
+        handler may need their replies.
         """
         may_pause = True
         for cell in reversed(self._cells):
@@ -77,15 +83,21 @@ class OrderedRestart:
         return self._owns(cell) and cell._lifecycle.phase is not Phase.RETIRED
 
     async def run(self, first: Cell | None = None) -> None:
-        """Do the restart. With `first`, no actor starts before that one is ready."""
+        """Retire the old instances, wait for the backoff, and start the new ones.
+
+        `first` is an earlier sibling that does not restart. No actor starts before it is ready.
+        """
         for cell in reversed(self._cells):
             if self._has_old_instance(cell):
                 self._retire(cell)
                 await self._wait_while(cell, self._has_old_instance)
+
+        # Wait for the backoff. The wait ends early if this restart no longer owns any actor.
         if self._start_at > self._loop.time():
             for cell in self._cells:
                 if not await self._wait_while(cell, self._owns, self._start_at):
                     break
+
         previous = first
         for cell in self._cells:
             if previous is not None and self._owns(cell):
@@ -96,7 +108,10 @@ class OrderedRestart:
                 previous = cell
 
     async def _wait_until_ready(self, cell: Cell, following: Cell) -> None:
-        """Wait for an actor, and for the children of a `Supervisor`, each for a limited time."""
+        """Wait until `cell` is ready, so that the later sibling `following` can start.
+
+        For a `Supervisor`, also wait for its children. Each of these waits has its own time limit.
+        """
         assert cell._parent is not None
         timeout_s = cell._parent._order.start_timeout_s
         is_awaited = partial(self._delays, following)
@@ -193,6 +208,7 @@ def _may_start(cell: Cell) -> bool:
 
 
 def _is_running(cell: Cell) -> bool:
+    """Return whether an actor has started, and is not part of a pending restart."""
     is_running = cell._state is State.RUNNING and cell._order.restart is None
     return is_running and not cell._starts_children_elsewhere()
 
@@ -276,6 +292,7 @@ def note_request(target: Cell, sender: Any) -> None:
 
 
 def _note_request_of(caller: Cell, target: Cell) -> None:
+    """Do the work of `note_request`, for a caller that is known to be a local actor."""
     is_ending = caller.is_ending
     if _restarts_with(caller, target):
         if target._state is State.RUNNING:  # The old instance can reply until its turn to stop.
@@ -287,6 +304,7 @@ def _note_request_of(caller: Cell, target: Cell) -> None:
 
 
 def _continue(cell: Cell) -> None:
+    """Let an actor that is paused for a restart handle messages, unless it is being retired."""
     if cell._lifecycle.phase is Phase.ACTIVE:
         cell._flags &= ~WAITING
         cell._reschedule()

@@ -3,6 +3,10 @@
 A timer runs while the stop or restart waits for the actor's code. When it fires, the actor is
 *overdue*, and that code is cancelled. Code that still runs `GRACE_S` later is *abandoned*: the cell
 goes on without it. `shutdown_limit` explains which limit applies, and keeps its state.
+
+A *cell* is the kernel's record of one actor, and has the flag BUSY while a handler or hook runs.
+The limit is *lifted*, and only logs a warning, while nothing but the program's own `stop()` waits
+for the actor.
 """
 
 from __future__ import annotations
@@ -45,7 +49,7 @@ def limit_if_ending(cell: Cell) -> None:
 
 
 def enforce_limit(cell: Cell) -> None:
-    """Apply the limit to a stop that the program requested, as the kernel now waits for it."""
+    """Make a lifted limit apply again, as a restart, a kill or another stop waits for it."""
     if not restore_limit(cell):
         return
     if cell._flags & BUSY:
@@ -76,7 +80,11 @@ def limit_next_phase(cell: Cell) -> None:
 
 
 def _overdue(cell: Cell) -> None:
-    """Cancel the code that an actor waits for, or abandon it if that was done before."""
+    """Act on an expired timer, according to what the actor is waiting for.
+
+    Children that have not stopped are killed. A handler or hook is cancelled at the first expiry,
+    and abandoned at the second. A lifted limit only logs a warning.
+    """
     lifecycle = cell._lifecycle
     seconds = shutdown_s(cell)
     was_cancelled = _is_cancelled_by_limit(cell)

@@ -9,6 +9,9 @@ applies again once a restart, a kill or the parent's stop waits for the actor to
 
 When the time is over, `overdue` cancels the code. Code that still runs a moment later is
 *abandoned*: the cell continues without it, and it can no longer change the cell.
+
+A *cell* is the kernel's record of one actor. The *instance* is the object of the user's `Actor`
+class, which a restart replaces. A `Child` is an entry in the list of a `Supervisor`.
 """
 
 from __future__ import annotations
@@ -38,7 +41,8 @@ def shutdown_s(cell: Cell) -> float:
     configured_s = _configured_s(cell)
     if configured_s is not None:
         return configured_s
-    # The shutdown of a system has its own timeout, and so have Holon's components.
+    # The default limit does not apply during the shutdown of the system, or to Holon's own actors.
+    # Both have timeouts of their own.
     is_exempt = cell.system._shutdown is not None or cell._is_internal()
     return math.inf if is_exempt else DEFAULT_S
 

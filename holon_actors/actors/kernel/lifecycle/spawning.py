@@ -3,6 +3,10 @@
 The constructor runs within the call of `spawn`, so the caller gets its exception. A *deferred*
 actor is different: it gets a cell now and an instance later, from an ordered start. Programs
 may spawn actors by the million, so the usual case shares its default values and makes few calls.
+
+A *cell* is the kernel's record of one actor. The *instance* is the object of the user's `Actor`
+class. In an *ordered start*, siblings get their instances one after another, as the children of a
+`Supervisor` do.
 """
 
 from __future__ import annotations
@@ -79,6 +83,7 @@ def spawn(
     if parent._state in ENDED:
         raise ActorStopped(parent.address, "stopping")
     parent._check_new_child()
+
     kind = options.cell or _cell_kind(system, options.dispatcher)
     policy = options.supervision or _ONE_FOR_ONE
     mailbox = options.mailbox or _UNBOUNDED
@@ -91,10 +96,11 @@ def spawn(
     system._live += 1
     if options.own_strategy is not None:
         transitions.set_own_strategy(cell, options.own_strategy)
+
     if options.is_deferred:
         transitions.defer(cell)
         return cell
-    if cell._flags & ELSEWHERE:
+    if cell._flags & ELSEWHERE:  # The cell makes its instance itself, for example in a thread.
         cell._construct()
         return cell
     try:

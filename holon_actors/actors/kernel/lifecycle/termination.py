@@ -3,6 +3,10 @@
 Nobody may be left waiting. `finish` ends the whole actor: it cancels timers and pipes, fails the
 open asks, turns unread messages into dead letters, and notifies watchers. `leave_instance` ends
 only what the old instance owned, and keeps the mailbox for the new one.
+
+A *cell* is the kernel's record of one actor. The *instance* is the object of the user's `Actor`
+class, which a restart replaces. A *pipe* is a task that `Actor.pipe_to_self` has started. A *dead
+letter* is the event that reports a message which no actor will handle.
 """
 
 from __future__ import annotations
@@ -65,6 +69,7 @@ def _leave_parent(cell: Cell) -> None:
 
 
 def _notify_end(cell: Cell, rare: Rare, reason: str) -> None:
+    """Remove an ended actor from its groups and watches, and notify all who wait for its end."""
     clear_limit(cell)
     leave_order(cell)
     for name in tuple(rare.groups):
@@ -81,6 +86,7 @@ def _notify_end(cell: Cell, rare: Rare, reason: str) -> None:
 
 
 def _reject_unread(cell: Cell) -> None:
+    """Reject the stashed and unread messages of an ended actor, and release waiting callers."""
     first_item, queue = take_unread(cell)
     rare = cell._rare
     if not queue and first_item is None and rare is None:
@@ -117,6 +123,7 @@ def reject_late(cell: Cell, queue: Queue) -> None:
 
 
 def _reject(cell: Cell, envelope: Envelope, ended: ActorStopped) -> None:
+    """Fail an ask with `ended`, or make a tell a dead letter. A signal is just dropped."""
     if is_marker(envelope):
         return
     message, sender, reply = envelope
@@ -127,6 +134,7 @@ def _reject(cell: Cell, envelope: Envelope, ended: ActorStopped) -> None:
 
 
 def _release_waiting(rare: Rare, ended: ActorStopped) -> None:
+    """Empty the stash, fail the deferred replies, and wake the callers that wait in `send`."""
     rare.stash.clear()
     for reply in tuple(rare.deferred):
         reply._abandon(ended)
@@ -169,6 +177,7 @@ def _cancel_work(cell: Cell, rare: Rare) -> None:
 
 
 def _cancel_subscriptions(rare: Rare, *, only_owned: bool) -> None:
+    """Cancel the event subscriptions, or with `only_owned` those that end with the instance."""
     for subscription, is_owned in tuple((rare.subscriptions or {}).items()):
         if is_owned or not only_owned:
             subscription.cancel()

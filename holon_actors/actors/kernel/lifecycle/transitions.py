@@ -11,6 +11,10 @@ time limit cancels the step that is running.
 
 A restart first *retires* the old instance: `_retire`, `_call_restarting`, `_leave` and `_retired`
 follow each other. Then `_start_instance` builds the new one.
+
+A *cell* is the kernel's record of one actor. The *instance* is the object of the user's `Actor`
+class, which a restart replaces. BUSY, CONTROL and WAITING are flags of the cell: see `cells.flags`.
+A failure *escalates* when the child passes it on, so that the parent fails too.
 """
 
 from __future__ import annotations
@@ -64,6 +68,7 @@ def start(cell: Cell) -> None:
 
 
 async def _first_hook(cell: Cell, hook: Callable[..., Any], *args: Any) -> None:
+    """Run the hook that starts an actor. The actor is then RUNNING, or has failed."""
     error = await run_hook(cell, hook, *args)
     if error is not None:
         fail(cell, error)
@@ -185,6 +190,7 @@ def fail(cell: Cell, error: BaseException, message: Any = None) -> None:
 
 
 def _restart_failed(cell: Cell, error: BaseException, message: Any, delay_s: float) -> None:
+    """Restart a failed actor after `delay_s`, with the siblings that its strategy includes."""
     parent = cell._parent
     assert parent is not None
     cell._lifecycle.cause = (error, message)
@@ -255,6 +261,7 @@ def resume(cell: Cell) -> None:
 
 
 def _awaits_decision(child: Cell) -> bool:
+    """Return whether a child has escalated, and still waits for the decision about its parent."""
     lifecycle = child._lifecycle
     return child._state is State.FAILED and lifecycle.escalated and child._order.restart is None
 
@@ -276,6 +283,7 @@ def share_failure(cell: Cell, error: BaseException) -> None:
 
 
 def _escalate(cell: Cell, parent: Cell, error: BaseException) -> None:
+    """Make the parent fail with its child's error. A top-level actor is stopped instead."""
     lifecycle = cell._lifecycle
     lifecycle.escalated = True
     lifecycle.error = error
@@ -294,8 +302,10 @@ def _escalate(cell: Cell, parent: Cell, error: BaseException) -> None:
 
 
 def _fail_for(parent: Cell, child: Cell, error: BaseException) -> None:
-    """Let the parent fail for its child, if the child still waits for a decision, or if the
-    parent's code was cancelled for it.
+    """Fail a parent that was busy when its child escalated `error`.
+
+    The parent is spared if the child has been dealt with meanwhile, unless a time limit has
+    cancelled the parent's handler or hook because of this failure.
     """
     lifecycle = parent._lifecycle
     if lifecycle.phase is Phase.ACTIVE:
@@ -335,8 +345,10 @@ def restart_group(
 
 
 def _waits_for_its_turn(cell: Cell) -> bool:
-    """Return whether an actor waits in an earlier ordered start. It joins the next restart of its
-    siblings, so that there is one order.
+    """Return whether an actor is still waiting to be started by an earlier `OrderedRestart`.
+
+    Such an actor joins the next restart of its siblings. Otherwise two restarts would each start
+    some of the siblings, in no common order.
     """
     rare = cell._rare
     if rare is None or rare.order.restart is None:
@@ -356,7 +368,7 @@ def restart(cells: Sequence[Cell], delay_s: float = 0.0, *, after: Cell | None =
 
 
 def restart_afresh(parent: Cell, cells: Sequence[Cell], error: BaseException) -> None:
-    """Restart children, each by itself, and forget the restarts that count against their limit."""
+    """Restart each of the children independently, and reset their restart limits."""
     parent._lifecycle.group_past = ()
     for cell in cells:
         lifecycle = cell._lifecycle
@@ -384,6 +396,7 @@ def _retire(cell: Cell) -> None:
 
 
 def _call_restarting(cell: Cell) -> None:
+    """Take the old instance from the cell, and run its `restarting` hook. `_leave` is next."""
     if cell._state is not State.RESTARTING:
         cell._become(State.RESTARTING)
     old, cell._actor = cell._actor, None
@@ -403,12 +416,13 @@ async def _restarting(cell: Cell, old: Actor) -> None:
 
 
 def end_instance(cell: Cell) -> None:
-    """End all that the instance owns, and make what it still sends to itself outdated."""
+    """End all that the instance owns. Later messages of its timers and pipes are dropped."""
     cell._lifecycle.generation += 1
     leave_instance(cell)
 
 
 def _leave(cell: Cell, old: Actor | None) -> None:
+    """End what the old instance owns, and stop its children. `_retired` is next."""
     lifecycle = cell._lifecycle
     end_instance(cell)
     if old is not None and cell._limit.has_abandoned_code:
@@ -421,6 +435,7 @@ def _leave(cell: Cell, old: Actor | None) -> None:
 
 
 def _retired(cell: Cell) -> None:
+    """Note that the old instance is gone, and clear what was recorded about its failure."""
     lifecycle = cell._lifecycle
     reset_limit(cell)
     lifecycle.phase = Phase.RETIRED
@@ -429,10 +444,11 @@ def _retired(cell: Cell) -> None:
     lifecycle.group_past = ()  # The children of the new instance start with a fresh limit.
     lifecycle.error = None
     cell._context = None
-    cell._become(State.FAILED)
+    cell._become(State.FAILED)  # This is also the state of an actor that waits for its backoff.
 
 
 def _start_instance(cell: Cell) -> None:
+    """Build the next instance, and run its `started` or, after a restart, `restarted` hook."""
     lifecycle = cell._lifecycle
     cause, lifecycle.cause = lifecycle.cause, None
     lifecycle.phase = Phase.ACTIVE
@@ -497,6 +513,7 @@ def stop_failed(cell: Cell, error: BaseException) -> None:
 
 
 def _note_stop(cell: Cell) -> None:
+    """Schedule the stop of an actor whose `_reason` is set, and notify its parent."""
     due(cell)
     if cell._parent is not None:
         cell._parent._child_stops(cell)
@@ -524,6 +541,7 @@ def kill(cell: Cell) -> None:
 
 
 def _start_stop(cell: Cell) -> None:
+    """Stop an actor that is not busy: at once, or in a step if it has children or a hook."""
     cell._become(State.STOPPING)
     if cell._rare is not None:
         cell._rare.lifecycle.steps = ()
@@ -539,6 +557,7 @@ def _start_stop(cell: Cell) -> None:
 
 
 async def _stop(cell: Cell) -> None:
+    """Stop the children, run the `stopped` hook, and end the actor whatever happens."""
     try:
         if cell._lifecycle.stops_children:
             await stop_children(cell)
@@ -550,7 +569,8 @@ async def _stop(cell: Cell) -> None:
             _report(cell, error, None, Directive.STOP)
     except asyncio.CancelledError:
         if cell._reason != KILLED:
-            # FAILED must stay. A `Supervisor` restarts a permanent child that ends as KILLED.
+            # The actor counts as killed, unless it has failed. FAILED must not become KILLED, or a
+            # `Supervisor` would restart a permanent child that its strategy has just stopped.
             cell._reason = FAILED if cell._reason == FAILED else KILLED
             raise
         task = asyncio.current_task()
