@@ -1,7 +1,8 @@
 """Picks one page of actors from a walk over the tree, and describes each in a row.
 
-The module only reads the cells. A walk over a million actors is affordable: rows are made only for
-the picked actors, and the caller may pause the walk between any two actors.
+The module only reads the *cells*, the kernel's records of the actors. A walk over a million actors
+is affordable: rows are made only for the picked actors, and the caller may pause the walk between
+any two actors.
 """
 
 from __future__ import annotations
@@ -39,13 +40,13 @@ class Picker:
     """Keeps the first `offset` + `limit` actors by a sort key, out of any number."""
 
     def __init__(self, sort: str, offset: int, limit: int, now: float) -> None:
-        self._key = SORTS.get(sort)
+        self._key = SORTS.get(sort)  # None keeps the order of the walk.
         self._offset = offset
         self._keep = offset + limit
         self._now = now
         # A heap of (sort value, negated position in the walk, cell), with the worst entry on top.
         self._best: list[tuple[float, int, Cell]] = []
-        self.total = 0
+        self.total = 0  # The number of actors offered so far.
 
     def offer(self, cell: Cell) -> None:
         """Consider an actor."""

@@ -2,8 +2,9 @@
 
 Sending every actor each second would be too much. So each request walks over the actors and updates
 a `ChangeTable`, and the client gets only the rows that changed since its last request. One walk
-serves all clients that ask while it goes on. It reads the cells without involving the actors, and
-yields to the event loop now and then. The table is dropped when no client has asked for a while.
+serves all clients that ask while it goes on. It reads the *cells*, the kernel's records of the
+actors, without involving the actors, and yields to the event loop now and then. The table is
+dropped when no client has asked for a while.
 
 A row has *fixed* values, which are sent once, and values that change. `ActorChanges` lists both.
 """
@@ -56,23 +57,23 @@ class ActorWatch:
         # The names of the tables start with this prefix. No other system has the same one, even if
         # it runs later at the same address or in this process.
         self._prefix = f"{os.getpid()}-{int(system.clock() * 1e6)}"
-        self._tables = 0
-        self._total = 0
-        self._walks = 0
+        self._tables = 0  # The number of tables opened so far.
+        self._total = 0  # The actors that the last walk found, including those without a row.
+        self._walks = 0  # The number of walks started so far.
         self._started_at = 0.0  # When the last walk started.
-        self._took_s = 0.0
-        self._asked_at = 0.0
+        self._took_s = 0.0  # How long the last walk occupied the event loop.
+        self._asked_at = 0.0  # When a client last asked.
         self._timer: asyncio.TimerHandle | None = None
 
     async def changes(self, request: GetActorChanges) -> ActorChanges:
         """Return the changes since the client's last request."""
         clock = self._system.clock
         self._asked_at = clock()
-        walks = self._walks
+        walks_before = self._walks
         async with self._walk_lock:
             table = self._table or self._open()
             # A walk that has started since this request came is fresh enough.
-            if self._walks == walks:
+            if self._walks == walks_before:
                 self._walks += 1
                 self._started_at = clock()
                 await self._update(table)
@@ -80,7 +81,7 @@ class ActorWatch:
             return self._answer(table, self._table_name, revision)
 
     def all_actors(self) -> ActorChanges:
-        """Return all actors at once. Another thread asks so while the event loop is blocked."""
+        """Return all actors in one step. Another thread calls this while the loop is blocked."""
         table = ChangeTable()
         for _ in self._slices(table, []):
             pass
@@ -135,6 +136,7 @@ class ActorWatch:
         return table
 
     def _expire(self) -> None:
+        """Drop the table if no client has asked for `_IDLE_S`, or else check again later."""
         left_s = self._asked_at + _IDLE_S - self._system.clock()
         if left_s > 0:
             self._timer = self._system.loop.call_later(left_s, self._expire)
@@ -197,6 +199,7 @@ def _with_parents(cell: Cell) -> list[Cell]:
 
 
 def _put(table: ChangeTable, cell: Cell) -> None:
+    """Put an actor's row into the table. `ActorChanges` describes the order of the values."""
     restarts = cell.restarts
     state = state_of(cell)
     host = _host(cell.node)
@@ -215,7 +218,7 @@ def _put(table: ChangeTable, cell: Cell) -> None:
 
 
 def _host(node: str | None) -> tuple[str, ...]:
-    """Return the last value of a row, which only a remote child with a host has."""
+    """Return the optional last value of a row: the node on which the actor runs, if remote."""
     return () if node is None else (node,)
 
 
@@ -239,6 +242,7 @@ def _put_inside(table: ChangeTable, process: Cell, rows: list[ActorRow], fetched
 
 
 def _fixed(table: ChangeTable, cell: Cell) -> tuple[int, str, str]:
+    """Return the values of a row that never change: the parent's number, name and class."""
     parent = cell.parent_cell
     parent_number = 0 if parent is None else table.number_of(parent.uid)
     return parent_number, cell.name, class_name_of(cell)

@@ -31,10 +31,12 @@ async def deliver(system: ActorSystem, queries: QueryHandler, request: Deliver) 
     if isinstance(cell, Refused):
         return cell
     await _load_pydantic(system)
-    # For a process actor, `actor_class` is the proxy, and `_module` is that of the user's class.
-    near = getattr(cell, "_module", cell.actor_class.__module__)
+    # If several message classes have the requested name, the one in the module of the actor's class
+    # is used. For an actor in a process, `actor_class` is only a proxy, and `_module` has the
+    # module of the user's class.
+    actor_module = getattr(cell, "_module", cell.actor_class.__module__)
     try:
-        message = message_from(request.text, system.ref, near=near)
+        message = message_from(request.text, system.ref, near=actor_module)
         if request.ask:
             return Asked(plain(await cell.ask(message, request.timeout_s)))
         return await _send(cell, message, request.timeout_s)

@@ -1,6 +1,7 @@
 """Describes one actor in full, for the admin request `Inspect`.
 
-Everything is read from the actor's cell, so this also works for an actor that is stuck.
+Everything is read from the actor's *cell*, the kernel's record of it, so this also works for an
+actor that is stuck.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from holon_actors.actors.kernel.inspection.backlog import holdings
 from holon_actors.actors.kernel.mailbox import Mailbox
 from holon_actors.util.user_errors import safe_repr
 
-_LISTED_MAX = 100
+_LISTED_MAX = 100  # The most watched actors, and the most groups, that are listed.
 
 
 def detail_of(cell: Cell, now: float, last_failure: str) -> ActorDetail:
@@ -48,7 +49,8 @@ def class_name_of(cell: Cell) -> str:
 
     For an actor in a process of its own, only the plain class name is known here.
     """
-    # For a remote child, `actor_class` is the proxy, and `hosted_class` is the user's class.
+    # For an actor that runs on another node, `actor_class` is only a proxy, and `hosted_class` is
+    # the user's class.
     cls = getattr(cell, "hosted_class", cell.actor_class)
     return cls.__name__ if hasattr(cell, "pid") else f"{cls.__module__}.{cls.__qualname__}"
 

@@ -2,6 +2,9 @@
 
 Each field is listed here by name, so nothing else gets into a report: no environment variables,
 command line, keys or contents of messages.
+
+A *link* is the connection to another node. Its `Conversation` has the asks and watches that go over
+it, and its *session* numbers and acknowledges the packets.
 """
 
 from __future__ import annotations

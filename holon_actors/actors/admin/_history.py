@@ -60,9 +60,9 @@ class EventHistory:
         self._clock = clock
         # Each entry is an event's number, time, class name, actor path and text.
         self._events: deque[tuple[int, float, str, str, str]] = deque(maxlen=_EVENTS_MAX)
-        self._count = 0
+        self._count = 0  # The number of the newest event that was kept.
         self._throttle = Throttle(_PER_SECOND)
-        self._dropped = 0
+        self._dropped = 0  # The events that exceeded the limit per second.
 
     def listen(self, system: ActorSystem) -> Subscription:
         """Record the events of `system` until the returned subscription is cancelled."""

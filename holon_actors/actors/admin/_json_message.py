@@ -1,9 +1,9 @@
 """Builds messages from JSON text: `{"type": "Deposit", "amount": 5}` becomes a `Deposit`.
 
-Only classes on the allow-list of the wire codec can be built. "type" is the wire name of a class,
-or the last part of the wire name if that is unique. The fields are checked by their type hints, as
-the input of flows is, and unknown fields are rejected. JSON without "type" is passed on as a plain
-value.
+Only classes that are registered for sending to other nodes can be built. The name under which a
+class is registered is its *wire name*. "type" is the wire name of a class, or the last part of the
+wire name if that is unique. The fields are checked by their type hints, as the input of flows is,
+and unknown fields are rejected. JSON without "type" is passed on as a plain value.
 """
 
 from __future__ import annotations
@@ -74,6 +74,7 @@ def _suggestion(name: str, wire_names: list[str]) -> str:
 
 
 def _make(cls: type, json_fields: dict[str, Any], to_ref: ToRef) -> Any:
+    """Build a message of class `cls` from its fields in JSON. Raises `MessageRejected`."""
     if hasattr(cls, "model_validate"):
         return _of_model(cls, json_fields)
     if not is_dataclass(cls):
@@ -106,6 +107,7 @@ def _check_names(cls: type, json_fields: Iterable[str], accepted: dict[str, Fiel
 
 
 def _value(cls: type, field: str, hint: Any, json_value: Any, to_ref: ToRef) -> Any:
+    """Convert a field's JSON value to its type hint. An address becomes an `ActorRef`."""
     if isinstance(json_value, str) and (get_origin(hint) or hint) is ActorRef:
         try:
             return to_ref(json_value)
@@ -129,6 +131,7 @@ def _of_model(cls: Any, json_fields: dict[str, Any]) -> Any:
 
 
 def _first_reason(error: Any) -> str:
+    """Return one line about a failed conversion. Of pydantic's errors, only the first is used."""
     if not hasattr(error, "errors"):  # This is not pydantic's `ValidationError`.
         return f"{type(error).__name__}: {error}"
     first = error.errors(include_url=False, include_context=False)[0]

@@ -61,7 +61,8 @@ class LogTail:
     """The last lines of the process's log, from `open` to `close`."""
 
     def __init__(self) -> None:
-        # Each entry has a number, and a line or a record that is not filled in yet: see `keep`.
+        # Each entry is a pair of a line's number and the line. In place of the line it may have a
+        # log record that was still empty when it was kept: see `keep`.
         self._entries: deque[tuple[int, logging.LogRecord | SystemLogLine]] = deque(
             maxlen=_LINES_MAX
         )
@@ -184,7 +185,10 @@ class LiveView:
         return replace(blocked, answer=attempt(self._respond_now, request))
 
     def _respond_now(self, request: Any) -> Any:
-        """Answer without the event loop, or return None. Only a new client is sent the actors."""
+        """Answer without the event loop, or return None.
+
+        `GetActorChanges` is answered only for a new client, which has no table yet.
+        """
         match request:
             case GetActorChanges(table=""):
                 return self._actors.all_actors()

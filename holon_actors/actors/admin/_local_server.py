@@ -6,6 +6,9 @@ own thread from the state that it can read there.
 
 Only processes of the same user, or of root, are served. The mode of the directory keeps out other
 users, and the server also checks the user of the connection where the operating system reports it.
+
+The server announces its socket with an *entry*, a JSON file in the runtime directory: see
+`runtime_folder.py`.
 """
 
 from __future__ import annotations
@@ -34,7 +37,7 @@ BLOCKED_S = 0.5
 # The same limit if the loop was blocked at the previous request.
 _STILL_BLOCKED_S = 0.1
 _CONNECTIONS_MAX = 32
-_IDLE_S = 600.0
+_IDLE_S = 600.0  # A connection that is silent for this long is closed.
 CHECK_S = 10.0  # The time between two checks that the socket and its entry still exist.
 _BACKOFF_S = 0.5  # The pause after a connection could not be accepted.
 _NO_DESCRIPTOR = (errno.EMFILE, errno.ENFILE)
@@ -64,8 +67,10 @@ class LocalServer:
         self._closing = False
         self._lock = threading.Lock()
         self._connections: dict[socket.socket, None] = {}
+        # The task of each request on the event loop, and the future for which its thread waits.
         self._tasks: dict[asyncio.Task[Any], Future[Any]] = {}
         self._alive = 0  # The number of running threads.
+        # Created by `close`, and set whenever a thread ends.
         self._ended: asyncio.Event | None = None
         self._threads: list[threading.Thread] = []
         # If the process has no file descriptor left, closing this one lets a client be accepted.
@@ -132,6 +137,7 @@ class LocalServer:
                     self._loop.call_soon_threadsafe(ended.set)
 
     def _accept(self) -> None:
+        """Accept clients until `close`, and recreate the socket's files if they disappear."""
         with self._woken, self._ready:
             while True:
                 ready = self._wait(CHECK_S)
@@ -161,7 +167,8 @@ class LocalServer:
                 self._spare = None
                 self._accept_one()
                 return
-            # The listener stays readable, so it must be left out of the wait for that to pause.
+            # Pause before the next attempt. The listener is still readable and would end the wait
+            # at once, so it is unregistered meanwhile.
             self._ready.unregister(self._listener)
             self._wait(_BACKOFF_S)
             self._ready.register(self._listener, selectors.EVENT_READ)
@@ -182,6 +189,7 @@ class LocalServer:
             old_place.remove()
 
     def _take(self, connection: socket.socket) -> None:
+        """Start a thread for a new connection, or close the connection if it may not be served."""
         connection.setblocking(True)
         with self._lock:
             full = len(self._connections) >= _CONNECTIONS_MAX
@@ -196,6 +204,7 @@ class LocalServer:
                 connection.close()
 
     def _serve(self, connection: socket.socket) -> None:
+        """Reply to the requests of one connection, one at a time, until it closes."""
         try:
             connection.settimeout(_IDLE_S)
             patience_s = BLOCKED_S
@@ -227,9 +236,9 @@ class LocalServer:
             return _rejection(error), patience_s
 
     def _respond_within(self, request: Any, patience_s: float) -> tuple[Any, float]:
-        """Return the reply, and the patience for the next request.
+        """Return the reply, and the value of `patience_s` for the next request.
 
-        The loop counts as blocked if it runs no callback for `patience_s`.
+        The loop counts as blocked if it runs no callback for `patience_s` seconds.
         """
         pending: Future[Any] = Future()
         self._loop.call_soon_threadsafe(self._begin, request, pending)
@@ -266,6 +275,7 @@ def _rejection(error: Exception) -> Refused:
 
 
 def _is_ours(connection: socket.socket) -> bool:
+    """Return whether the client runs as this process's user or as root."""
     option = getattr(socket, "SO_PEERCRED", None)
     if option is None:
         return True  # On this platform, only the mode of the directory keeps other users out.

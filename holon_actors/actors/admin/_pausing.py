@@ -3,6 +3,9 @@
 `pause_messages` defines the requests, and `kernel.inspection.holding` does the pausing. A client
 may disappear, so each pause has a timer that resumes the actor. Every request about the actor
 restarts that timer.
+
+A *step* lets a paused actor handle exactly one message. A *cell* is the kernel's record of one
+actor.
 """
 
 from __future__ import annotations
@@ -42,8 +45,8 @@ if TYPE_CHECKING:
 
 PAUSING = (PauseActor, ResumeActor, ReadMailbox, StepActor)
 
-_LIMIT_MAX = 1_000
-_LONGEST_S = 24 * 3600.0
+_LIMIT_MAX = 1_000  # The most unread messages that one reply lists.
+_LONGEST_S = 24 * 3600.0  # The longest pause that a client may request.
 _LOOK_S = 0.005  # No event reports the end of a handler, so a step polls this often.
 
 
@@ -98,6 +101,7 @@ class Pausing:
             let_go(cell)
 
     def _renew(self, cell: Cell) -> None:
+        """Restart the timer of the actor's pause, if it is paused."""
         if cell in self._paused:
             for_s, _ = self._paused[cell]
             self._end_timer(cell)
@@ -112,6 +116,7 @@ class Pausing:
         return True
 
     async def _step(self, cell: Cell, timeout_s: float) -> Any:
+        """Let a paused actor handle one message, and return `Stepped` or `Refused`."""
         if not is_held(cell):
             return Refused("rejected", "ConfigError", f"{cell.path} is not paused")
         mailboxes = mailboxes_of(cell)

@@ -2,8 +2,8 @@
 
 `plain` converts a whole value to the types of JSON, and `in_words` abbreviates a message to one
 line. Both are quick, and run no user code except for attributes and serializers. A value of an
-unknown kind becomes a label in angle brackets. Fields that are hidden from the `Audience` are left
-out.
+unknown kind becomes a label in angle brackets. The `Audience` says who reads the result, the caller
+or an operator. Fields that are hidden from that audience are left out.
 """
 
 from __future__ import annotations
@@ -28,10 +28,9 @@ from holon_actors.util.values.hidden_fields import Audience, shown_fields
 _DEPTH_MAX = 48
 _ITEMS_MAX = 1_000_000
 _BYTES_MAX = 16 * 2**20
-# Limits of `in_words`: the characters of the line and of a string, and the items of a collection.
-_WORDS_MAX = 120
-_WORD_MAX = 40
-_LEADING = 6
+_WORDS_MAX = 120  # The most characters in the line of `in_words`.
+_WORD_MAX = 40  # The most characters that `in_words` shows of one string.
+_LEADING = 6  # The most items or fields that `in_words` shows of one value.
 
 _Above = tuple[int, ...]  # The ids of the values that contain the current one.
 
@@ -45,8 +44,9 @@ def plain(value: Any, audience: Audience = "caller") -> Any:
 
     A message becomes a dict with its "type", and bytes become base64 text. Raises `TooLarge`.
     """
-    # All parts draw on one budget, because a few nested lists can repeat each other a vast number
-    # of times.
+    # The iterator is a budget for the whole value: each part takes one number from it. A limit per
+    # list would not be enough, because a few nested lists can refer to each other a vast number of
+    # times.
     return _plain(value, (), iter(range(_ITEMS_MAX)), audience)
 
 
@@ -138,6 +138,7 @@ def in_words(message: Any) -> str:
 
 
 def _word(value: Any, depth: int) -> str:
+    """Return the short text of a value that is nested `depth` levels deep in a message."""
     kind = type(value)
     if kind is str:
         if len(value) > _WORD_MAX:
@@ -155,6 +156,7 @@ def _word(value: Any, depth: int) -> str:
 
 
 def _compound(value: Any, depth: int) -> str:
+    """Return the short text of an error, a record or a collection, or else the type's label."""
     if isinstance(value, BaseException):
         return f"{type(value).__name__}({_word(str(value), depth)})"
     named = _fields(value, "operator")

@@ -1,8 +1,9 @@
 """Extends admin requests to the actors that live in the process of a process actor.
 
-This system has no cells for those actors. Their process therefore starts an `Admin` of its own at
-the first request, and this module passes requests on to it. For a list of actors, it merges the
-rows from each process into the local ones.
+A *process actor* is an actor with `dispatcher="process"`. Its children live in its process, so this
+system has no *cells*, the kernel's records of actors, for them. Their process therefore starts an
+`Admin` of its own at the first request, and this module passes requests on to it. For a list of
+actors, it merges the rows from each process into the local ones.
 """
 
 from __future__ import annotations

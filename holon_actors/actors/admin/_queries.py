@@ -3,6 +3,9 @@
 `QueryHandler.answer` never waits, so another thread can call it while the event loop is blocked.
 On the loop, `list_actors` and `inspect` give fuller answers, because they can also ask the
 processes of process actors.
+
+A *process actor* is an actor with `dispatcher="process"`. Its children live in its process. A
+*cell* is the kernel's record of one actor in this process.
 """
 
 from __future__ import annotations
@@ -170,6 +173,7 @@ class QueryHandler:
         )
 
     def _listing(self, request: ListActors) -> tuple[Picker, Iterator[Cell]] | Refused:
+        """Return a `Picker` for the page and the actors to offer to it, or reject the request."""
         if request.sort != "path" and request.sort not in SORTS:
             choices = ", ".join(("path", *SORTS))
             return Refused(

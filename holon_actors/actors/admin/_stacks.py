@@ -130,6 +130,7 @@ def _task_name(task: asyncio.Task[Any]) -> str:
 
 
 def _of_ident(ident: int | None, where: str) -> Stack:
+    """Return the stack of the thread with this id. `where` becomes `Stack.where`."""
     frame = sys._current_frames().get(ident or 0)
     frames: list[FrameType] = []
     while frame is not None:
@@ -151,7 +152,7 @@ def _chain(awaitable: Any) -> Iterator[Any]:
 
 
 def _next(awaitable: Any) -> Any:
-    """Return what `awaitable` is waiting for, or None."""
+    """Return what `awaitable` is waiting for, or None. See `_DRIVERS` for the special cases."""
     frame = _frame_of(awaitable)
     if frame is None:
         return None

@@ -1,8 +1,10 @@
 """Records the messages that some actors handle and send, for `holon trace`.
 
-The kernel calls `SystemBase._instruments` with the cell of each actor that is built. `ActiveTraces`
-uses that hook to become the observer of the actors that a trace covers, until the trace ends: see
-`kernel.cells.behaviours`. The records wait in a `TraceBuffer` for the client.
+Whenever an actor is built, the kernel calls the functions in `SystemBase._instruments` with the
+actor's *cell*, its record of that actor. `ActiveTraces` uses that hook to become the observer of
+the actors that a trace covers, until the trace ends. An *observer* is called in place of the
+handler, and calls the handler itself: see `kernel.cells.behaviours`. The records wait in a
+`TraceBuffer` for the client.
 
 Other actors pay nothing for a message. An actor on a thread records from its thread, under a lock.
 """
@@ -85,6 +87,7 @@ class ActiveTraces:
         return any(trace.covers(path) for trace in self.traces)
 
     def _attach(self, cell: Cell) -> None:
+        """Start observing an actor, if it has an instance and a trace covers it."""
         with self._lock:
             if cell.instance is not None and self._covers(cell):
                 self._cells[cell] = None
@@ -173,6 +176,7 @@ def _label(ref: ActorRef[Any] | None) -> str:
 
 
 async def _finish(awaitable: Awaitable[Any], done: Callable[..., None]) -> Any:
+    """Await an async handler, and call `done` with its result or error."""
     try:
         result = await awaitable
     except BaseException as error:

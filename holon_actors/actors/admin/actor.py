@@ -3,6 +3,9 @@
 Queries cost the other actors nothing. Requests that take time, such as a walk over many actors or a
 delivery, run in tasks while the actor handles the next request. The reply to each request is
 a value, in the worst case `Refused`; no request makes the actor fail.
+
+An *attached client* is a tool such as `holon attach` or the dashboard. A *trace* records the
+messages of some actors, for `holon trace`.
 """
 
 from __future__ import annotations
@@ -27,9 +30,9 @@ from holon_actors.actors.kernel.reasons import UNHANDLED
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.kernel.reply import DeferredReply
 
-_RUNNING_MAX = 256
+_RUNNING_MAX = 256  # The most requests that may run in tasks at once.
 _TRACES_MAX = 16
-_SWEEP_S = 2.0
+_SWEEP_S = 2.0  # The time between two checks for traces that no client reads.
 # The requests about the actor at a `path`, which may live in the process of a process actor.
 _BY_PATH = (
     messages.ListActors,
@@ -57,7 +60,7 @@ class Admin(Actor):
         self._pausing = Pausing(self.system, self._queries)
         self._tracer = ActiveTraces(self.system)
         self._trace_number = 0
-        self._running = 0
+        self._running = 0  # The number of requests that are running in tasks.
         self._subscription = self._history.listen(self.system)
         self._server: LocalServer | None = None
         # This is not left to `started`, as clients may attach as soon as the system has started.
@@ -175,6 +178,7 @@ class Admin(Actor):
         return messages.TraceStarted(trace.number, self._tracer.actors)
 
     def _with_trace(self, number: int, *, end: bool) -> Any:
+        """Return the unread records of trace `number`, or with `end` stop that trace."""
         trace = next((trace for trace in self._tracer.traces if trace.number == number), None)
         if trace is None:
             return messages.Refused("not-found", "LookupError", f"trace {number} has stopped")

@@ -37,7 +37,7 @@ class _Row:
     values: tuple[Any, ...]
     added_in: int  # The revision that added the row.
     revision: int  # The revision that last changed the row.
-    put_in: int  # The last revision that had the row.
+    put_in: int  # The last revision in which `put` was called for the row.
 
 
 class ChangeTable:
@@ -51,7 +51,7 @@ class ChangeTable:
         self._removed_max = removed_max
         self._complete_since = 0  # Removals up to this revision may be missing from `_removed`.
         self._last_number = 0
-        self._rows_put = 0  # The number of rows that the current update has had so far.
+        self._rows_put = 0  # The number of different rows that the current update has put so far.
 
     def __len__(self) -> int:
         return len(self._rows)

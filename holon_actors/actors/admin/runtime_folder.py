@@ -81,6 +81,7 @@ def _is_our_own(runtime: str) -> bool:
 
 
 def _check(directory: Path) -> None:
+    """Raise `RuntimeFolderRefused` unless this is a directory that only this user can access."""
     status = directory.lstat()
     if not stat.S_ISDIR(status.st_mode):
         raise RuntimeFolderRefused(str(directory), "is not a directory")
@@ -185,7 +186,7 @@ def _sweep(directory: Path) -> None:
 
 def _runs(pid: int) -> bool:
     try:
-        os.kill(pid, 0)
+        os.kill(pid, 0)  # Signal 0 only checks that the process exists.
     except ProcessLookupError:
         return False
     except OSError:
