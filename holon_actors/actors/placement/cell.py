@@ -4,6 +4,10 @@ The cell has the actor's mailbox and supervision, so both survive the loss of th
 its code. The kernel treats the actor like any other, with a `_Proxy` as its instance. The proxy's
 hooks choose a host, and start or end the real instance there. They do that through a `Stay`, which
 represents the actor's time on one host: see `home_side.py`.
+
+A *cell* is the kernel's record of one actor, and a *remote child* is an actor with
+`dispatcher=Remote(...)`. A message is *in flight* from when it is sent to the host until the host
+reports it as handled. The stay keeps those messages in its *window*.
 """
 
 from __future__ import annotations
@@ -113,10 +117,10 @@ class RemoteCell(ForwardingCell):
         self.pin = pin
         self.hosted_class = cls
         self.stay: Stay | None = None
-        # The instance's watches are kept here, so that they outlive a host. The two dictionaries
-        # map between each watched actor and its address as the host has written it.
+        # The actors that the instance watches, by the address text that the host has sent. They are
+        # kept at home, so that the watches outlive a host.
         self._watched: dict[str, ActorRef[Any]] = {}
-        self._watched_as: dict[ActorRef[Any], str] = {}
+        self._watched_as: dict[ActorRef[Any], str] = {}  # The reverse of `_watched`.
         self._has_no_host = False  # True once all candidates have replied, and none is eligible.
         proxy = proxy_named(_Proxy, cls.__name__)
         super().__init__(system, parent, name, proxy, (), None, mailbox, policy)
@@ -149,8 +153,8 @@ class RemoteCell(ForwardingCell):
     def _status(self) -> tuple[int, str]:
         if self.stay is None or not self.stay.is_accepted:
             return self.depth, "waiting for a host"
-        flying = len(self.stay.window.in_flight)
-        return self.depth, f"{self.state_name} on {self.node} with {flying} in flight"
+        in_flight = len(self.stay.window.in_flight)
+        return self.depth, f"{self.state_name} on {self.node} with {in_flight} in flight"
 
     def _has_pipes(self) -> bool:
         return self.stay is not None and self.stay.has_pipes
@@ -183,7 +187,10 @@ class RemoteCell(ForwardingCell):
                     raise
 
     async def _recall_pooled(self) -> None:
-        """After a failed start, get back the messages that the pool may give to other workers."""
+        """After a failed start, get back the messages that the pool may give to other workers.
+
+        That takes closing the stay, which returns all its unread messages to the mailbox.
+        """
         stay = self.stay
         if stay is None:
             return
@@ -193,6 +200,7 @@ class RemoteCell(ForwardingCell):
             self.lose_instance()
 
     async def _open_stay(self) -> Stay:
+        """Choose a host, or use the one that `pin` names, and ask it to accept the actor."""
         if self.pin is None:
             try:
                 host = await self._hosts.choose(self._found_no_host)
@@ -304,6 +312,7 @@ class RemoteCell(ForwardingCell):
             ref._remove_watcher(self)
 
     def _pass_notification(self, signal: Terminated) -> None:
+        """Send the `Terminated` of a watched actor to the host, or keep it if there is no host."""
         if self.stay is None:
             # Keep the signal for the next host, as a marker: see `kernel/mailbox.py`.
             self.note_watch(signal.ref)

@@ -3,6 +3,8 @@
 `Loads` chooses the host for a new actor. `Window` decides how many of an actor's messages may be
 *in flight*: sent to the host, but not yet reported as handled. More messages in flight hide the
 network's latency, but all of them are lost if the host is.
+
+*Placement* runs an actor that this system has spawned on another node, its *host*.
 """
 
 from __future__ import annotations

@@ -3,6 +3,10 @@
 Home first asks whether this node has a class, and gets an *offer* in reply. Only classes that are
 `@remotable` and already imported are offered. Home then opens a *stay* for each actor, which runs
 here as a *guest*: see `host_side.py`. When the link's session ends, all its guests stop.
+
+The *host* is this node. A stay is an actor's time on it, and has a number. Home sends *orders*, and
+the host sends *reports*: `wire.py` lists both. Those that are about no particular actor have the
+stay number 0.
 """
 
 from __future__ import annotations
@@ -56,6 +60,7 @@ class Guests:
             self._on_open(stay, value, *fields)
 
     def _on_query(self, name: str) -> None:
+        """Reply to home's question whether this node has the class `name`."""
         if type(name) is not str or len(self._classes) >= _CLASSES_MAX:
             raise RemoteProtocolError("an invalid question for a class")
         self._classes[name] = find_hosted(name)
@@ -80,6 +85,7 @@ class Guests:
             )
 
     def _look(self) -> None:
+        """Offer the classes that were missing, and that the program has imported since."""
         self._next_look = None
         for name in [name for name, cls in self._classes.items() if cls is None]:
             self._classes[name] = find_hosted(name)
@@ -88,6 +94,7 @@ class Guests:
         self._look_later()
 
     def _on_open(self, stay: int, opening: Any, name: str) -> None:
+        """Create the guest for a new stay, and report ACCEPTED or REFUSED."""
         cls = self._classes.get(name)
         if self.is_leaving:
             self.report(wire.REFUSED, stay)

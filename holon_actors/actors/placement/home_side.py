@@ -11,6 +11,9 @@ reports it as handled. What happens to the rest depends on how the stay ends:
 - If the host reports that the guest has stopped, they are unread, and return to the mailbox.
 - If the link is lost, or home releases the stay, they may have been handled. The asks fail, and the
   other messages become dead letters.
+
+The actor's *cell* is the kernel's record of it at home. The *instance* is the user's object on the
+host. To *retire* the instance is to end it for a restart.
 """
 
 from __future__ import annotations
@@ -185,9 +188,9 @@ class Stay:
         self._conversation = host.conversation
 
         # What the host has last reported about the guest.
-        self.is_accepted = False
-        self.has_pipes = False
-        self.starts_children = False
+        self.is_accepted = False  # The host has created the guest.
+        self.has_pipes = False  # Work of `pipe_to_self` is running.
+        self.starts_children = False  # The guest is a `Supervisor` whose children are not ready.
 
         self.window = Window()
         # The futures of the asks that have no reply yet, by message number.
@@ -199,8 +202,8 @@ class Stay:
         # The message that the next FAILED report is about.
         self._failed_at: Envelope | None = None
 
-        self._has_instance = False
-        self._is_draining = False
+        self._has_instance = False  # An instance was started, and was not retired or lost since.
+        self._is_draining = False  # DRAIN was sent, so no further message may follow.
         self._is_closed = False
         # Each order to start, retire or stop increments this. A report with another serial is about
         # an earlier order, and must not be taken for the reply to the current one.
@@ -400,6 +403,7 @@ class Stay:
             self.cell.system.dead_letter(message, sender, self.cell, CODEC)
 
     def _on_progress(self, numbers: Any, is_slow: bool, has_pipes: bool) -> None:
+        """Update the window with the numbers of the messages that were handled or stashed."""
         handled, stashed = numbers
         window = self.window
         asks = self._asks
@@ -418,13 +422,15 @@ class Stay:
         self.cell.system._on_loop(self._forget_ask, number)
 
     def _forget_ask(self, number: int) -> None:
+        """Tell the host that the caller of a deferred ask has stopped waiting, if it has."""
         if self._asks.pop(number, None) is not None:
             self.order(wire.FORGET, number)
 
     def _on_reply(self, value: Any, number: int, is_slow: bool) -> None:
         item = self.window.remove(number)
         reply = self._asks.pop(number, None)
-        # A deferred ask has left the window before, and was counted then.
+        # The window grows by one for this message. If `item` is None, the ask was deferred: it has
+        # left the window before, and was counted then.
         self.window.adapt(item is not None, is_slow=is_slow)
         self.cell.note_capacity()
         if reply is None or reply.done():
@@ -489,6 +495,7 @@ class Stay:
         unread = self.window.take_all()
         for number in unread:
             self._asks.pop(number, None)
+        # They go ahead of the messages that the host has returned.
         self._returned[:0] = unread.values()
         self._close()
         # Only deferred asks are left, and the instance that owed their replies is gone.

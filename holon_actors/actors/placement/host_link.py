@@ -3,6 +3,10 @@
 A `HostLink` lasts for one session of the link to that node. It asks the node about classes, and
 remembers each *offer*: whether the node has the class, and which labels it has. It also numbers the
 *stays*, one for each actor on that node, and passes each report to its stay: see `home_side.py`.
+
+A *remote child* is an actor with `dispatcher=Remote(...)`. Its *home* is the system that spawned
+it, and its *host* is the node that runs its code. A *report* is what the host sends to home: see
+`wire.py`.
 """
 
 from __future__ import annotations
@@ -36,11 +40,14 @@ class HostLink:
         self.node = endpoint_url(peer.endpoint)
         self.is_leaving = False
         self.listeners: dict[Callable[[], None], None] = {}
+        # The link leads back to this system.
         self._is_own = peer.endpoint == conversation.node.addresses.endpoint
         self._can_host = PLACEMENT in peer.capabilities and not self._is_own
         self._loads = loads
         self._labels: frozenset[str] = frozenset()
+        # The classes that the host was asked about, by name.
         self._asked: dict[str, type[Actor]] = {}
+        # The host's answer for each name, once it has replied.
         self._has_class: dict[str, bool] = {}
         self._stays: dict[int, Stay] = {}
         self._last_stay = 0

@@ -6,6 +6,10 @@ one stay, and `home_side.Stay` is the other side. It carries out the *orders* of
 
 Home numbers each message, and keeps it until the host reports it as handled. Tells are reported in
 batches. The reply to an ask also counts as its report, unless the handler has deferred the reply.
+
+The `GuestCell` is the kernel's record of the actor, and the *instance* is the user's object. To
+*retire* the instance is to end it for a restart. Each order to start or retire has a *serial*,
+which the report repeats, so that home can ignore a report about an earlier order.
 """
 
 from __future__ import annotations
@@ -107,12 +111,16 @@ class Guest:
         self._sources = conversation.sources.meanings  # The sender that each number stands for.
         # An ask stays here until its message is handled and its reply is sent.
         self._replies: dict[int, _Answer] = {}
+        # The actors that the instance watches through home, by their addresses as text.
         self._watched = {
             text: conversation.node.addresses.resolve(text) for text in opening.watched
         }
         self._start_serial = 0  # The serial of the START order for the current instance.
+        # What to do when the old instance has ended.
         self._on_retired: Callable[[], None] | None = None
-        self._has_pipes = False  # The value that home was last told.
+        self._has_pipes = False  # Whether work of `pipe_to_self` was running at the last report.
+        # Whether a stop needs no STOPPING report: home has ordered it, or this host evicts the
+        # guest.
         self._is_told_to_end = False
         self._is_stopping = False
         self._has_successor = False  # Whether the actor continues in another stay.
@@ -210,6 +218,7 @@ class Guest:
         self._take(message, number, source, _Answer(self, number))
 
     def _take(self, message: Any, number: int, source: int, reply: _Answer | None) -> None:
+        """Queue a message of home. `source` is the number that stands for its sender, or 0."""
         if self._is_stopping:
             return  # Home still has the message, and will put it back into the mailbox.
         cell = self.cell
@@ -259,7 +268,10 @@ class Guest:
             self._report(wire.PROGRESS, is_slow, has_pipes, value=[handled, stashed])
 
     def _note_handled(self, number: int) -> bool:
-        """Return whether home has yet to learn that a message is handled."""
+        """Note that a message is handled, and return whether PROGRESS must report it.
+
+        An ask whose reply was sent needs no report, because the reply has told home already.
+        """
         reply = self._replies.get(number)
         if reply is None:
             return True
@@ -354,6 +366,7 @@ class Guest:
             self._system.dead_letter(message, sender, self.cell, CODEC)
 
     async def _ask_home(self, message: Any, sender: ActorRef[Any] | None, reply: Any) -> None:
+        """Repeat an unread ask from this system at the actor's home, and pass the reply on."""
         try:
             value = await self.ref.ask(message, math.inf, sender=sender)
         except Exception as error:  # noqa: BLE001  # The asker gets it.

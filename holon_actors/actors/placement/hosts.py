@@ -6,6 +6,10 @@ candidate is *eligible* if it responds, has imported the class, and has the requ
 Nothing is polled while the links are up. Each candidate is asked once per session, and then reports
 changes by itself. Changes of the members arrive as events. Only a candidate without a link is
 dialled again and again.
+
+A *remote child* is an actor whose code runs on another node, its *host*. A candidate's *offer* says
+whether it has the class, and which labels it has. An *objection* is the reason why a candidate is
+not eligible, as text for the log.
 """
 
 from __future__ import annotations
@@ -46,13 +50,15 @@ class _Candidate:
         self._cls = cls
         self._on_change = on_change
         self.link: HostLink | None = None
-        # If actors were placed before all candidates have replied, the quickest would get all.
+        # True until the node has replied, is unreachable, or has had its time. No actor is placed
+        # before then, because the candidate that replies first would otherwise get all of them.
         self.is_awaited = True
         self._wait_timer = system.loop.call_later(system.links.opening_s / 2, self._stop_waiting)
         self._lost = asyncio.Event()
         self._task = system._start_task(self._follow())
 
     async def _follow(self) -> None:
+        """Connect to the node, and reconnect whenever the link is lost."""
         system = self._system
         while True:
             try:
@@ -65,6 +71,7 @@ class _Candidate:
             await asyncio.sleep(_REDIAL_BEATS * system.heartbeat)
 
     async def _listen(self, link: HostLink) -> None:
+        """Ask the node about the class, and follow its offers until the link is lost."""
         self.link = link
         self._lost.clear()
         link.listeners[self._link_changed] = None
@@ -109,7 +116,7 @@ class Hosts:
         self._cls = cls
         self._name = hosted_name(cls)
         self._on_unused = on_unused
-        self._users: set[int] = set()
+        self._users: set[int] = set()  # The ids of the actors and pools that have called `retain`.
         self._candidates: dict[Address, _Candidate] = {}
         self._waiters: dict[asyncio.Future[None], None] = {}
         self._has_warned = False  # This is reset as soon as there is a host again.
@@ -217,6 +224,7 @@ class Hosts:
         return [address for address in addresses if address.endpoint not in own_endpoints]
 
     def _changed(self) -> None:
+        """Wake the callers of `choose`, and call the listeners, as the hosts may have changed."""
         has_host = bool(self.eligible())
         if has_host:
             self._has_warned = False

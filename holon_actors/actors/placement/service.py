@@ -4,6 +4,10 @@ A node can play two roles towards each peer: *home* of its own remote children, 
 peer's, which are *guests* here. An `_Exchange` has both roles for one link, and passes each
 envelope to the right one. `Placement` holds the exchanges and the lists of eligible hosts, and
 creates the classes of cells for remote children, their pools and guests.
+
+A *remote child* is an actor that runs on another node than the one that spawned it, and a *stay* is
+its time on one host. A *cell* is the kernel's record of one actor. A `Conversation` is the traffic
+over one link, and an *envelope* is one entry of that traffic: see `wire.py`.
 """
 
 from __future__ import annotations
@@ -47,7 +51,9 @@ class RemotePoolCell(NodePoolCell):
     def _eligible_hosts(self) -> Collection[HostLink]:
         if self.size:
             return self._hosts.eligible().values()
-        # Wait for all candidates, or the quickest would get all keys and broadcasts so far.
+        # The pool has no worker yet, so wait until all candidate hosts have replied. Otherwise the
+        # quickest host alone would get the waiting messages, whatever their keys, and the waiting
+        # broadcasts.
         if not self._hosts.is_settled:
             return ()
         hosts = self._hosts.eligible().values()

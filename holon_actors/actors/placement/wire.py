@@ -8,6 +8,10 @@ itself. An envelope for a stay that has ended is ignored. Within a stay, each me
 *number*. Each order to start or retire an instance has a *serial*, which the reply repeats.
 
 The comment on each kind shows its fields in parentheses, and its value after an arrow.
+
+The actor is called a *guest* on its host. To *retire* its instance is to end that instance for a
+restart. A *sender* field is a number that stands for the sending actor on this link, or 0 for none.
+*Pipes* are the tasks of `Actor.pipe_to_self`.
 """
 
 from __future__ import annotations
@@ -52,10 +56,10 @@ EXPIRE: Final = 13  # The time for the stop or the restart is over.
 RELEASE: Final = 14  # Stop without a reply, as home has forgotten the stay.
 
 # Reports, from the host to home.
-FIRST_REPORT: Final = 32
+FIRST_REPORT: Final = 32  # Every lower kind is an order.
 OFFER: Final = 32  # (class name, its module or None if the host lacks it) -> the host's labels
 LEAVING: Final = 33  # The host is shutting down.
-ACCEPTED: Final = 34
+ACCEPTED: Final = 34  # The host has created the guest.
 REFUSED: Final = 35  # -> error, or None if the host is no longer eligible
 DONE: Final = 36  # (serial, whether the children of a `Supervisor` are still starting)
 CHILDREN_READY: Final = 37  # (serial)
@@ -67,8 +71,8 @@ PROGRESS: Final = 40  # (whether a handler was slow, whether pipes run) -> [hand
 REPLY: Final = 41  # (number, whether a handler was slow) -> reply. The message is handled.
 REJECT: Final = 42  # (number, whether a handler was slow) -> error. The message is handled.
 UNREADABLE: Final = 43  # (number) -> the error from decoding the message
-WATCH: Final = 44  # (address)
-UNWATCH: Final = 45  # (address)
+WATCH: Final = 44  # (address). Home is to watch this actor for the instance.
+UNWATCH: Final = 45  # (address). The watch is cancelled, or its NOTICE was received.
 RETURN: Final = 46  # (sender) -> an unread message that was sent on the host itself
 STOPPING: Final = 47  # (whether it was killed). The guest is stopping without an order.
 ENDED: Final = 48  # The guest has ended. Messages that were not reported as handled are unread.
