@@ -12,6 +12,9 @@ Each client has a control socket, which carries *records* in both directions: a 
 by which the client names a process, and a number. The fork server starts processes, reports their
 end, and kills them: one on request, or all of a client when that client is gone. Whatever a process
 has started itself ends with the process.
+
+A *link* is the socket over which an actor's process talks to the system that spawned the actor. The
+fork server only passes it on to the new process.
 """
 
 from __future__ import annotations
@@ -33,7 +36,7 @@ from holon_actors.actors.process import forkserver_process
 from holon_actors.actors.process.forkserver_process import CONNECT
 from holon_actors.interprocess.processes import end_with_parent, flush_output
 
-RECORD: Final = struct.Struct("<BQi")
+RECORD: Final = struct.Struct("<BQi")  # The kind, the token and the number.
 # Requests to the fork server.
 # START comes with the descriptor of the process's link. Those for its standard output and error
 # follow, unless the process is to use the fork server's.
@@ -87,10 +90,10 @@ class _Client:
         self.host = host
         self.outer = outer
         self.control = socket.socket(fileno=control)
-        self.stacks = stacks
+        self.stacks = stacks  # The descriptor to which the processes write their stack dumps.
         self.logs = socket.socket(fileno=logs)
         self.tokens: dict[int, int] = {}  # The token of each running process, by process id.
-        self.is_leaving = False
+        self.is_leaving = False  # The system has ended, and its processes were killed.
 
     def close(self) -> None:
         self.control.close()
@@ -121,7 +124,7 @@ class _ForkServer:
         self._wakes.setblocking(False)
         self._waker.setblocking(False)
         self._poll = select.poll()
-        self._was_used = False
+        self._was_used = False  # Whether there has been a client. Only then can the server be idle.
         self._inherited = forkserver_process.inherited_state()
         self._leaving = False
 
@@ -147,6 +150,7 @@ class _ForkServer:
         self._leaving = True
 
     def _serve(self, descriptor: int) -> None:
+        """Handle the descriptor that the poll has reported as ready."""
         if descriptor == self._wakes.fileno():
             self._drain_wakes()
             self._reap()
@@ -254,6 +258,7 @@ class _ForkServer:
                 _kill_group(pid, number)
 
     def _start(self, client: _Client, token: int, descriptors: list[int]) -> None:
+        """Fork the process for an actor, and report BEGUN or UNSTARTED."""
         forkserver = os.getpid()
         try:
             if not descriptors:
@@ -312,14 +317,16 @@ class _ForkServer:
     # --- the end of processes ---
 
     def _reap(self) -> None:
+        """Collect the processes that have exited, kill what they have started, and report them."""
         for client in tuple(self._clients.values()):
             for pid, token in tuple(client.tokens.items()):
                 if hasattr(os, "waitid"):
                     ended = os.waitid(os.P_PID, pid, os.WEXITED | os.WNOHANG | os.WNOWAIT)
                     if ended is None:
                         continue
-                    # Until the process is reaped, its id, which is also that of its group, is not
-                    # reused.
+                    # The process has exited, but WNOWAIT has left it unreaped. Its id, which is
+                    # also that of its group, cannot be reused yet, so this signal reaches no
+                    # unrelated process.
                     _kill_group(pid, signal.SIGKILL)
                 reaped, status = os.waitpid(pid, os.WNOHANG)
                 if reaped:
@@ -327,6 +334,7 @@ class _ForkServer:
                     self._send(client, EXITED, token, os.waitstatus_to_exitcode(status))
 
     def _ended(self, client: _Client, pid: int) -> None:
+        """Forget a process, and end the clients whose systems were running in it."""
         del client.tokens[pid]
         for other in self._clients.values():
             if other.host == pid:
@@ -351,6 +359,7 @@ class _ForkServer:
 
 
 def _kill_group(pid: int, number: int) -> None:
+    """Send the signal `number` to the group that a process leads, or else to the process."""
     for kill in (os.killpg, os.kill):  # A process that was just forked leads no group yet.
         try:
             kill(pid, number)

@@ -5,6 +5,9 @@ its *value*. Actors are named by their addresses as text, and None stands for no
 pairs a request with its reply. Errors and events are pickled: see `pickling`.
 
 The comment on each kind shows its fields in parentheses, and its value after an arrow.
+
+The *pipe* is the socket pair between the two processes. The *process actor* is the actor for which
+the process was started. Its mailbox and its stash stay in the system that spawned it.
 """
 
 from __future__ import annotations
@@ -42,7 +45,7 @@ READY: Final = 40  # (whether its children are ready too). The actor has started
 CHILDREN_READY: Final = 55  # The children of a `Supervisor` have become ready.
 DONE: Final = 41  # (number) -> the handler's error, or None
 STASH: Final = 44  # (number). The handler has stashed this message.
-UNSTASH: Final = 45
+UNSTASH: Final = 45  # Put the stashed messages back into the mailbox.
 FAILED: Final = 46  # (whether the actor was built) -> an error that no message has caused
 STOPPING: Final = 47  # The actor is stopping without an order.
 GONE: Final = 48  # -> the error of the last hook, or None. The actor has ended.
@@ -54,9 +57,8 @@ OWN_ENDED: Final = 53
 SUBSCRIBE: Final = 52  # -> the pickled classes of the events to send
 LOGGED: Final = 50  # Log records were sent over their own socket. Read them before the next item.
 PIPES: Final = 56  # (whether work of `pipe_to_self` is running)
-OWN: Final = (
-    54  # (id of a periodic timer, or 0) -> the message of one of the actor's timers or pipes
-)
+# (id of a periodic timer, or 0) -> a message from one of the actor's timers, or from `pipe_to_self`
+OWN: Final = 54
 BELOW: Final = 57  # (path of an actor in the process) -> its uid, or None once it has stopped
 
 # The name of the process's own `Admin`, below its actor. No child can have it.

@@ -6,6 +6,11 @@ the items that the process sends, which `_protocol.py` lists, into changes of th
 
 A process either ends in an orderly way, after it has sent GONE, or it dies. The fork server reports
 a death at once. Whatever is awaited from the process then fails: a start, a message or a hook.
+
+A *process actor* is an actor with `dispatcher="process"`. Its *cell* is the kernel's record of it
+in this system. The *fork server* is the helper process that forks the processes of actors. An
+*item* is a list `[kind, *fields, class id, payload]`, and names in capitals, such as GONE, are
+kinds of items.
 """
 
 from __future__ import annotations
@@ -63,9 +68,9 @@ _OF_SYSTEM = (
     "max_actors",
 )
 
-# The time that a killed actor has for its last `finally` blocks and hooks, before TERM and then
-# KILL.
+# The time that a killed actor has for its last `finally` blocks and hooks, before SIGTERM.
 _CANCEL_S = 0.5
+# The time between SIGTERM and SIGKILL.
 _TERM_S = 0.5
 # The time that a process has to exit after it has sent GONE.
 _EXIT_S = 2.0
@@ -75,7 +80,8 @@ _COUNTERS = Path("/proc/vmstat")
 
 def packed_settings(cell: ProcessCell, log_levels: Levels | None) -> bytes:
     """Return the settings for another process of an actor, pickled."""
-    # The variables are read before the start is counted, as the first start has its own.
+    # `next_variables` must come before `next_start`. It gives the first process different context
+    # variables, and recognizes that process by a count of 0 starts.
     variables = cell.next_variables()
     process_number = (cell.uid << _STARTS_BITS) + cell.next_start()
     settings = {
@@ -147,19 +153,20 @@ class ActorProcess:
         self._cell = cell
         self._system = system
         self._forkserver: ForkServer | None = None
-        self._token = 0
+        self._token = 0  # The number by which the fork server knows this process.
         self.pid: int | None = None
         self.built = False  # The actor's constructor has succeeded.
         self._has_started = False  # The `started` or `restarted` hook has succeeded.
         self.starts_children = False  # The actor is a `Supervisor` whose children are not ready.
-        self.has_pipes = False
+        self.has_pipes = False  # Work of `pipe_to_self` is running in the process.
         self.actors: dict[str, int] = {}  # The uids of the actor's descendants, by path.
         self.ended = False
-        self._killed = False
+        self._killed = False  # This side has forced the end, so the exit is no failure.
         self._is_cancelled = False  # CANCEL was sent.
         self._is_handler_overdue = False  # The handler was cancelled at its limit, and still runs.
         self._end_awaited = False  # `_until_gone` has been called.
         self._failure: BaseException | None = None  # The last error that the actor has reported.
+        # The error from invalid data that the process has sent.
         self._protocol_error: Exception | None = None
         # This is empty until GONE arrives. It then holds the error of the last hook, or None.
         self._exit_errors: list[BaseException | None] = []
@@ -173,6 +180,7 @@ class ActorProcess:
         self._span: TraceContext | None = None  # The span of the current message.
         self._memory_kills = OomKills()
         self._log_levels = LevelWatch()
+        # Sends SIGTERM or SIGKILL to a process that is late.
         self._timer: asyncio.TimerHandle | None = None
         ours, self._theirs = socket.socketpair()
         # The pipe's callbacks must run in the system's context, and not in that of this hook.
@@ -302,6 +310,7 @@ class ActorProcess:
         return await self._forkserver.dump_stacks(self._token)
 
     async def _until_gone(self) -> None:
+        """Wait until the process has exited. Raises the error of its last hook, or of its death."""
         self._end_awaited = True
         try:
             await self._gone
@@ -334,6 +343,7 @@ class ActorProcess:
             self._later(GRACE_S, self._terminate)
 
     def _handler_finished(self) -> None:
+        """Call off the SIGTERM for an overdue handler, which has now ended."""
         if self._is_handler_overdue and not self._killed and self._timer is not None:
             self._timer.cancel()
         self._is_handler_overdue = False
@@ -344,6 +354,7 @@ class ActorProcess:
         self._later(_TERM_S, self.kill)
 
     def _later(self, delay_s: float, action: Callable[[], None]) -> None:
+        """Call `action` after `delay_s`, in place of any action that was scheduled before."""
         if self._timer is not None:
             self._timer.cancel()
         self._timer = self._system.loop.call_later(delay_s, action)
@@ -388,17 +399,17 @@ class ActorProcess:
             self._timer.cancel()
         self._pipe.close()
         self._calls.close()
-        expected = bool(self._exit_errors) or self._killed
+        is_expected = bool(self._exit_errors) or self._killed
         cell = self._cell
         stopped = cell._restarted_error() if cell.stop_reason is None else cell._ended_error()
-        request_error = stopped if expected else error
+        request_error = stopped if is_expected else error
         self.rpc.end(request_error)
-        if not expected and self._end_awaited:
+        if not is_expected and self._end_awaited:
             self._exit_errors.append(error)
         reject(self._started, error)
         if not self._gone.done():
             self._gone.set_result(None)
-        if not expected:
+        if not is_expected:
             self._died(error)
 
     def _died(self, error: BaseException) -> None:
@@ -433,8 +444,10 @@ class ActorProcess:
                 current_trace.reset(token)
 
     def _pipe_ended(self) -> None:
-        """Process the end of the pipe. A dying process keeps its own exit code. A process that has
-        only closed its end is killed.
+        """Kill the process when its pipe has closed, unless it has sent GONE.
+
+        A process that is dying anyway keeps its own exit code. The signal only ends a process that
+        has closed the pipe and is still running.
         """
         if self._pipe.broken is not None:
             self._protocol_error = self._pipe.broken

@@ -7,6 +7,10 @@ the proxy is removed as the cell's instance, because nothing is left to resume.
 
 Two things differ from other cells. Items from the process can change the cell, and the actor's
 children live in the process, where this system has no cells for them.
+
+A *process actor* is an actor with `dispatcher="process"`. A *cell* is the kernel's record of one
+actor, and the *instance* is the object whose handler and hooks the cell calls. *Items* are what the
+two processes send each other: see `_protocol.py`.
 """
 
 from __future__ import annotations
@@ -78,6 +82,7 @@ class ProcessProxy(Actor):
         await self._begin(error)
 
     async def _begin(self, error: BaseException | None) -> None:
+        """Start a new process. `error` is the cause of a restart, or None at the first start."""
         child = ActorProcess(self._cell)
         self._cell.child = child
         try:
@@ -171,11 +176,11 @@ class ProcessCell(ProxyCell):
         self.spawn_spec = packed_spec(SpawnSpec(cls, args, kwargs, policy))
         # The first constructor call sees the context variables of the caller of `spawn`.
         self._variables = packed_variables(copy_context())
-        self.child: ActorProcess | None = None
-        self._kind = cls.__name__
+        self.child: ActorProcess | None = None  # The actor's latest process.
+        self._kind = cls.__name__  # The name of the user's class.
         self._module = cls.__module__
         self._shutdown_s = cls._shutdown_s
-        self._starts = 0
+        self._starts = 0  # The number of processes started so far.
         proxy = proxy_named(ProcessProxy, self._kind)
         super().__init__(system, parent, name, proxy, (), None, mailbox, policy)
 

@@ -5,6 +5,8 @@ exchanges fixed-size *records* with it over a control socket, and tells each pro
 its start and end. A process is named by a *token*, because its id is known only after the fork.
 
 If the fork server dies, its processes die too, and the next start of an actor starts another one.
+
+A *link* is the socket over which the new process will talk to this system.
 """
 
 from __future__ import annotations
@@ -60,14 +62,14 @@ class ForkServer:
         self._loop = loop
         self._lost = lost
         self._control = ours
-        self._unread = b""
+        self._unread = b""  # The start of a record that has not arrived completely.
         self._tokens = 0  # The last token that was given out.
         # The token and the link of each start that has not been sent yet.
         self._queued_starts: deque[tuple[int, socket.socket]] = deque()
         self._starting = 0  # The number of starts that were sent, and have no reply yet.
         self._owners: dict[int, ProcessOwner] = {}
         self._closed = asyncio.Event()
-        self._leaving = False
+        self._leaving = False  # `close` was called, so the end of the connection is expected.
         self.logs = LogReceiver(loop)
         self._stack_dumps = StackDumps(loop)
         stacks = self._stack_dumps.write_end

@@ -8,6 +8,9 @@ uses the fork server that has forked the process, so a tree of process actors ha
 Forked processes inherit user id, limits and umask from the fork server. If these have changed in
 this process since, the next system starts another fork server. Import path, environment, directory
 and output are sent with each start of a process.
+
+A *client* is an actor system that uses the fork server. It announces itself on the *connector*
+socket. The *lifeline* is a socket whose closing makes the fork server exit.
 """
 
 from __future__ import annotations
@@ -39,7 +42,7 @@ _BOOT = (
 _ROOT = str(Path(__file__).resolve().parents[3])
 # How long the fork server stays without clients. A longer time saves starts, but holds memory.
 _IDLE_S = 5.0
-_EXIT_S = 5.0
+_EXIT_S = 5.0  # How long `end_idle` waits for a fork server to exit, before it kills it.
 # The lines of /proc/self/status that describe what a forked process inherits.
 _INHERITED = ("Cap", "Cpus_allowed:", "NoNewPrivs", "Seccomp", "Umask")
 
@@ -50,11 +53,11 @@ class ForkServerProcess:
 
     pid: int
     _connector: socket.socket
-    inherited: list[object]
-    # Both are None if this process was forked by the fork server.
+    inherited: list[object]  # The result of `inherited_state` when the fork server was started.
+    # The next two fields are None if this process was forked by the fork server.
     _lifeline: socket.socket | None = None
     _process: subprocess.Popen[bytes] | None = None
-    clients: int = 0
+    clients: int = 0  # The systems of this process that use the fork server.
 
     def connect(self, descriptors: Sequence[int]) -> None:
         """Announce a system. Raises `OSError` if the fork server has ended."""
@@ -86,7 +89,7 @@ class ForkServerProcess:
         """Let go of the fork server in a forked copy of this process, which is not its parent."""
         self.close()
         if self._process is not None:
-            self._process.returncode = 0
+            self._process.returncode = 0  # Keeps `Popen` from waiting for the process.
 
 
 class _Shared:
@@ -95,6 +98,7 @@ class _Shared:
     def __init__(self) -> None:
         self.lock = threading.Lock()
         self.current: ForkServerProcess | None = None
+        # Replaced fork servers that still have clients, or have not exited yet.
         self.former: list[ForkServerProcess] = []
 
     def replace(self, new: ForkServerProcess | None) -> None:

@@ -8,9 +8,9 @@ A class is sent *by name* if the process can import it. Otherwise `cloudpickle` 
 That applies to classes of the main script or a notebook, classes made in a function, and classes of
 a module that only this process can find.
 
-On the way back, such classes and functions must stand for their originals. Sent as code again, they
-would arrive as copies with their own global variables, and `cloudpickle` would put the methods of
-the copy into the original class.
+The process may send such a class or function back, as an argument of `self.system.spawn` for
+example. It must then arrive as the original. Sent as code again, it would arrive as a copy with its
+own global variables, and `cloudpickle` would put the methods of the copy into the original class.
 """
 
 from __future__ import annotations
@@ -115,6 +115,7 @@ def _can_be_imported(module: str) -> bool:
     top = module.partition(".")[0]
     if top == "__main__":
         return False
+    # `PLACES` has modules whose location is sent along with the pickle.
     if top in PLACES:
         return True
     if top in sys.builtin_module_names or PathFinder.find_spec(top) is not None:
@@ -230,6 +231,7 @@ def _pickler() -> Any:
 
 
 def _came_as_code(obj: Any) -> bool:
+    """Return whether this process got a class or function as code, and not by an import."""
     return obj.__module__ == "__main__" or obj.__module__ not in sys.modules
 
 

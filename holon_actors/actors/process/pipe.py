@@ -111,11 +111,13 @@ class Pipe:
         return self._link.sendmsg(parts)
 
     def _wait(self) -> None:
+        """Block the thread until the socket can take more data."""
         writable = select.poll()
         writable.register(self._link, select.POLLOUT)
         writable.poll()
 
     def _written(self, count: int) -> None:
+        """Remove the `count` bytes that the socket has taken from the front of `_unsent`."""
         self.unsent_bytes -= count
         unsent = self._unsent
         while count:

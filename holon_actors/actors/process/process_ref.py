@@ -2,6 +2,9 @@
 
 The spawning system uses it for the children of a process actor, and the process uses it for every
 actor outside. Each method hands its work to the `RpcConnection`, on the event loop's thread.
+
+A *process actor* is an actor with `dispatcher="process"`. Its *pipe* is the socket pair between its
+process and the system that spawned it.
 """
 
 from __future__ import annotations

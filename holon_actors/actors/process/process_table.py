@@ -3,6 +3,10 @@
 The table connects to the fork server when the first process is needed. It finds the actors that
 live inside those processes, for which the system has no cells. It also makes the calls of
 `self.system` that a process passes up.
+
+A *process actor* is an actor with `dispatcher="process"`. The *fork server* is the helper process
+that forks the processes of such actors. A *cell* is the kernel's record of one actor in this
+process.
 """
 
 from __future__ import annotations
@@ -59,8 +63,8 @@ class ProcessTable:
     def forkserver(self) -> ForkServer:
         """Return the fork server, started if there is none. Raises `OSError`."""
         if self._forkserver is None:
-            make = self._system._context.copy().run
-            self._forkserver = make(ForkServer, self._system.loop, self._lost)
+            run_in_context = self._system._context.copy().run
+            self._forkserver = run_in_context(ForkServer, self._system.loop, self._lost)
         return self._forkserver
 
     def _lost(self, forkserver: ForkServer) -> None:

@@ -10,6 +10,10 @@ hold:
 - Messages are values of the codec, as between nodes. Errors are pickled. This is safe: the two
   processes run the same program for the same user, and one has started the other, so the type of an
   error is known to both, and no third party can send data.
+
+The *process actor* is the actor for which one of the two processes was started. The other process,
+the *parent*, has spawned it. A *cell* is the kernel's record of one actor. A request is *in vain*
+if its target is waiting for a restart that can go on only after the requesting process has ended.
 """
 
 from __future__ import annotations
@@ -71,9 +75,9 @@ class ProcessWatches:
 
     def __init__(self, rpc: RpcConnection) -> None:
         self._rpc = rpc
-        # The watches of this process: each target and watcher by the watch's number, and back.
+        # The watches of this process: the target and the watcher, by the watch's number.
         self._watched: dict[int, tuple[ActorRef[Any], Cell]] = {}
-        self._numbers: dict[tuple[ActorRef[Any], Cell], int] = {}
+        self._numbers: dict[tuple[ActorRef[Any], Cell], int] = {}  # The reverse of `_watched`.
         # The watches of the other process, by the numbers that it has given them.
         self._served: dict[int, _WatcherProxy] = {}
         self.handlers: dict[int, Callable[[list[Any], Sequence[Buffer]], None]] = {
@@ -200,11 +204,11 @@ class RpcConnection:
     ) -> None:
         self.system = system
         self.pipe = pipe
-        self.over = False
-        # The cell of the process actor. The first is set in its process, the second in the parent.
-        self.actor_cell: Cell | None = None
-        self.served_cell: Cell | None = None
+        self.over = False  # Whether the pipe has ended.
+        self.actor_cell: Cell | None = None  # In the actor's process: the process actor's cell.
+        self.served_cell: Cell | None = None  # In the parent: the process actor's cell.
         self.current_ask: int | None = None  # The number of the ask that the actor is handling.
+        # This end's requests that await a reply, by number.
         self.requests: dict[int, PendingReply] = {}
         self.watches = ProcessWatches(self)
         self.handlers: dict[int, Handler] = {
@@ -220,12 +224,13 @@ class RpcConnection:
         }
         self._resolve = resolve
         self._number = 0
-        self._held_back = b""
+        self._held_back = b""  # Encoded items that are sent together with the next item.
         self.logs: LogSender | None = None  # Sends this process's log records to the other end.
-        self._logs_announced = 0
+        self._logs_announced = 0  # The value of `logs.sent` when LOGGED was last sent.
         self._encoder = Encoder(LIMITS, reference=(ActorRef, text_of))
         self._decoder = Decoder(LIMITS, resolve=self.ref_of)
-        # The task for each request of the other process. It is None during the first step.
+        # The task for each request of the other process, by number. The entry is None while `serve`
+        # runs the request's coroutine up to its first wait.
         self._serving: dict[int, asyncio.Task[None] | None] = {}
         # The actors for which an `ask` or `send` of the other process waits, by its number.
         self._awaited: dict[int, Cell] = {}
@@ -377,6 +382,7 @@ class RpcConnection:
     async def _asked(
         self, ref: ActorRef[Any], message: Any, limit_s: float, sender: ActorRef[Any] | None
     ) -> Any:
+        """Ask an actor for the other process. Raises `ActorStopped` if the ask is in vain."""
         if isinstance(ref, Cell) and ref.awaits_restart:
             # An actor that asks itself gets `AskDeadlock` from `ask` instead.
             if sender is not ref and self._is_in_vain(ref):
@@ -398,6 +404,7 @@ class RpcConnection:
     def _serve_request(
         self, number: int, target: ActorRef[Any], work: Coroutine[Any, Any, Any]
     ) -> None:
+        """Serve an `ask` or `send`. If it has to wait, note for which actor it waits."""
         self.serve(number, work)
         if number in self._serving and isinstance(target, Cell):
             self._awaited[number] = target
@@ -426,8 +433,8 @@ class RpcConnection:
 
     def serve(self, number: int, work: Coroutine[Any, Any, Any]) -> None:
         """Run a coroutine, and send its result or error as the reply to a request."""
-        # Started at once, not in the first turn of a task, so that later messages do not overtake
-        # this one.
+        # The coroutine starts at once, and not in a later callback of the event loop, so that later
+        # messages do not overtake this one.
         self._serving[number] = None
         span = current_trace.get()
         if span is not None:  # The task gets the system's context, which lacks the span.
@@ -478,6 +485,7 @@ class RpcConnection:
 
 
 async def _within(span: TraceContext, work: Coroutine[Any, Any, Any]) -> Any:
+    """Await `work` with `span` as the current trace."""
     before = current_trace.get()
     current_trace.set(span)
     try:

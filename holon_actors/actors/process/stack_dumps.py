@@ -1,8 +1,8 @@
 """Reads the stacks of an actor's process, even if the process is blocked.
 
 On a signal, `faulthandler` writes the stacks of all threads of a process to a pipe. The processes
-of a fork server share the pipe, so they are asked one after the other, and the output belongs to
-the process asked last.
+of all actors of a system share that pipe. They are therefore asked one after the other, and any
+output belongs to the process that was asked last.
 """
 
 from __future__ import annotations

@@ -104,8 +104,9 @@ class ChildEvents(Events):
 
     def _remove(self, subscription: Subscription) -> None:
         super()._remove(subscription)
-        # The parent is told later. The garbage collector may call this, to end a stream, while an
-        # item is being encoded.
+        # The parent process is told in a later callback, and not now. The garbage collector calls
+        # this method when it frees an `EventStream`, and that may happen in the middle of encoding
+        # another item for the pipe.
         self._calling.loop.call_soon_threadsafe(self._renew)
 
     def _renew(self) -> None:

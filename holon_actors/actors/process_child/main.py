@@ -6,6 +6,11 @@ parent, whose supervisor decides about them. `process/_protocol.py` lists the it
 
 When the parent process is gone, this process ends at once: the pipe reports the end, and on Linux
 so does the operating system (see `process/_forkserver_main.py`).
+
+The *parent process* is that of the system that spawned the actor, and not the fork server. The
+*pipe* is the socket pair to it. An *item* on the pipe is a list `[kind, *fields, class id,
+payload]`, and names in capitals, such as DONE, are kinds of items. The *cell* is the kernel's
+record of the actor in this process.
 """
 
 from __future__ import annotations
@@ -87,21 +92,22 @@ class _ActorRunner:
     def __init__(
         self, loop: asyncio.AbstractEventLoop, link: socket.socket, logs: LogSender
     ) -> None:
-        self.over: asyncio.Future[None] = loop.create_future()
+        self.over: asyncio.Future[None] = loop.create_future()  # Resolved when GONE was sent.
         self._pipe = Pipe(loop, link, self._received, self._pipe_ended, waits=True)
         self._logs = logs
+        # Handles the next message of the pipe. The first has the settings.
         self._on_message = self._on_settings
         self._error: BaseException | None = None  # The error of the constructor.
         # The number of the message that the parent process waits for.
         self._number: int | None = None
-        self._envelope: Envelope | None = None
+        self._envelope: Envelope | None = None  # The current message, as (message, sender, reply).
         # The last error, and the message that has caused it.
         self._failure: tuple[BaseException | None, Any] = (None, None)
         # An error that needs no decision, such as that of a last hook. DONE or GONE carries it.
         self._reported: BaseException | None = None
-        self._has_pipes = False  # The value that the parent process was last told.
+        self._has_pipes = False  # Whether work of `pipe_to_self` was running at the last report.
         self._end_ordered = False  # Whether the parent process has ordered the end.
-        self._leaving: asyncio.Task[None] | None = None
+        self._leaving: asyncio.Task[None] | None = None  # The task that sends GONE in the end.
 
     def _received(self, frames: list[Buffer]) -> None:
         try:
@@ -125,7 +131,8 @@ class _ActorRunner:
         parent = Address.parse(settings["parent"])
         self._system = system = ChildSystem(self, address, parent, settings["uid_base"])
         system._bind()
-        # The settings include `bind`. If they came before `_bind`, this system would listen too.
+        # The settings are copied only after `_bind`. They include the parent's `bind` address, at
+        # which `_bind` would make this system listen too.
         vars(system).update(settings["system"])
         system.is_guest = settings["is_guest"]
         enter_system(system)  # Unpickling a reference in an error or event needs a current system.
@@ -156,6 +163,11 @@ class _ActorRunner:
     def _build(
         self, spawn_spec: bytes, own_variables: bytes | None, variables: bytes | None
     ) -> None:
+        """Load the actor's class, and construct the actor.
+
+        `own_variables` are the packed context variables for the constructor, and `variables` those
+        for hooks and handlers.
+        """
         with self._logs.loading():
             cls, args, kwargs, policy = unpacked_spec(spawn_spec)
         system = self._system
@@ -182,9 +194,11 @@ class _ActorRunner:
         hooks.run_step(self._cell, self._started(cause))
 
     async def _until_flushed(self) -> None:
+        """Send GONE for an actor that could not be built, which ends the process."""
         self._send_gone(None)
 
     async def _started(self, cause: BaseException | None) -> None:
+        """Run the `started` hook, or `restarted` if there is a `cause`, and report READY."""
         cell = self._cell
         actor = cell.instance
         assert actor is not None
@@ -234,6 +248,7 @@ class _ActorRunner:
     def _unreadable(
         self, number: int, sender: ActorRef[Any] | None, is_ask: bool, error: CodecError
     ) -> None:
+        """Reject a message that could not be decoded, and report it as done."""
         if is_ask:
             self.rpc.fail(number, error)
         else:
@@ -267,7 +282,10 @@ class _ActorRunner:
         self.rpc.send_item((_protocol.DONE, number), packed)
 
     def _report_pipes(self) -> None:
-        """Report whether pipes are running, as a pool keeps a removed worker for them."""
+        """Report whether work of `pipe_to_self` is running, if that has changed.
+
+        A pool does not stop a removed worker at once while it has such work.
+        """
         has_pipes = self._cell._has_pipes()
         if has_pipes != self._has_pipes:
             self._has_pipes = has_pipes
@@ -358,6 +376,7 @@ class _ActorRunner:
             cancel_task(self._cell)
 
     def _end(self, order: Callable[[], None]) -> None:
+        """Stop or kill the actor by calling `order`, and send GONE when it has ended."""
         self._end_ordered = True
         if self._system.actor_cell is not None:
             self._reported = None

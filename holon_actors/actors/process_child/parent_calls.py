@@ -1,8 +1,10 @@
 """Makes requests to the parent process for code that cannot await, such as `self.system.spawn`.
 
-Such a request blocks the event loop of this process.
-As a blocked loop reads nothing, `ParentCalls` reads the pipe until the reply arrives. Items that
-arrive before the reply are kept, and handled after the blocking handler.
+The *parent process* is that of the system that spawned this process's actor, and the *pipe* is the
+socket pair to it. An *item* is one entry on the pipe: see `process/_protocol.py`. A request from
+code that cannot await blocks the event loop of this process. As a blocked loop reads nothing,
+`ParentCalls` reads the pipe until the reply arrives. Items that arrive before the reply are kept,
+and handled after the blocking handler.
 """
 
 from __future__ import annotations

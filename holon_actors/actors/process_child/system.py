@@ -4,6 +4,10 @@ The system has the name and the addresses of the system that has spawned the act
 top-level actor is the process actor. Its cell differs from other cells in two ways: messages to its
 reference go to the mailbox in the parent process, and the supervisor in the parent process judges
 its failures.
+
+A *process actor* is an actor with `dispatcher="process"`. The *parent process* is that of the
+system that spawned it. A *cell* is the kernel's record of one actor, and is also the actor's
+reference.
 """
 
 from __future__ import annotations
@@ -114,7 +118,7 @@ class ChildSystem(CallingSystem):
         self.actor_cell: ChildCell | None = None
         self._actor_address = address
         self._parent_address = parent
-        self._below = f"{address.path}/"
+        self._below = f"{address.path}/"  # The paths of the actor's descendants start with this.
         self._uid = self._uid_base = uid_base
         self._instruments += (self._report_start,)
 
@@ -273,7 +277,9 @@ class _PoolRemoval:
 
 
 class _ForwardingCell(Cell):
-    """A cell for the kernel of this process. As a reference, it leads to the parent process."""
+    """A cell that the kernel of this process uses as usual, but whose methods as a reference
+    (`tell`, `ask`, `stop` and so on) go to the parent process.
+    """
 
     __slots__ = ()
     system: ChildSystem
