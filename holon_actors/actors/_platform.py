@@ -4,6 +4,10 @@ The *platform* supplies everything that is not decided by messages and timers: r
 dispatcher, tasks, transports and the classes of cells. A system takes its platform from the
 attribute `holon_platform` of its event loop. A simulation's loop sets that attribute, and any other
 loop gets `RealPlatform`.
+
+The *dispatcher* runs the actors on the event loop. A *cell* is the kernel's record of one actor,
+and its class decides where the actor's code runs. An *incarnation* is a number that distinguishes
+the starts of a system.
 """
 
 from __future__ import annotations
@@ -128,7 +132,10 @@ class RealPlatform:
 
 
 def _hub_of(loop: asyncio.AbstractEventLoop) -> InprocHub:
-    """Return the hub of all systems on an event loop. The loop keeps the hub as an attribute."""
+    """Return the hub that connects the `inproc://` endpoints of all systems on an event loop.
+
+    The loop keeps the hub as an attribute.
+    """
     hub: InprocHub | None = getattr(loop, "holon_inproc_hub", None)
     if hub is None:
         hub = InprocHub()

@@ -28,7 +28,8 @@ if TYPE_CHECKING:
 _FINALLY_S = 0.2
 # How often late actors are killed before they are abandoned. A handler may ignore a cancellation.
 _KILLS = 3
-# Seconds that the system's actors still get if the actors of other nodes have used up the time.
+# The seconds that this system's actors get at least, even if sending away the actors hosted for
+# other nodes has used up the time limit.
 _AFTER_GUESTS_S = 1.0
 # Seconds that other nodes have to acknowledge messages that were sent to them.
 _ACKNOWLEDGE_S = 1.0
@@ -82,6 +83,7 @@ async def _shut_down(system: ActorSystem, timeout_s: float) -> ShutdownReport:
 
 
 async def _stop_all(system: ActorSystem, timeout_s: float) -> ShutdownReport:
+    """Take the steps of a shutdown, in the order that the module's docstring describes."""
     late_paths: set[str] = set()
     if system._placed is not None:
         started = system.clock()
@@ -89,6 +91,7 @@ async def _stop_all(system: ActorSystem, timeout_s: float) -> ShutdownReport:
         left_s = timeout_s - (system.clock() - started)
         timeout_s = max(left_s, min(timeout_s, _AFTER_GUESTS_S))
     await system.cluster._depart(timeout_s)
+
     all_paths = [snapshot.path for snapshot in take_snapshot(system._user, 0.0)]
     user = system._user
     transitions.stop(user, STOPPED)
@@ -100,6 +103,7 @@ async def _stop_all(system: ActorSystem, timeout_s: float) -> ShutdownReport:
         late_paths.update(snapshot.path for snapshot in take_snapshot(user, 0.0))
         late_paths.update(system._threads.alive())
         await _kill_all(system)
+
     if system._own is not None:
         await _stop_system_actors(system._own)
     if system._node is not None:
@@ -111,6 +115,7 @@ async def _stop_all(system: ActorSystem, timeout_s: float) -> ShutdownReport:
     system._dispatcher.close()
     system.events._close()
     system._log.close()
+
     stopped_paths = tuple(path for path in all_paths if path not in late_paths)
     return ShutdownReport(stopped=stopped_paths, abandoned=tuple(sorted(late_paths)))
 

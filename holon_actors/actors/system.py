@@ -6,6 +6,10 @@ its first use. The tree has two roots, called *guardians*: `/user` for the progr
 so that a system without them does not import their code.
 
 Any number of systems can live in one process, as there is no module-level state.
+
+A *cell* is the kernel's record of one actor, and a *uid* is the number that distinguishes the actor
+from earlier ones at the same path. The system's *incarnation* is a number that is higher for each
+start. A *remote child* is an actor of this system that runs on another node, where it is a *guest*.
 """
 
 from __future__ import annotations
@@ -63,8 +67,9 @@ __all__ = ["ActorSystem", "ShutdownReport", "is_simulated"]
 
 N = TypeVar("N", int, float)
 
-# Bits of a uid below the incarnation. A listening system can spawn 2**20 actors for each unit of
-# its incarnation before their uids meet those of a later start.
+# The uids of a listening system start at its incarnation, shifted left by this many bits. If the
+# next start has an incarnation that is higher by n, this start can thus spawn n * 2**20 actors
+# before the uids of the two overlap.
 _UIDS_PER_INCARNATION_BITS = 20
 
 
@@ -150,18 +155,20 @@ class ActorSystem(SystemBase):
         self.rng: random.Random
         self._given_rng = rng
         self._policy = supervision or OneForOne()
-        self._uid = 0
-        self._uid_base = 0
+        self._uid = 0  # The uid of the newest actor.
+        self._uid_base = 0  # The value of `_uid` before the first actor.
         self._threads = Threads()
         self._user: Cell  # `/user`, the root of the program's actors
         self._own: Cell | None = None  # `/system`, the root of the system's own actors
-        self._own_spawned = 0
+        self._own_spawned = 0  # How many actors were spawned directly below `/system`.
         self._node: Node | None = None
         self._process_table: ProcessTable | None = None
         self._placed: Placement | None = None
         self._asks: AskDeadlines
         self._platform: Platform
+        # The recipient in the dead letter of a reply that has no sender to go to.
         self._nobody: ActorRef[Any]
+        # Set once the shutdown has started.
         self._shutdown: asyncio.Future[ShutdownReport] | None = None
         # Set by clients that only ask. Their shutdown has no messages left to deliver, and so does
         # not wait for acknowledgements.
@@ -424,6 +431,7 @@ class ActorSystem(SystemBase):
         return self.attach
 
     def _root(self, name: str) -> Cell:
+        """Create the guardian `/user` or `/system`."""
         policy = self._policy if name == "user" else ALWAYS_RESTART
         root = Cell(self, None, name, _Guardian, (), None, Unbounded(), policy)
         hooks.build(root)
@@ -459,8 +467,9 @@ class ActorSystem(SystemBase):
         return self._node
 
     def _hurry(self) -> None:
-        """Send messages for other nodes now, not at the end of this turn, unless a packet is on its
-        way.
+        """Send the messages for other nodes now, instead of at the end of the current callback.
+
+        A link that already has a packet in flight still waits.
         """
         if self._node is not None:
             self._node.hurry()

@@ -3,6 +3,8 @@
 A system that is not traced must pay nothing for tracing. So no flag is checked for each message.
 Instead, `trace_actors` changes the class of each user actor's cell to a subclass that records
 spans, and `untrace_actors` changes it back. `kernel/inspection/traced.py` has those subclasses.
+
+A *cell* is the kernel's record of one actor. A *span* is the record of one handler call in a trace.
 """
 
 from __future__ import annotations
@@ -59,7 +61,8 @@ def trace_actors(system: ActorSystem, tracer: Tracer) -> None:
     """Trace the messages of all user actors with `tracer`, including actors spawned later."""
     # Reading a context variable is several times faster once it has been set.
     current_trace.set(current_trace.get())
-    # Without this, every turn would belong to the trace of the caller.
+    # The system's context may have been copied from code that was inside a trace. Clear that trace,
+    # or every message would be handled as a part of it.
     _set_everywhere(system, current_trace, None)
     _set_everywhere(system, current_tracer, tracer)
     system._tracer = tracer
@@ -113,8 +116,8 @@ def _cells(system: ActorSystem) -> list[Cell]:
 def _traced_kind(kind: type[Cell]) -> type[Cell] | None:
     """Return the subclass that traces a class of cells, or None if it cannot be traced.
 
-    `placement` builds its classes from a mixin and a plain class, which it names as `mixed_into`.
-    Their traced subclass is created here.
+    `placement` creates classes of cells at run time, from a mixin and a plain class. Such a class
+    has the plain class as its attribute `mixed_into`, and its traced subclass is created here.
     """
     traced = _TRACED.get(vars(kind).get("mixed_into", kind))
     if traced is None or kind in _TRACED:
