@@ -2,6 +2,9 @@
 
 anyio starts threads of its own, and not through the loop's `run_in_executor`. But each such call
 begins with a yield to the loop. The job's loop notices the call there, before a thread starts.
+
+A job's code runs again in every replay, on an event loop that allows no threads (see `job_loop`).
+Within `inline_executor`, a function that is meant for a thread runs in place instead.
 """
 
 from __future__ import annotations

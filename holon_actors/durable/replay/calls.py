@@ -11,8 +11,13 @@ to it what the calls within need:
 - A `Permit` is shared by the steps of a composition that has a limit.
 
 A call is *withdrawn* when the code stops waiting for it, as after a cancellation. Its work may
-still be running then, so it joins a `Barrier`, and later calls wait until the barrier is empty. For
-the *level* of a call, see `tasks`.
+still be running then, so it joins a `Barrier`, and later calls wait until the barrier is empty. The
+*level* of a call is the number of `except` blocks, `finally` blocks and shields around it (see
+`tasks`). A call above level 0 is *cleanup*.
+
+Each call has a *record* in the store. A *replay* runs the job's code again, and answers its calls
+from these records. The *digest* of a call is a hash of its input, and a job's *nonce* is random
+bytes that tell it from other jobs with the same id.
 """
 
 from __future__ import annotations
@@ -96,9 +101,11 @@ class Attempts:
 
     def __init__(self, outer: Attempts | None) -> None:
         self._outer = outer
+        # The keys in the order of their calls, by the identity of the call: its kind, scope, name
+        # and digest.
         self._keys: dict[object, list[Key]] = {}
-        self._used: dict[object, int] = {}
-        self._records: dict[JobRecord, None] = {}
+        self._used: dict[object, int] = {}  # How many of these keys the current attempt has used.
+        self._records: dict[JobRecord, None] = {}  # See `note`.
 
     def key_for(self, identity: object, new: Key) -> Key:
         """Return the key of the next call with this identity."""
@@ -163,17 +170,23 @@ class Position(NamedTuple):
     # The number of the record of the innermost loop, or 0.
     loop: int = 0
     scope: str = ""
-    attempts: Attempts | None = None
+    attempts: Attempts | None = None  # The attempts of the innermost `retry` in the current loop.
     watches: tuple[Watch, ...] = ()
     permits: tuple[Permit, ...] = ()
     # For each loop around the code, the unfinished tasks and timers that were started in it.
     task_sets: tuple[set[object], ...] = ()
     is_shielded: bool = False  # True within `flows.shield`.
-    late_attempt: str = ""  # a part of the scope of records, but not of idempotency keys
+    # Names the attempt of a long `retry` (see `retries`). It is added to the scope of records, but
+    # does not go into idempotency keys.
+    late_attempt: str = ""
     is_retried: bool = False  # True within a `retry`, even one outside of the innermost loop.
     used_retries: int = 0  # see `StepInfo.used_retries`
-    earlier_loops: int = 0  # How often such retries have run the loops around the code before.
-    timed_out: tuple[list[str], ...] = ()  # see `with_unknown_outcomes`
+    # How often the loops around the code have been started before, by earlier attempts of a
+    # `retry`.
+    earlier_loops: int = 0
+    # One list for each `retries.with_unknown_outcomes` around the code. It collects the names of
+    # the steps with `idempotent=False` that a time limit has interrupted.
+    timed_out: tuple[list[str], ...] = ()
 
 
 current_position: ContextVar[Position] = ContextVar("holon_job_position")
@@ -201,13 +214,19 @@ class JobCall:
     has_effects: bool
     position: Position
     future: asyncio.Future[Any]  # The future belongs to the job's own loop.
-    # For a step its `Step`, for a child its flow, for a wait its body, for a backoff a function
-    # that returns its `RetryWait`, and for a timeout the seconds and its `Watch`. For the "loop"
-    # call of a `retry`, the records to delete.
+    # What is called, by the kind of the call:
+    # - a step: its `Step`
+    # - a child: its flow
+    # - a sleep or an event: the body of the flow that waits
+    # - a backoff: a function that returns its `RetryWait`
+    # - a timeout: the seconds and its `Watch`
+    # - the "loop" call of a `retry`: the records to delete
     subject: Any = None
+    # The input of a step or a child, the result to store for a loop or a backoff, or the event that
+    # a wait has received.
     value: Any = None
-    context: Context | None = None
-    number: int = 0
+    context: Context | None = None  # The context variables for a step or a child.
+    number: int = 0  # Counts the calls with the same kind, scope, name and digest.
     key: Key = field(default_factory=lambda: Key(""))
     record: JobRecord | None = None
     # The watches around the call that had not lost when it was made. What a `finally` block calls
@@ -240,7 +259,9 @@ class JobCall:
 
     @property
     def is_abandoned(self) -> bool:
-        """True for a thread or a message that has lost, which is neither stopped nor awaited."""
+        """True for a step that `has_lost`, and is a sync function or sends a message. The job
+        neither stops such a step nor waits for it.
+        """
         if self.kind != "step" or not self.has_lost:
             return False
         return bool(self.subject.is_message or not self.subject.flow.is_async)

@@ -8,6 +8,9 @@ A *step* is the unit whose result is recorded: a plain function, with any `rate_
 and waits for the result. A `rate_limit` or `throttle` is a *pacer*, which the step passes before
 its start is recorded. The function of a flow with `durable=True` is no step: it runs again in every
 replay.
+
+A *replay* runs a job's code again, and answers its calls from their *records* in the store. A
+`Limit` allows a number of steps at once, and a `Permit` holds one of its *slots* (see `calls`).
 """
 
 from __future__ import annotations
@@ -30,12 +33,14 @@ from holon_actors.flows.flow import goes_by_kind
 from holon_actors.flows.injection.transactions import TransactionBody
 from holon_actors.flows.requirements import stages_of
 
-_MESSAGE = "_is_message"
+_MESSAGE = "_is_message"  # The attribute that `mark_as_message` sets on a flow.
 _PACING = ("rate_limit", "throttle")
+# A combinator of one of these kinds runs as one step, together with all that is in it.
 _SINGLE_STEPS = (*_PACING, "memoize", "batch", "debounce")
-# Only the steps that start within this time wait inside a pacer, which knows no priorities.
+# A pacer ignores priorities. So only as many steps wait within it as it lets start in this time.
+# The others wait in front of it, for a limit that serves them by priority.
 _PACED_AHEAD_S = 0.25
-_PACED_MAX = 256
+_PACED_MAX = 256  # At most this many steps wait within a pacer.
 
 
 class _Inherited(NamedTuple):
@@ -67,6 +72,7 @@ def reject_key_limits(flow: Flow[Any, Any]) -> None:
 
 
 def _check_parts(flow: Flow[Any, Any]) -> None:
+    """Raise `ConfigError` if any part of a flow has a limit that only a job can have."""
     for part in flow.body.parts:
         if not isinstance(flow.body, ChildBody) and part.flow is not _with_same_options(flow):
             reject_key_limits(part.flow)
@@ -74,8 +80,8 @@ def _check_parts(flow: Flow[Any, Any]) -> None:
 
 
 def _with_same_options(flow: Flow[Any, Any]) -> Flow[Any, Any] | None:
-    """Return the part of a flow with `on_error`, `retries` or `timeout` that has the same options
-    as the whole.
+    """Return the inner flow if `flow` only wraps it for the option `on_error`, `retries` or
+    `timeout`, and otherwise None. The inner flow has the same options as its wrapper.
     """
     is_layer = flow.body.kind == "on_error" or flow.body.per_attempt is not None
     return flow.body.parts[0].flow if is_layer else None
@@ -120,6 +126,7 @@ def _is_step(flow: Flow[Any, Any]) -> bool:
 
 
 def _compile(flow: Flow[Any, Any], inherited: _Inherited) -> AsyncCall:
+    """Return the callable of a flow in a job, without the checks and the cache of `compiled`."""
     body = flow.body
     if isinstance(body, SleepBody):
         return combinators.sleeping(body)
@@ -129,6 +136,7 @@ def _compile(flow: Flow[Any, Any], inherited: _Inherited) -> AsyncCall:
         return lift(flow.compiled)
     if _is_step(flow):
         return _as_step(flow, inherited)
+
     inner = _with_same_options(flow)
     inner_rate = None if inner is None else inner.meta.global_rate
     if flow.meta.global_rate not in (None, inner_rate):
@@ -136,6 +144,7 @@ def _compile(flow: Flow[Any, Any], inherited: _Inherited) -> AsyncCall:
             f"flow {step_name(flow)!r} has global_rate, which limits the attempts of a step, but is"
             " a composition or a durable function: give the option to one of its steps"
         )
+
     if isinstance(body, ChildBody):
         call = _as_child(body.flow)
     elif isinstance(body, FunctionBody):
@@ -156,6 +165,7 @@ def _compile(flow: Flow[Any, Any], inherited: _Inherited) -> AsyncCall:
 
 
 def _inherited_by_parts(flow: Flow[Any, Any], inherited: _Inherited) -> _Inherited:
+    """Return the settings that a composition passes on to its parts."""
     isolation: str | None = flow.settings.isolation
     if isolation == "auto":
         isolation = inherited.isolation
@@ -183,7 +193,8 @@ def _limits_of(flow: Flow[Any, Any]) -> Iterator[Limit]:
         return  # The limits of such a flow apply to each attempt, so that a backoff holds no slot.
     size = flow.meta.global_concurrency
     limit = flow.settings.limit
-    # A limit that only repeats the global one would hide the waiting steps from other engines.
+    # A `max_concurrency` is left out unless it is below the `global_concurrency`. Steps would
+    # otherwise wait for the local limit, where other engines cannot see that they wait.
     if limit is not None and (size is None or limit.most < size):
         yield Limit(limit.token, limit.most, f"max_concurrency of {step_name(flow)}")
     yield from (shared for shared in global_limits_of(flow) if shared.rate is None)
@@ -218,6 +229,7 @@ def _limited(call: AsyncCall, limits: tuple[Limit, ...]) -> AsyncCall:
 
 
 def _as_step(flow: Flow[Any, Any], inherited: _Inherited) -> AsyncCall:
+    """Return the callable of a step, which requests the step and waits for its result."""
     step = _step_of(flow, inherited)
     has_effects = not flow.meta.pure
     values.allow_flow(flow)
@@ -232,6 +244,7 @@ def _as_step(flow: Flow[Any, Any], inherited: _Inherited) -> AsyncCall:
 
 
 def _step_of(flow: Flow[Any, Any], inherited: _Inherited) -> Step:
+    """Describe a flow as a `Step`: take off its pacers, and collect its limits and settings."""
     name = step_name(flow)
     inner = flow
     pacing = []
@@ -239,12 +252,14 @@ def _step_of(flow: Flow[Any, Any], inherited: _Inherited) -> Step:
         pacing.append(inner)
         inherited = _inherited_by_parts(inner, inherited)
         inner = inner.body.parts[0].flow
+
     for part in _result_parts(inner):
         if isinstance(part.body, FunctionBody) and part.body.is_generator:
             raise ConfigError(
                 f"flow {name!r} is a generator, whose items a durable job cannot record: return a"
                 " list"
             )
+
     limits: list[Limit] = []
     for layer in (*pacing, inner):
         limits += _limits_of(layer)
@@ -253,18 +268,19 @@ def _step_of(flow: Flow[Any, Any], inherited: _Inherited) -> Step:
         limits += [limit for limit in _limits_of(stage) if limit.is_global]
     for stage in stages_of(flow):
         limits += [limit for limit in global_limits_of(stage) if limit.rate]
+
     isolation = inherited.isolation if inner.settings.isolation == "auto" else None
     if isolation == "inline" and inner.is_async:
         isolation = "loop"
     at_most_once = inherited.at_most_once or any(s.meta.at_most_once for s in stages_of(flow))
-    unique = tuple({limit.key: limit for limit in limits}.values())
+    unique_limits = tuple({limit.key: limit for limit in limits}.values())
     at_most_once = at_most_once and not flow.meta.pure
     return Step(
         name=name,
         flow=inner,
         pacing=tuple(pacing),
         isolation=isolation,
-        limits=unique,
+        limits=unique_limits,
         at_most_once=at_most_once,
         is_message=_MESSAGE in vars(flow),
         pacing_limit=_pacing_limit(name, pacing),
@@ -287,6 +303,7 @@ def _result_parts(flow: Flow[Any, Any]) -> Iterator[Flow[Any, Any]]:
 
 
 def _as_child(flow: Flow[Any, Any]) -> AsyncCall:
+    """Return the callable of `flows.child`, which requests a job and waits for its result."""
     name = flow.meta.name
     if goes_by_kind(flow) or name == "<lambda>":
         raise ConfigError(f"flows.child({flow!r}): a child job needs a flow with a name")

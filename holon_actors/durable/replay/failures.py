@@ -10,6 +10,10 @@ have failed in the same branches.
 
 An error of cleanup is *hidden* while no code has received it, as when its task was cancelled. The
 job must still fail with it.
+
+A *record* is the stored result of one call of the job's code, such as a step. A *backoff* is the
+record of the wait between two attempts of a `retry`, and a `retry` is *exhausted* when it has no
+attempt left. *Cleanup* is the steps in `except` and `finally` blocks.
 """
 
 from __future__ import annotations
@@ -22,8 +26,8 @@ from typing import NamedTuple
 from holon_actors.durable.replay.tasks import JobTask
 from holon_actors.durable.rows import Exhaustion, JobRecord
 
-_RECORD_KEY = "_holon_record"
-_HIDDEN_MAX = 100_000
+_RECORD_KEY = "_holon_record"  # The attribute of an error that holds its mark.
+_HIDDEN_MAX = 100_000  # Hidden errors beyond this number are not kept.
 
 
 class Causes(NamedTuple):
@@ -37,10 +41,9 @@ class Causes(NamedTuple):
 class _Branches:
     """Tasks that one task has started together, as for a `gather`."""
 
-    running: int = 0
-    # These two lists are as in `Causes`, but have the numbers of the records.
-    failed: list[int] = field(default_factory=list)
-    replaced: list[int] = field(default_factory=list)
+    running: int = 0  # How many of the tasks have not finished.
+    failed: list[int] = field(default_factory=list)  # The numbers of `Causes.failed`.
+    replaced: list[int] = field(default_factory=list)  # The numbers of `Causes.replaced`.
     # The branches that its tasks were waiting for when they were cancelled.
     interrupted: list[_Branches] = field(default_factory=list)
 
@@ -49,10 +52,12 @@ class Failures:
     """The failures in one run of a job. `records` are its current ones, by number."""
 
     def __init__(self, records: Mapping[int, JobRecord], nonce: bytes) -> None:
-        # Errors of cleanup that no code has received, by id, and whether its task was cancelled.
+        # The errors of cleanup that no code has received, by their `id()`. Each has a flag that is
+        # True if its task was cancelled.
         self.hidden: dict[int, tuple[BaseException, bool]] = {}
         self._records = records
-        # A mark includes the nonce, because the error of a child job has that job's marks.
+        # The nonce identifies this job. A mark includes it, because the error of a child job still
+        # has the marks that refer to the child's records.
         self._nonce = nonce.hex()
         # By task, the branches that it has started since its last call.
         self._started_by: dict[JobTask, _Branches] = {}
@@ -64,6 +69,7 @@ class Failures:
         self._with_record: dict[int, list[_Branches]] = {}
         # By the number of a cause, the backoffs of the retries that it has exhausted.
         self._exhausted: dict[int, list[tuple[JobRecord, Exhaustion]]] = {}
+        # The record whose result the code has received last.
         self.last_received: JobRecord | None = None
 
     def mark(self, record: JobRecord, error: Exception) -> Exception:
@@ -133,8 +139,10 @@ class Failures:
             self.mark(backoff, error)
         cause = causes[0] if causes else backoff
         last = self.last_received or backoff
-        # A `resume` repeats the cause, and with it the last attempt. Without a cause that attempt
-        # fails again, so it stays uncounted too.
+        # A `resume` gives the `retry` all its attempts again, by not counting the failures so far.
+        # It resets the cause, so the last attempt runs again and is not one of those
+        # failures. Without a cause, the last attempt fails again in the replay, and has to be among
+        # the uncounted failures.
         exhaustion = Exhaustion(cause.seq, failed - bool(causes), last.order, last.finished_at)
         self._exhausted.setdefault(cause.seq, []).append((backoff, exhaustion))
         if len(self._exhausted) > 2 * len(self._records):
@@ -150,6 +158,7 @@ class Failures:
             self._add(branches, [timer])
 
     def _add(self, branches: _Branches, records: Iterable[JobRecord]) -> None:
+        """Note that these records have failed in `branches`."""
         for record in records:
             branches.failed.append(record.seq)
             self._with_record.setdefault(record.seq, []).append(branches)

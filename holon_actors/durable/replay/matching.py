@@ -1,7 +1,9 @@
 """Matches the calls of a job's code with its records, and decides what happens next.
 
-A call finds its record by its kind, scope, name and input digest, and by its number among equal
-calls. Each record also has an `order`, which says when the code received its result.
+A *call* is anything that the code waits for, such as a step, and its *record* in the store holds
+its result. A call finds its record by its kind, its *scope* (the branch or item that it is made
+in), its name, the *digest* (a hash) of its input, and its number among equal calls. Each record
+also has an `order`, which says when the code received its result.
 
 The code receives one result at a time, and runs until all its tasks wait. Recorded results come in
 their original order, so code that has not changed repeats its calls exactly, and the next record
@@ -10,8 +12,8 @@ for a safe way to continue.
 
 The rule is that no new step with side effects starts while any record is *owed*. A record is owed
 if it has side effects, and the code has not requested it again, unless it is *exempt*, such as the
-loser of a race. A record that the replay leaves out is *passed*. If there is no safe way, the job
-pauses with the reason "flow-changed".
+loser of a race. A record that the replay leaves out is *passed*. A *pure* step has no side effects,
+and may always run. If there is no safe way, the job pauses with the reason "flow-changed".
 
 Sleeps need more rules. They have no name, and one whose duration has changed keeps its record. So
 they are matched by their order, and their lengths only show whether the code has removed or added
@@ -127,7 +129,7 @@ class _Taken(NamedTuple):
     """The record that a sleep has taken although its length differs. It may be a later sleep's."""
 
     record: JobRecord
-    by: JobCall
+    by: JobCall  # The sleep that has taken the record.
     added: Any  # the body of the first sleep that has taken another's record
     is_latest: bool = True  # True until another sleep follows.
     # True if a step has followed that had finished before the record started.
@@ -154,6 +156,7 @@ class AddedSleeps:
     """
 
     def __init__(self) -> None:
+        # By the loop and the place in the code at which the sleep was made.
         self._taken: dict[tuple[int, object], _Taken] = {}
 
     def note(self, call: JobCall, record: JobRecord | None) -> None:
@@ -213,6 +216,7 @@ class Replay:
         # The `order` of the last result that the code has received. Results that were inserted
         # before older ones do not count.
         self.last_order = 0
+        # True after a `resume` with `force`: owed records may be left out.
         self._is_forced = is_forced
         all_records = self.records.values()
         # The last number of the job's sequence, which numbers both records and results.
@@ -223,11 +227,15 @@ class Replay:
         # The records whose results the code has still to receive again, in their original order.
         received = (record for record in all_records if record.order)
         self._order = deque(sorted(received, key=lambda record: record.order or 0))
-        self._unrequested = dict(self.records)
+
+        self._unrequested = dict(self.records)  # The records that no call has matched, by number.
+        # The records in the current iteration of each loop, by the number of the loop's record.
         self._by_loop: dict[int, dict[int, JobRecord]] = {}
+        # By loop, identity and number among equal calls. Unchanged code finds its records here.
         self._by_position: dict[tuple[int, _Identity, int], JobRecord] = {}
-        # These two find the record of a call that has moved to another scope, or has another name.
+        # By kind, name and digest, for a call that has moved to another scope.
         self._by_content: dict[tuple[str, str, bytes], deque[JobRecord]] = {}
+        # By loop, kind, scope and digest, for a combinator whose name has changed with its steps.
         self._combinators: dict[tuple[int, str, str, bytes], list[JobRecord]] = {}
         self._owed: dict[int, JobRecord] = {}
         for record in all_records:
@@ -240,24 +248,28 @@ class Replay:
             self._by_content.setdefault(content, deque()).append(record)
             if record.has_effects and not record.is_exempt:
                 self._owed[record.seq] = record
-        self._passed: set[int] = set()
+
+        self._passed: set[int] = set()  # The numbers of the records that were left out.
         self._added_sleeps = AddedSleeps()
         # Sleeps without a record, by digest. The code may request owed records after them.
         self._new_sleeps: dict[bytes, JobCall] = {}
-        self._newest_requested = 0
+        self._newest_requested = 0  # The highest number of a record that a call has matched.
         self._counts: dict[int, dict[_Identity, int]] = {}  # The calls so far, by loop.
-        # The calls that have a recorded result, by its `order`. One heap has all these keys, and
-        # the other those whose results are delivered out of order.
+
+        # The calls that have a recorded result, by the `order` of that result.
         self._deliverable: dict[int, JobCall] = {}
-        self._deliverable_order: list[int] = []
+        self._deliverable_order: list[int] = []  # A heap of the keys of `_deliverable`.
+        # A heap of only those keys whose results are delivered out of order.
         self._inserted_order: list[int] = []
+
         # New calls, which may still get a record of another scope.
         self._unmatched: list[JobCall] = []
-        # Calls that have not started: new ones with side effects, pure steps, and the rest.
-        self._new: dict[JobCall, None] = {}
-        self._pure: dict[JobCall, None] = {}
-        self._others: dict[JobCall, None] = {}
-        self._running_pure: dict[JobCall, None] = {}
+        # The next three groups have the calls that wait for `decide` to start them.
+        self._new: dict[JobCall, None] = {}  # Calls with side effects and without a record.
+        self._pure: dict[JobCall, None] = {}  # Calls without side effects, other than timers.
+        self._others: dict[JobCall, None] = {}  # Timers, and calls with an unfinished record.
+        self._running_pure: dict[JobCall, None] = {}  # The started calls that came from `_pure`.
+        # All calls that have started, and have not finished.
         self._running: dict[JobCall, None] = {}
 
     @property
@@ -364,6 +376,9 @@ class Replay:
             del self._deliverable[call.record.order or 0]
 
     def _match(self, call: JobCall, record: JobRecord) -> None:
+        """Give a call its record. The call then waits for the recorded result, or for its start if
+        the code has not received a result before.
+        """
         call.record = record
         call.key.text = record.key
         del self._unrequested[record.seq]
@@ -517,6 +532,8 @@ class Replay:
         """Return whether the code may leave out a record."""
         if record.is_exempt or not record.has_effects:
             return True
+        # A step may be left out if the code has requested a record that started after that step had
+        # finished, and no new call with side effects is waiting.
         return record.order is not None and record.order < self._newest_requested and not self._new
 
     def _pass(self, record: JobRecord) -> None:
@@ -553,6 +570,7 @@ class Replay:
         return None
 
     def _first_deliverable(self, heap: list[int]) -> JobCall | None:
+        """Remove and return the call with the lowest `order` in a heap, if one still waits."""
         while heap:
             call = self._deliverable.pop(heappop(heap), None)
             if call is not None:
@@ -575,6 +593,7 @@ class Replay:
         return Start(calls)
 
     def _pause(self) -> Pause:
+        """Return the pause that describes how the code has changed around the first owed record."""
         owed = self.first_owed
         new = next(iter(self._new), None)
         assert owed is not None
@@ -639,10 +658,12 @@ class Starts:
 
 
 def _keys_of(record: JobRecord) -> list[str]:
+    """Return the idempotency keys whose starts a record counts."""
     return [record.key, *(record.dropped_starts or ())]
 
 
 def _starts_in(record: JobRecord, key: str) -> int:
+    """Return how many starts of the call with this idempotency key a record counts."""
     if record.key == key:
         return record.attempts + record.dropped_attempts
     return (record.dropped_starts or {}).get(key, 0)

@@ -8,6 +8,10 @@ read, or the job pauses or has finished.
 
 A job whose flow is one plain function needs none of this. For it, `SingleStep` builds the one call
 that a `Program` would make, with the same digest and idempotency key.
+
+A call's *record* in the store holds its result, and its *digest* is a hash of its input. A job's
+*head* is the row with its state. A *turn* is all that the code does after one result, until all its
+tasks wait. To *unwind* the code is to end its tasks without starting any further step.
 """
 
 from __future__ import annotations
@@ -64,6 +68,7 @@ _NOTED_MAX = 5
 _ABSENT: Any = None  # Stands for the program and the future in a call that no code waits for.
 _CACHE = "_single_step"  # The attribute in which a flow caches its `SingleStep`.
 _TYPES = (object, NoneType, bool, int, float, str, bytes, list, tuple, set, dict)
+# A hint that consists only of these runs no code of the application when it is validated.
 _BUILT_IN = (Any, None, ..., Union, UnionType, *_TYPES)
 
 
@@ -125,7 +130,7 @@ class Program(Recorder):
         # The record of the loop's last expired timer that was no sleep, such as `asyncio.timeout`.
         self.last_timer: JobRecord | None = None
         self._pause: Pause | None = None
-        self._histories = Histories()
+        self._histories = Histories()  # Speeds up the digests of lists that grow from step to step.
         # The call whose large result is next, and is not in memory yet.
         self._unread: JobCall | None = None
         self.input: Any = ...  # The job's input, or `...` until it has been read.
@@ -138,6 +143,7 @@ class Program(Recorder):
         self._loop.now = head.started_at or head.created_at
 
     async def _run(self, flow: Flow[Any, Any], head: Head, job_input: JobInput) -> Any:
+        """Run the job's main task: read the input, set the context variables, and call the flow."""
         first = self._first
         try:
             value = values.load_input(job_input.value, flow) if first is None else first.value
@@ -189,7 +195,9 @@ class Program(Recorder):
         return BUSY
 
     def _run_turn(self, must_yield: Callable[[], bool]) -> bool:
-        """Run the code until it waits, and request its timers. Returns False for a break."""
+        """Run the code until it waits, and request its timers. Returns False if the turn is not
+        over, because other work should get the event loop first.
+        """
         loop = self._loop
         while True:
             is_waiting = self.code.run_turn()
@@ -233,6 +241,7 @@ class Program(Recorder):
             self._loop.is_unwinding = True
 
     def _deliver_unread(self, call: JobCall) -> ReadResult | None:
+        """Deliver a large result if it has been read, or else return the request to read it."""
         assert call.record is not None
         if not call.record.data:
             return ReadResult(call.record)
@@ -269,10 +278,12 @@ class Program(Recorder):
             result = code.main.result()
         except BaseException as raised:  # noqa: BLE001  # This is the job's own error.
             error = raised
+
         timer = self.last_timer
         if timer and isinstance(error, TimeoutError) and not any(self.failures.causes_of([error])):
             # The timer is marked as the cause, so that a `resume` starts it again.
             self.failures.mark(timer, error)
+
         hidden = self.failures.still_hidden(is_stopped=code.is_stopped)
         errors = [error, *hidden] if isinstance(error, Exception) else hidden
         if not errors:
@@ -285,14 +296,16 @@ class Program(Recorder):
         return Finished(None, self._reported(errors[0]), causes, code.was_cancelled, is_cleanup)
 
     def _reported(self, error: BaseException | None) -> BaseException | None:
-        """Return the error that the callers of the job get for one of its code."""
+        """Return an error of the job's code in the form in which the job's callers get it."""
         is_stop = self.code.was_cancelled and not isinstance(error, Exception)
         if error is None or is_stop or not self.has_input:
             return error
         return error_of_run(error, self._flow)
 
     def _calls_among(self, causes: Causes) -> Causes:
-        """Return the causes without backoffs. Those get their `exhaustion`, and are stored."""
+        """Return the causes that are not backoffs. The backoff of each `retry` that has run out of
+        attempts gets its `exhaustion`, and is handed to the owner to be stored.
+        """
         calls, backoffs = self.failures.take_backoffs(causes)
         self.replay.exempted += backoffs
         return calls

@@ -9,6 +9,10 @@ rejects two different flows that would share them. An engine knows flows in thre
 - *Imported* flows were found in a worker's modules. They are fallbacks of the lowest rank.
 
 In each case the engine runs a flow only if it has the labels that the flow requires.
+
+An engine's *lease* is the row that shows other engines that it is alive, and its *peers* are all
+engines with a lease. A job's *head* is the row with its state. *Labels* name what an engine has,
+such as "gpu".
 """
 
 from __future__ import annotations
@@ -51,9 +55,11 @@ class Registry:
         self.catalog = Catalog(flows)
         # The flows that the engine may not run, each with the labels that it lacks, if any.
         self.missing_labels: dict[str, list[str]] = {}
+        # Called after a flow was registered or removed.
         self.on_change: Callable[[], None] = lambda: None
         # The schedules that were warned of, because their time replaces a default of the flow.
         self.warned_schedules: set[str] = set()
+        # The registered flows that the engine may run, by name and version.
         self._runnable: dict[str, dict[str | None, AnyFlow]] = {}
         # The keys of `_runnable` are cached, because each poll asks for them.
         self._runnable_names: tuple[str, ...] | None = None
@@ -63,8 +69,10 @@ class Registry:
         self._known: dict[tuple[str, str | None], AnyFlow] = {}
         # The first flow of each name and version that a job has started as a child.
         self._children: dict[tuple[str, str | None], AnyFlow] = {}
-        self._aliases: dict[str, AnyFlow | None] = {}  # None if several flows have the name
-        self._names: dict[AnyFlow, str] = {}
+        # The flows that `add_alias` has registered under their own names. The value is None if
+        # several flows have that name.
+        self._aliases: dict[str, AnyFlow | None] = {}
+        self._names: dict[AnyFlow, str] = {}  # The first name under which each flow was registered.
         for served in self.catalog:
             self._take(served.name, served.flow)
 
@@ -116,6 +124,7 @@ class Registry:
         return name
 
     def _take(self, name: str, flow: AnyFlow) -> None:
+        """Check a flow that has joined the catalog, and note whether this engine may run it."""
         compiled(flow)
         values.allow_flow(flow)
         self._names.setdefault(flow, name)
@@ -243,6 +252,7 @@ class Registry:
         return None if index is None else list(versions.values())[index]
 
     def _fallback_for(self, name: str, version: bytes) -> AnyFlow | None:
+        """Return the fallback or imported flow with this version, or else any with this name."""
         versions = self.imported.get(name, {}) | self._fallbacks.get(name, {})
         for candidate, flow in versions.items():
             if keys.version(candidate, is_any=False) == version:

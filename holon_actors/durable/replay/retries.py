@@ -1,5 +1,9 @@
 """`flows.retry` in a job: its backoffs are records, and `resume` gives it its attempts again.
 
+A *backoff* is the wait between two attempts. Like a step, it has a *record* in the store, from
+which a *replay* of the job's code gets its result. A *scope* is a string in a record that keeps
+equal calls apart.
+
 The records of a long `retry` must not grow with its attempts. So only the first `ATTEMPTS_KEPT`
 attempts keep their records. The backoff after them has the number of failures as its result, and
 each *late attempt* after that has a scope of its own. When a late attempt has failed and its
@@ -60,18 +64,19 @@ class LateAttempts:
         self._backoff = backoff.record
         self._flow = flow
         self._value = value
-        # By idempotency key, the records of the first attempts. They count the starts of deleted
-        # ones.
+        # The records of the first attempts, by idempotency key. When the record of a late attempt
+        # is deleted, the one here with the same key takes over its count of starts.
         self._kept = {record.key: record for record in position.attempts.take_records()}
-        self._tasks: set[object] = set()
+        self._tasks: set[object] = set()  # The unfinished tasks and timers of the late attempts.
+        # The durable functions within the `retry`.
         self._functions = [
             stage.body.wrapped_function
             for stage in stages_of(flow)
             if stage.meta.durable and not stage.body.parts
         ]
         self._digest = self._digest_of_input()
-        # A replay would skip what a deleted attempt has done to the job's variables. So nothing is
-        # deleted if a function can reach those.
+        # A replay does not run a deleted attempt, and so misses any change that the attempt has
+        # made to the job's variables. Nothing is deleted if a closure could make such a change.
         self._may_drop = not any(map(_is_defined_by_job, self._functions))
 
     def position_after(self, failed: int) -> Position:
@@ -201,10 +206,10 @@ class _Retry:
         self._name = name
         self._value = value
         self._is_cancelled = watch_cancellations()
-        self._failed = 0
-        self._uncounted = 0  # see `JobRecord.uncounted`
+        self._failed = 0  # The number of attempts that have failed.
+        self._uncounted = 0  # The failures before a `resume`, which use up none of the attempts.
         self._backoff: JobRecord | None = None  # The latest backoff whose record is never deleted.
-        self._late: LateAttempts | None = None
+        self._late: LateAttempts | None = None  # None until the late attempts start.
 
     def plan_after(self, error: Exception) -> BackoffPlan | None:
         """Count a failure. Returns None if no attempt follows."""
@@ -245,6 +250,7 @@ class _Retry:
         return 1 + self._failed - failed
 
     async def _wait(self, plan: BackoffPlan, failed: int | None) -> tuple[JobCall, Any]:
+        """Wait for a backoff that stores `failed`. Returns its call and its stored result."""
         program = self.position.program
         backoff = program.request("backoff", self._name, subject=plan, value=failed)
         return backoff, await program.result_of(backoff)

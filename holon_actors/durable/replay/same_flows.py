@@ -7,6 +7,8 @@ the same composition. Their options do not count.
 The module also answers two related questions: whether one flow `implements` another, so that it may
 run its jobs, and whether the module that a job was submitted from `defines_another` flow of the
 same name.
+
+A *stub* is a function that only declares its types, for a client that lacks the flow's code.
 """
 
 from __future__ import annotations
@@ -162,6 +164,7 @@ def have_one_source(first: Flow[Any, Any], second: Flow[Any, Any]) -> bool:
 
 
 def _sources_of(flow: Flow[Any, Any]) -> set[object]:
+    """Return where each function of a flow is defined, or for another callable its class."""
     sources: set[object] = set()
     for body in (stage.body for stage in stages_of(flow)):
         function: Any = body.function if isinstance(body, FunctionBody) else None

@@ -3,6 +3,9 @@
 The step's result is the id of the new job. A replay matches the step by the flow, the input, the id
 and the key, so a change of its other options does not pause a job. `host.operations.SubmitOnce`
 stores the job.
+
+A *replay* runs a job's code again, and answers each step from its *record* in the store. The
+*owner* of a job is the engine that runs it.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
 """Finds the steps and waits that a durable function has created and never awaited.
 
 Python warns of a coroutine that is never awaited, but that does not serve here. A wait is a flow
-and no coroutine, so Python would miss it. And a job's code is also unwound when the job only leaves
-memory, so Python would blame a step that the function was going to await later.
+and no coroutine, so Python would miss it. And a job's tasks are also ended when the job only leaves
+memory, to continue later. Python would then warn of a step that the function was still going to
+await.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from inspect import CORO_CREATED, getcoroutinestate
 from types import CoroutineType, FrameType
 from typing import Any
 
-_KEPT_MIN = 32  # A shorter list of calls is not cleared of those that have been awaited.
+_KEPT_MIN = 32  # The calls that have been awaited are removed once the list is longer than this.
 
 _log = logging.getLogger("holon_actors.durable")
 
@@ -29,7 +30,7 @@ class Unawaited:
         self.finds_lines = False
         # Each call with its description. A call is the coroutine of a step, or the body of a wait.
         self._calls: list[tuple[Any, str]] = []
-        self._kept_max = _KEPT_MIN
+        self._kept_max = _KEPT_MIN  # Above this length, the awaited calls are removed.
 
     def add(self, call: Any, name: str) -> None:
         """Note the coroutine of a new step, or the body of a new wait."""
