@@ -6,6 +6,12 @@ each step that may run at once. A job uses a slot for each running step, and non
 waits. A job is *blocked* while all its steps wait for limits of their own, such as a
 `max_concurrency`. It then uses no slot either, so blocked jobs are counted for each flow, or the
 engine would claim a whole queue of them.
+
+To *claim* a job is to become its owner. A *poll* is the engine's periodic read of the store, and
+its *lease* is the row that shows that it is alive. A job's *head* is the row with its state. A
+*wait list* has the jobs that went back to the store to wait for a limit. A *stopping* job was
+cancelled or has timed out, and still has to run its cleanup. While a flow is *suspended*, none of
+its jobs start.
 """
 
 from __future__ import annotations
@@ -82,13 +88,14 @@ class Capacity:
         self._max_concurrency = max_concurrency
         self._leases = leases
         self._on_free = on_free
-        self._used = 0
+        self._used = 0  # The slots that all jobs use together.
         self._used_by_job: dict[str, int] = {}
-        self.load: dict[tuple[int, Hashable], int] = {}  # see `plan.Load`
+        # The slots that the jobs use or wait for, by their priority and their queue.
+        self.load: dict[tuple[int, Hashable], int] = {}
         self._blocked: set[str] = set()  # jobs whose steps wait for limits of their own
         self._blocked_by_flow: Counter[str] = Counter()
-        # The flows whose jobs are left in the store, from when too many of them are blocked until
-        # half as many are.
+        # The flows of which no further jobs are claimed. A flow is added when `max_concurrency` of
+        # its jobs are blocked, and removed when only half as many are.
         self._left_flows: set[str] = set()
         # Jobs that are being stopped. They use no slots here, so that other jobs run meanwhile.
         self._stopping: set[str] = set()
@@ -133,6 +140,7 @@ class Capacity:
             else:
                 self._stopping.discard(job.id)
             slots = 0
+
         freed = self._used_by_job.pop(job.id, 0) - slots
         if freed:
             self._used -= freed
@@ -142,6 +150,7 @@ class Capacity:
                 self.load[rank] = used
         if slots:
             self._used_by_job[job.id] = slots
+
         was_blocked = job.id in self._blocked
         needs_jobs = was_blocked != is_blocked and self._note_blocked(job, is_blocked=is_blocked)
         has_made_room = freed > 0 or (was_blocked and not is_blocked)

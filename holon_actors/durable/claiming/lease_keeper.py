@@ -1,8 +1,9 @@
 """Starts, restarts and stops the *lease keeper*, a child process of an engine.
 
-A step may block the event loop or hold the GIL for longer than the lease. Other engines would then
-take over jobs that are still running. So the keeper extends the lease whenever the engine's own
-renewal is late. Its program is `lease_keeper_main`.
+An engine's *lease* is a row that says until when the engine counts as alive. A step may block the
+event loop or hold the GIL for longer than the lease. Other engines would then take over jobs that
+are still running. So the keeper extends the lease whenever the engine's own renewal is late. Its
+program is `lease_keeper_main`.
 
 The engine and the keeper share a few times in memory. So the engine reads the latest extension also
 right after its event loop was blocked, and neither ever waits for the other.
@@ -49,6 +50,8 @@ class LeaseKeeper:
         self._key = key
         self._lease_s = lease_s
         never = array("d", [-math.inf] * (program.SHARED_BYTES // 8))
+        # The times of the last renewal, extension and so on: see `lease_keeper_main.ALIVE_AT`. They
+        # are in shared memory only while the process runs.
         self._times = memoryview(bytearray(never)).cast("d")
         self._has_warned = False
 
@@ -118,6 +121,9 @@ class LeaseKeeper:
     def _process(
         self, shared: int, address: Callable[[], str]
     ) -> Iterator[subprocess.Popen[bytes]]:
+        """Start the keeper's process, send it its settings, and kill it at the end of the block.
+        `shared` is the descriptor of the shared memory.
+        """
         if not sys.executable or getattr(sys, "frozen", False):
             raise OSError("this program has no Python interpreter to start")
         watchdog = watchdog_pipe()

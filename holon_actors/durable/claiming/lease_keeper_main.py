@@ -1,11 +1,13 @@
 """The program of the lease keeper, a child process that extends an engine's lease when it is late.
 
-The engine renews its lease itself while it can, so this process mostly sleeps. It is run by its
-path and without `site`, and imports the store only when it needs it.
+The *lease* is a row that says until when the engine counts as alive. The engine renews its lease
+itself while it can, so this process mostly sleeps. It is run by its path and without `site`, and
+imports the store only when it needs it.
 
-It changes nothing but the expiry of a row that exists. Only the engine creates its lease, and so
-it always learns that another engine has deleted it. Each extension has a new row version, which
-rejects a renewal that the engine has prepared before it was blocked.
+It changes nothing but the expiry of a row that exists. If another engine has deleted the lease, the
+keeper leaves it deleted, so that the engine finds out that its jobs may have been taken over. Each
+extension gives the row a new *row version*, the number that a write has to match. So the store
+rejects an outdated renewal that the engine has prepared before it was blocked.
 """
 
 # ruff: noqa: PLC0415  # imports are late to keep the sleeping process small
@@ -35,8 +37,8 @@ OUTAGE = 0.6
 _LATE = 0.3
 # With a shorter lease the store is imported at the start, as there may be no time for it later.
 _SHORT_LEASE_S = 8.0
-_RETRY_S = 0.2
-_PARENT_CHECK_S = 2.0
+_RETRY_S = 0.2  # The wait before the next try if the lease cannot or must not be extended.
+_PARENT_CHECK_S = 2.0  # The time between two checks that the engine's process exists.
 
 # The indexes of the times in the shared memory, by `time.monotonic`. Each has one writer.
 ALIVE_AT = 0  # The engine writes when its event loop last got a response from the store.
@@ -149,6 +151,7 @@ class Keeper:
                 return True
 
     def _note_extension(self, started: float) -> None:
+        """Report an extension to the engine and to the watchdog. It has begun at `started`."""
         now = time.monotonic()
         if now - self._written_at() > OUTAGE * self._lease_s:
             # This time is written first, because the engine may read between the two writes.

@@ -5,10 +5,12 @@ in that period. Any engine that finds an expired lease deletes it. The jobs that
 owned are then *orphans*, which `waking.Takeover` puts back into the queue. After an outage of the
 store all leases look expired, so the others first get time to renew theirs.
 
-A lease only decides when to take over. What keeps the old owner from writing is the row version of
-each job's row.
+A lease only decides when to take over. It does not keep the old owner from writing. The *row
+version* of each job's row does that: it changes with every write, and a write that expects an
+earlier version is rejected.
 
-In a large fleet, not every poll reads all leases. A write that adds, removes or alters a lease also
+The *fleet* is all engines of a store, and a *poll* is an engine's periodic read of the store. In a
+large fleet, not every poll reads all leases. A write that adds, removes or alters a lease also
 changes the row `keys.LEASES_CHANGED`, which every poll reads.
 
 The event loop renews the lease. While it is late, a child process does: see `lease_keeper`.
@@ -49,7 +51,7 @@ _CHECKS_AFTER_EXPIRY = 2
 _RECONNECT_S = 1.0  # An engine renews its lease within this time after an outage.
 _ORPHANS_PER_POLL = 256
 _READ_S = 0.2  # In a large fleet, one engine after another reads all leases at this interval.
-_STEPS_SHOWN = 20
+_STEPS_SHOWN = 20  # The warning about an expired lease names at most this many steps.
 _LATE_COMMIT_S = 2.0  # A commit of an engine that is gone may be in flight for this long.
 _ORPHAN_SEARCH_S = 10.0  # The time between two searches while no orphans are expected.
 _NO_RENEWAL = "the engine could not renew its lease"
@@ -81,10 +83,12 @@ class Leases:
         self.capabilities: dict[str, Any] = {HOLON_VERSION: __version__}  # see `Lease.capabilities`
         self.renewal = PeriodicTask("lease", self.renew)
         self.peers = Peers()
-        # `rotation` has the engines that run the same jobs as this one, and `_free_rotation` only
-        # those among them that have free slots.
+        # The engines that run the same jobs as this one. They take turns at reacting first to
+        # notifications and timers.
         self.rotation = Rotation(engine_id)
+        # Only those of these engines that have free slots.
         self._free_rotation = Rotation(engine_id)
+        # Returns whether this engine has no free slot, which its lease announces.
         self.is_full: Callable[[], bool] = lambda: False
         self.lease_s = lease_s
         # The names of the steps that have finished since the last renewal, for the warning.
@@ -98,7 +102,7 @@ class Leases:
         self._row_version = ABSENT
         self._started_at: float | None = None
         self._created_at = self._renewed_at = connection.local_time()
-        self._recovered_at = -math.inf
+        self._recovered_at = -math.inf  # The local time at which the last outage has ended.
         self._has_row = False  # True if the lease was written, and is not known to be deleted.
         self._checks_due = 0  # How many further renewals call `on_expired`.
         self._keeper = LeaseKeeper(keys.lease(engine_id), lease_s)
@@ -110,8 +114,9 @@ class Leases:
         self._decoded: dict[Row, Lease] = {}
         self._lock = asyncio.Lock()
         self.written_until = 0.0  # the expiry in the last renewal, which later reads must show
-        self._orphans_until = -math.inf  # see `expect_orphans`
-        self._next_search: dict[bytes, float] = {}  # by prefix
+        self._orphans_until = -math.inf  # Until this local time, each poll searches for orphans.
+        # When to search for orphans next, by key prefix.
+        self._next_search: dict[bytes, float] = {}
         self.are_read = False  # True if the last poll has read all leases.
         self._read_at = -math.inf  # When all leases were last read, by the store's clock.
         self._change: Row | None = None  # The row `keys.LEASES_CHANGED`, as it was last read.
@@ -193,11 +198,12 @@ class Leases:
             started = connection.local_time()
             row_version = connection.new_row_version()
             lease = self._lease()
-            content = replace(lease, until=0, capabilities={**lease.capabilities})
+            # What the lease announces. Other engines have to read it again if this has changed.
+            announcement = replace(lease, until=0, capabilities={**lease.capabilities})
             if self.is_full():
                 lease.capabilities[Peers.FULL] = True
             write = Write(key, self._row_version, row_version, lease.packed())
-            if self._row_version == ABSENT or content != self._announced or not self._change:
+            if self._row_version == ABSENT or announcement != self._announced or not self._change:
                 write = self._with_change(write)
             self._row_version = ABSENT  # The row version is unknown until the write returns.
             is_applied = await connection.write_now(write)
@@ -205,7 +211,7 @@ class Leases:
             if is_applied:
                 self._row_version = row_version
                 self.written_until = lease.until
-                self._announced = content
+                self._announced = announcement
                 return started
 
     def _with_change(self, write: Write) -> Write:
@@ -217,6 +223,7 @@ class Leases:
         return write._replace(puts=[(keys.LEASES_CHANGED, pack(write.stamp))])
 
     def _note_expiry(self) -> None:
+        """Note that another engine has deleted this engine's lease."""
         self._has_row = False
         self._is_missing = True
         self._checks_due = _CHECKS_AFTER_EXPIRY
@@ -295,16 +302,16 @@ class Leases:
         the square of its size. Engines read all leases in rotation, and when they have a reason.
         """
         change = keys.only(keys.LEASES_CHANGED)
-        engines = len(self.holders)
-        if engines > SMALL_FLEET and self._change and self.engine_id in self.holders:
+        engine_count = len(self.holders)
+        if engine_count > SMALL_FLEET and self._change and self.engine_id in self.holders:
             index = self.holders.index(self.engine_id)
             now = self._connection.now()
             # This is the last time at which it was this engine's turn to read all leases.
-            due_at = now - (now - index * _READ_S) % (engines * _READ_S)
+            due_at = now - (now - index * _READ_S) % (engine_count * _READ_S)
             is_quiet = self.is_held and self._connection.local_time() > self._orphans_until
             has_exits = any(map(self._has_exited, self.peers.leases))
             if is_quiet and self._read_at >= due_at and not has_exits:
-                return [change, keys.only(keys.lease(self.holders[(index + 1) % engines]))]
+                return [change, keys.only(keys.lease(self.holders[(index + 1) % engine_count]))]
         return [change, keys.under(keys.LEASES), *self.orphan_ranges()]
 
     def is_outdated(self, ranges: Sequence[Range], rows_by_range: Sequence[Sequence[Row]]) -> bool:
@@ -363,6 +370,7 @@ class Leases:
             self._connection.note_success(_STALE_READS)
         else:
             self._connection.watch(_STALE_READS)
+
         dead = [(row, lease) for row, lease in leases if self._is_dead(lease, now)]
         if dead or len(self.peers.leases) != len(rows) or previous.keys() != self._decoded.keys():
             self.peers = Peers(lease for row, lease in leases if (row, lease) not in dead)
@@ -370,21 +378,24 @@ class Leases:
             self.rotation.engines = [lease.engine for lease in equals]
             free = [lease.engine for lease in equals if Peers.FULL not in lease.capabilities]
             self._free_rotation.engines = free if self.engine_id in free else self.rotation.engines
-        before = self.holders
+
+        previous_holders = self.holders
         self.holders = [lease.engine for _, lease in leases]
         self._is_missing = self.engine_id not in self.holders
         if self._is_missing:
             self.renew_soon()
+
         for row, lease in dead:
             write = Write(row.key, row.stamp, self._connection.new_row_version(), None)
             if await self._connection.write(self._with_change(write)):
                 self.holders.remove(lease.engine)
                 _log.warning("engine %s is gone: its work is taken over", lease.engine)
-        if dead or not {*before} <= {*self.holders}:
+        if dead or not {*previous_holders} <= {*self.holders}:
             self.expect_orphans()
         return bool(dead)
 
     def _has_exited(self, lease: Lease) -> bool:
+        """Return True if an engine ran on this machine, and its process is known to have exited."""
         if not self._process or not lease.process:
             return False
         return is_gone(lease.process)

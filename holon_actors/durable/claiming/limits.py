@@ -8,6 +8,10 @@ soon.
 
 A job that waits for long goes back to the store. `Reservations` then waits for a slot on its
 behalf, and the job is claimed only when it has one.
+
+To *claim* a job is to take it from the store into this engine's memory. A `Permit` holds the slot
+of one call. A *queue* is the jobs with the same flow and key, and the queues of one priority take
+turns.
 """
 
 from __future__ import annotations
@@ -33,7 +37,7 @@ from holon_actors.durable.replay import Limit, Permit
 from holon_actors.durable.rows import Head
 
 LIMIT_WAIT_S = 1.0  # A job waits this long for a limit in memory, before it goes back to the store.
-_RECENT_MAX = 256
+_RECENT_MAX = 256  # The times of this many grants are kept for each limit.
 
 
 @dataclass(slots=True)
@@ -41,7 +45,7 @@ class _Usage:
     """The slots of one limit, and how they have been used lately."""
 
     slots: Slots | SharedLimit | CrashedSlots
-    waiting: int = 0
+    waiting: int = 0  # How many calls of `JobLimits.acquire` wait for a slot.
     waiting_since: float = 0.0  # Since when some step has always been waiting.
     # The times at which the latest slots were granted.
     grants: deque[float] = field(default_factory=partial(deque, maxlen=_RECENT_MAX))
@@ -97,7 +101,8 @@ class JobLimits:
         """Return whether a step may start now. It may not if another engine has taken one of its
         slots, while this one had no lease.
         """
-        # A rate comes last. It is confirmed first, because it may have to wait again.
+        # The permit of a rate is the last in the list. It is confirmed first, because that may mean
+        # waiting for a new start, during which another slot could be lost.
         for permit in reversed(permits):
             if isinstance(permit.release, Grant) and not await permit.release.confirm():
                 return False
@@ -220,10 +225,10 @@ class Reservations:
         before, self._waiting = self._waiting, {}
         for reservation in {**before, **counts}:
             tasks = [task for task in before.get(reservation, ()) if not task.done()]
-            number = counts.get(reservation, 0) - len(self._granted.get(reservation, ()))
-            while len(tasks) > max(number, 0):
+            wanted_count = counts.get(reservation, 0) - len(self._granted.get(reservation, ()))
+            while len(tasks) > max(wanted_count, 0):
                 tasks.pop().cancel()
-            while len(tasks) < number:
+            while len(tasks) < wanted_count:
                 tasks.append(self._tasks.spawn(self._wait(reservation)))
             if tasks:
                 self._waiting[reservation] = tasks

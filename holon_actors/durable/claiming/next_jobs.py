@@ -11,6 +11,13 @@ among them, and claims the chosen jobs. Offers come from three places (see `queu
 - The queue of each flow has the jobs that are ready to run.
 - A *turn* says that the queue of one key can start a job.
 - A *wait list* has the jobs that went back to the store to wait for a limit.
+
+To *claim* a job is to become its owner. An engine has one *slot* for each step that may run at
+once, and a *reservation* waits in line for the next free slot. A *lease* is the row that shows that
+an engine is alive, and an *orphan* is a job whose owner has no lease. One engine at a time is *on
+duty*, and reacts to notifications and timers at once. A *marker* is a row that announces that the
+queue of a key may have got a turn. *Staged calls* are those that applications have inserted in
+their own transactions.
 """
 
 from __future__ import annotations
@@ -60,6 +67,7 @@ _WAIT_LIST_ROWS_MIN = 16
 
 # The interval of an `_Upkeep` while polls find nothing for it.
 _ASLEEP_S = 5.0
+# The prefixes of the rows whose keys continue with the time at which they are due.
 _TIMED = (keys.TIMERS, keys.TIMED_KEY_MARKERS)
 _TIMER_MIN_S = 0.01  # Polls for timers are at least this far apart, so that many timers share one.
 # An application's transaction may commit staged calls without a notification. A store that has had
@@ -77,10 +85,11 @@ class QueueRead(NamedTuple):
     limit: int
     # The range of the suspended flows. It is None if the poll reads no queue at all.
     suspended: Range | None
-    markers: list[Range]
+    markers: list[Range]  # The ranges of the markers of keys.
     wait_lists: list[Range]
     gaps: list[Range]  # The queues of all other flows: see `FlowRanges`.
-    quick_turn: int | None = None  # see `plan_claims`
+    # While jobs are quick, the least number of jobs in one turn: see `plan_claims`.
+    quick_turn: int | None = None
     # This engine's index, and the number of engines: see `own_share_first`.
     share: tuple[int, int] = (0, 1)
 
@@ -96,9 +105,9 @@ class QueueRead(NamedTuple):
 class _Offers(NamedTuple):
     """The jobs that a poll has found."""
 
-    ready: dict[Source, list[ReadyJob]]
-    turns: dict[Source, KeyTurn]
-    turn_rows: Mapping[KeyTurn, Sequence[Row]]
+    ready: dict[Source, list[ReadyJob]]  # The jobs from the queues of flows.
+    turns: dict[Source, KeyTurn]  # The queues of keys that can start a job.
+    turn_rows: Mapping[KeyTurn, Sequence[Row]]  # The stored row of each turn, if it was read.
     waiting: dict[bytes, list[Row]]  # by wait list
 
 
@@ -125,7 +134,7 @@ class NextJobs:
         self._keyed_jobs = KeyedJobs(claimer)
         self._ready_jobs = ReadyJobs(claimer, limits, wait_list_jobs.order)
         self._rate = ClaimRate()
-        self._spread = 1.0  # see `next_spread`
+        self._spread = 1.0  # How many rows to read for each free slot: see `next_spread`.
         # When a job without a key was last chosen. Those jobs take turns with the queues of keys.
         self._served_at = 0.0
 
@@ -138,13 +147,16 @@ class NextJobs:
         suspended = self._claimer.capacity.suspended
         names = self._claimer.flow_names()
         self._queues.set_flows(names)
+        # Of a suspended flow, only the jobs that have started before may run.
         continuing = {flow: keys.in_progress(flow) for flow in suspended if flow in names}
         flows = self._queues.in_use | continuing
+
         quick_turn = None
         now = self._claimer.connection.local_time()
         free = self._claimer.capacity.free_slots
         if self._rate.are_quick(now, free=free, slots=self._limits.of_engine.size):
             quick_turn = self._keyed_jobs.quick_turn
+
         index = 0
         engines = 1
         spread = round(self._spread)
@@ -182,6 +194,7 @@ class NextJobs:
                 return True
             own_rows = rows[1 : -len(read.gaps)]
             offers, is_cut_off, has_more = await self._offers_in(read, own_rows, in_gaps)
+
         granted = self._reservations.take_granted()
         try:
             chosen, is_left = await self._choose(offers, granted, read.quick_turn)
@@ -189,11 +202,13 @@ class NextJobs:
             for reservation, unused_slots in granted.items():
                 for slot in unused_slots:
                     self._limits.give_back(Permit(reservation.limit, slot))
+
         capacity.has_backlog = is_cut_off or is_left
         lost = await self._ready_jobs.claim_all(chosen) + self._keyed_jobs.lost
         engines = len(self._claimer.leases.holders) or 1
         self._spread = next_spread(self._spread, len(chosen), lost, engines)
         self._rate.note(self._claimer.connection.local_time(), len(chosen))
+
         may_go_on = capacity.takes_stopping_jobs and capacity.free_slots > 0
         expects_more = bool(chosen) and bool(capacity.has_backlog or offers.waiting)
         is_fruitful = bool(offers.turns) or expects_more
@@ -213,6 +228,7 @@ class NextJobs:
         if not capacity.takes_jobs:
             self._reservations.set_wanted({})
             return [], bool(offers.ready or offers.turns)
+
         chosen, to_reserve = self._wait_list_jobs.choose(offers.waiting, granted)
         sources = [*offers.ready, *offers.turns]
         free = capacity.free_slots - len(chosen)
@@ -223,35 +239,46 @@ class NextJobs:
             slots=self._limits.of_engine.size,
             quick_turn=quick_turn,
         )
-        slots = {source: granted.get(self._reservation_for(source), []) for source in sources}
-        numbers = Counter({source: plan.claims[source] + len(slots[source]) for source in sources})
+        reserved_slots = {
+            source: granted.get(self._reservation_for(source), []) for source in sources
+        }
+        claim_counts = Counter(
+            {source: plan.claims[source] + len(reserved_slots[source]) for source in sources}
+        )
         for source, number in plan.reservations.items():
-            to_reserve[self._reservation_for(source)] = number - len(slots[source])
+            to_reserve[self._reservation_for(source)] = number - len(reserved_slots[source])
         # The unary plus of a `Counter` drops the entries that are not positive.
         self._reservations.set_wanted(+to_reserve)
+
         by_turn = {
-            turn: numbers[source] for source, turn in offers.turns.items() if numbers[source]
+            turn: claim_counts[source]
+            for source, turn in offers.turns.items()
+            if claim_counts[source]
         }
         admitted = await self._keyed_jobs.admit(by_turn, offers.turn_rows)
+
         by_source = []
-        for source in sorted(+numbers, key=lambda source: (-source.priority, source.turn_at)):
+        for source in sorted(+claim_counts, key=lambda source: (-source.priority, source.turn_at)):
             if source in offers.ready:
                 self._served_at = self._claimer.connection.now()
-                jobs = offers.ready[source][: numbers[source]]
+                jobs = offers.ready[source][: claim_counts[source]]
             else:
                 turn = offers.turns[source]
                 jobs = admitted.get((turn.flow, turn.key), [])
-            by_source.append([self._with_slot(job, slots[source]) for job in jobs])
+            by_source.append([self._with_slot(job, reserved_slots[source]) for job in jobs])
         # The sources take turns, one job at a time.
         for one_of_each in zip_longest(*by_source):
             chosen += filter(None, one_of_each)
-        is_left = any(numbers[source] < len(jobs) for source, jobs in offers.ready.items())
-        return chosen, is_left or bool(offers.turns)
+        has_unclaimed = any(
+            claim_counts[source] < len(jobs) for source, jobs in offers.ready.items()
+        )
+        return chosen, has_unclaimed or bool(offers.turns)
 
     def _reservation_for(self, source: Source) -> Reservation:
         return Reservation(self._limits.of_engine, source.priority, source.queue)
 
     def _with_slot(self, job: ReadyJob, slots: list[Release]) -> Chosen:
+        """Choose a job. It takes one of the reserved `slots`, or else needs a free slot."""
         if slots:
             return Chosen(job, (self._limits.of_engine, slots.pop()))
         return Chosen(job, needs_free_slot=True)
@@ -264,11 +291,11 @@ class NextJobs:
         """Return the jobs that may run here, whether the queues of flows have more, and whether
         there are further markers or wait lists.
         """
-        flows = len(read.flows)
+        flow_count = len(read.flows)
         by_flow = {**in_gaps, **dict(zip(read.flows, rows, strict=False))}
-        markers = rows[flows : flows + len(read.markers)]
+        markers = rows[flow_count : flow_count + len(read.markers)]
         wait_lists, has_more = self._wait_lists.take(
-            read.wait_lists, rows[flows + len(read.markers) :]
+            read.wait_lists, rows[flow_count + len(read.markers) :]
         )
         waiting = {}
         stored_turns: list[Row] = []
@@ -277,16 +304,20 @@ class NextJobs:
                 stored_turns += list_rows
             else:
                 waiting[wait_list] = list_rows
+
         limited = self.limited
-        left = {
+        left_to_others = {
             key
             for key, list_rows in waiting.items()
             if await limited.is_wait_list_for_others(list_rows)
         }
-        self._wait_lists.left_to_others = left
-        waiting = {key: list_rows for key, list_rows in waiting.items() if key not in left}
+        self._wait_lists.left_to_others = left_to_others
+        waiting = {
+            key: list_rows for key, list_rows in waiting.items() if key not in left_to_others
+        }
         first_waiting = [list_rows[0] for list_rows in waiting.values()]
         ready, is_cut_off = await self._ready_in(read, by_flow, first_waiting)
+
         turn_rows = await self._keyed_jobs.next_turns(
             markers, stored_turns, is_quick=read.quick_turn is not None
         )
@@ -318,12 +349,12 @@ class NextJobs:
             if not rows:
                 self._queues.note_empty(prefix)
                 continue
-            of_version = keys.with_next_text(rows[0].key, prefix)
-            limits = self.limited.limits_of(flow, of_version[len(prefix) :])
-            top = keys.priority_of(rows[0].key[len(of_version) :])
-            if await self.limited.is_for_others(limits, top):
+            version_prefix = keys.with_next_text(rows[0].key, prefix)
+            limits = self.limited.limits_of(flow, version_prefix[len(prefix) :])
+            top_priority = keys.priority_of(rows[0].key[len(version_prefix) :])
+            if await self.limited.is_for_others(limits, top_priority):
                 is_left = True
-            elif self.limited.is_behind(limits, top, waiting):
+            elif self.limited.is_behind(limits, top_priority, waiting):
                 is_left = self.has_blocked_flow = True
             elif self._claimer.capacity.is_blocked(flow):
                 self.has_blocked_flow = True
@@ -334,21 +365,28 @@ class NextJobs:
                     in_order.update(job for _, job in first_jobs)
                 if len(first_jobs) >= read.limit:
                     cut_off.add(keys.priority_of(first_jobs[-1][0]))
+
         ranked.sort(key=itemgetter(0))
         ready = {}
         for priority, equals in groupby(ranked, key=lambda pair: keys.priority_of(pair[0])):
             ranks, jobs = zip(*equals, strict=True)
             turn_at = max(keys.time_of(ranks[0][8:]), self._served_at)
-            # Slots that were freed during the read are for its unread jobs, not for lower ones.
-            number = max(len(jobs), self._claimer.capacity.free_slots * (priority in cut_off))
+            # If the read was cut off, this priority may have more jobs than were read. It then asks
+            # for all free slots, so that a slot which was freed during the read does not go to a
+            # lower priority.
+            job_count = max(len(jobs), self._claimer.capacity.free_slots * (priority in cut_off))
             shared = own_share_first(jobs, lambda job: int.from_bytes(job.nonce[:4]), *read.share)
-            # Among the positions that jobs in `in_order` have got, these keep their original order.
+            # `own_share_first` has reordered all jobs. Those in `in_order` keep the positions that
+            # they have got as a group, but fill these positions in their original order.
             by_age = (job for job in jobs if job in in_order)
             ordered = [next(by_age) if job in in_order else job for job in shared]
-            ready[Source(priority, turn_at, None, number)] = ordered
+            ready[Source(priority, turn_at, None, job_count)] = ordered
         return ready, is_left or bool(cut_off)
 
     def _is_unowned(self, job: ReadyJob) -> bool:
+        """Return whether a queued job is neither in this engine's memory nor known to be
+        unreadable.
+        """
         # A job that is both in memory and in the queue may have been taken over.
         if job.id in self._claimer.owned:
             self._claimer.owned[job.id].confirm_ownership()
@@ -362,15 +400,15 @@ class NextJobs:
         """Return the first jobs of each version that this engine runs, each with its rank."""
         ranked = []
         while rows:
-            of_version = b""
+            version_prefix = b""
             for row in rows:
-                of_version = keys.with_next_text(row.key, prefix)
-                version = of_version[len(prefix) :]
+                version_prefix = keys.with_next_text(row.key, prefix)
+                version = version_prefix[len(prefix) :]
                 if self._claimer.flow_for(flow, version) is not None:
-                    ranked.append((row.key[len(of_version) :], ReadyJob.of(row)))
+                    ranked.append((row.key[len(version_prefix) :], ReadyJob.of(row)))
             if len(rows) < limit:
                 break
-            further = Range(keys.after(of_version), keys.after(prefix), limit)
+            further = Range(keys.after(version_prefix), keys.after(prefix), limit)
             (rows,) = (await self._claimer.read([further])).rows
         return ranked
 
@@ -419,7 +457,7 @@ class _Upkeep:
         self._work = work
         self._ranges = ranges
         self._read_at = -math.inf
-        self._is_empty = False
+        self._is_empty = False  # True if the last poll of the ranges has found no row.
 
     def ranges(self) -> list[Range]:
         return self._ranges() if self._connection.is_listening and self._age_s > 0.5 else []
@@ -438,8 +476,8 @@ class _Upkeep:
     async def _run(self) -> float | Idle:
         if not self._is_empty or self._age_s >= 1.0:
             return await self._work()
-        # A simulation skips the idle polls that would trigger this task, so there it keeps its
-        # pace.
+        # A simulation skips the idle polls that would trigger this task, so in a simulation the
+        # task keeps running every second.
         return 1.0 if is_simulated(self._connection.loop) else _ASLEEP_S
 
 
@@ -491,19 +529,20 @@ class Poller:
             self._outlook_ranges(),
             *(watcher.ranges() for watcher in self.watchers),
         ]
+
         snapshot = await self._connection.read([*chain(*groups)])
         rows_by_range = iter(snapshot.rows)
-        job_rows, queued, fleet, outlook, *watched = (
+        job_rows, queued, fleet_rows, outlook, *watched = (
             [*islice(rows_by_range, len(group))] for group in groups
         )
         for watcher, rows in zip(self.watchers, watched, strict=True):
             watcher.note_rows(rows)
         timers, stopping = job_rows
-        if self._leases.is_outdated(lease_ranges, fleet):
+        if self._leases.is_outdated(lease_ranges, fleet_rows):
             return 0.0
 
         has_more = False
-        _, lease_rows, *orphans = fleet
+        _, lease_rows, *orphans = fleet_rows
         if self._leases.are_read:
             has_more = await self._leases.observe(lease_rows, snapshot.now, written_until)
         if any(orphans):
@@ -516,17 +555,18 @@ class Poller:
         self._connection.note_success(_NO_POLL)
         if has_more or self._timers.is_catching_up:
             return 0.0
+
         has_work = any((timers, stopping, *orphans, *queued[1:]))
-        timed: list[bytes] = [*_TIMED]
+        timer_prefixes: list[bytes] = [*_TIMED]
         for watcher in self.watchers:
-            timed += watcher.timers
+            timer_prefixes += watcher.timers
         delay_s = self._delay_s(outlook, has_work)
         # This poll has not looked at everything, so the engine does not count as idle.
         if not is_on_duty:
             return min(delay_s, self._leases.rotation.wait_s(self._connection.now()))
         # The demands of other engines expire without a write, so the poll has to look again.
         max_idle_s = DEMAND_S if self._next_jobs.limited.ranges() else math.inf
-        return Idle(delay_s, max_idle_s, timers=timed, watches_leases=True)
+        return Idle(delay_s, max_idle_s, timers=timer_prefixes, watches_leases=True)
 
     def _outlook_ranges(self) -> list[Range]:
         """Return the ranges that tell when the next poll is due."""
@@ -538,12 +578,12 @@ class Poller:
         """Return the time until the next poll, given the rows of `_outlook_ranges`."""
         if not outlook:
             return POLL_S
-        has_staged_calls, *firsts = outlook
+        has_staged_calls, *first_timers = outlook
         now = self._connection.now()
         is_newest = not self._leases.peers.newer_than(self._leases.engine_id)
         self.applies_staged_calls = is_newest and bool(has_staged_calls)
         delay_s = POLL_S if has_work or has_staged_calls else IDLE_POLL_S
-        for row in chain(*firsts):
+        for row in chain(*first_timers):
             due_s = keys.time_of(row.key[1:]) - now
             timer_s = POLL_S if due_s < 0 else max(due_s + 1e-3, _TIMER_MIN_S)
             delay_s = min(delay_s, timer_s)

@@ -7,6 +7,10 @@ source that gets too few slots may get *reservations*, which wait in line for th
 The rest keeps a fleet of engines from doing the same work. In a `Rotation`, only one engine at a
 time is *on duty* to react at once to notifications and timers. An engine that keeps losing claims
 to others raises its *spread*: it reads further into the queue, and takes its own share first.
+
+To *claim* a job is to become its owner. An engine has one *slot* for each step that may run at
+once. The jobs with the same flow and key form a *queue*, and all jobs without a key share one. The
+*fleet* is all engines of a store.
 """
 
 from __future__ import annotations
@@ -56,6 +60,7 @@ class ClaimRate:
     """
 
     def __init__(self) -> None:
+        # The time and the number of claimed jobs, for each recent poll that has claimed any.
         self._recent: deque[tuple[float, int]] = deque(maxlen=_QUICK_JOBS)
 
     def note(self, now: float, jobs: int) -> None:
@@ -79,7 +84,7 @@ class Rotation:
     def __init__(self, engine: str) -> None:
         self.engines: Sequence[str] = ()
         self._engine = engine
-        self._on_duty_at = 0.0
+        self._on_duty_at = 0.0  # When `take_duty` last returned True.
 
     @property
     def _duty_s(self) -> float:
@@ -156,17 +161,18 @@ def plan_claims(
                 plan.claims[source] += taken
                 free -= taken
             waiting = [source for source in waiting if plan.claims[source] < source.jobs]
+
     planned = Counter(load)
     planned.update({(source.priority, source.queue): jobs for source, jobs in plan.claims.items()})
     # Quick jobs free their slots soon anyway, so they need no reservations.
-    unreserved = 0 if quick_turn else _RESERVATIONS_MAX
+    reservations_left = 0 if quick_turn else _RESERVATIONS_MAX
     for source in ranked[:_RESERVATIONS_MAX]:
-        left = min(source.jobs - plan.claims[source], unreserved)
+        left = min(source.jobs - plan.claims[source], reservations_left)
         if left > 0:
             reserved = min(left, slots_due(planned, source.priority, source.queue, slots))
             plan.reservations[source] = reserved
             planned[source.priority, source.queue] += reserved
-            unreserved -= reserved
+            reservations_left -= reserved
     return ClaimPlan(+plan.claims, +plan.reservations)
 
 

@@ -12,7 +12,13 @@ A job that may run has a row in one of three places:
 `next_jobs` decides how many jobs to take from each place. `ReadyJobs` then reads the chosen jobs
 and claims those that are still ready.
 
-One engine at a time is *on duty*: it reacts to notifications and timers at once (`plan.Rotation`).
+To *claim* a job is to become its owner. A job's *head* is the row with its state, and its *nonce*
+tells it from other jobs with the same id. An admitted job has a *place*, which counts for
+`key_concurrency`. A *marker* is a row that announces that the queue of a key may have got a turn. A
+*demand* is an engine's announcement that its steps wait for a global limit (see `sharing`).
+
+A *poll* is an engine's periodic read of the store. One engine at a time is *on duty*: it reacts to
+notifications and timers at once (`plan.Rotation`).
 """
 
 from __future__ import annotations
@@ -120,7 +126,7 @@ class WaitLists:
     """
 
     def __init__(self) -> None:
-        self._known: list[bytes] = []
+        self._known: list[bytes] = []  # The sorted prefixes of the lists that have had rows.
         # The lists that the last poll has left to other engines. One row of each is enough.
         self.left_to_others: Collection[bytes] = ()
 
@@ -227,6 +233,9 @@ class ReadyJobs:
         return gone
 
     def _claim_one(self, job: JobRows, chosen: Chosen) -> asyncio.Future[bool] | None:
+        """Start the claim of a job, and return the future of its write, or None if the job is left
+        as it is. A waiting job of a suspended flow is moved to the queue instead.
+        """
         capacity = self._claimer.capacity
         if chosen.needs_free_slot and capacity.free_slots <= 0:
             return None
@@ -247,8 +256,11 @@ class ReadyJobs:
         return claimed
 
     def _remove(self, ready: ReadyJob, job: JobRows | None) -> asyncio.Future[bool] | None:
-        """Remove a row that the job's own writes know nothing of. An admission may follow the
-        cancellation of its job, and an engine of 0.2.0 knows only the queue itself.
+        """Remove an outdated row by which a job was found, if no write of the job would remove it.
+
+        There are two such cases. The queue of a key may have admitted the job after its
+        cancellation. Or an engine of 0.2.0, which knows only the queue of the flow, has changed the
+        job and left its other rows behind.
         """
         connection = self._claimer.connection
         is_plain_queue_row = ready.admitted_by is None and ready.row_key[:1] == keys.QUEUE
@@ -335,6 +347,7 @@ class WaitListJobs:
             for job, row in zip(jobs, rows, strict=True)
             if job.priority == first.priority
         ]
+
         if flow is not None and first.is_starting and first.flow in capacity.suspended:
             # `ReadyJobs` moves these jobs back into the queue, and does not claim them.
             pairs = zip(ready, jobs, strict=False)
@@ -348,31 +361,35 @@ class WaitListJobs:
             leases.engine_id, first.flow, version
         ):
             return []
+
         reservation = Reservation(limit, first.priority, wait_list)
         # No job gets a reserved slot while an earlier one still waits for the limit in memory.
-        last = self._claimer.owned.get(self._early.get(wait_list, ""))
-        is_behind = last is not None and life_cycle.is_starting(last.head)
+        last_early_job = self._claimer.owned.get(self._early.get(wait_list, ""))
+        is_behind = last_early_job is not None and life_cycle.is_starting(last_early_job.head)
         slots = [] if is_behind else granted.get(reservation, [])
         chosen = []
         while slots and ready:
             chosen.append(Chosen(ready.pop(0), (limit, slots.pop())))
             room -= 1
+
         # Some jobs are claimed early, without a slot. Otherwise a limit whose slots are often freed
         # would be idle during each claim.
         spare = self._limits.spare_grants(limit, share=0.5) - self.order.returning
-        early = max(min(spare, room), 0)
-        chosen += map(Chosen, ready[:early])
-        if early and ready and first.is_starting:
-            self._early[wait_list] = ready[:early][-1].id
+        early_count = max(min(spare, room), 0)
+        chosen += map(Chosen, ready[:early_count])
+        if early_count and ready and first.is_starting:
+            self._early[wait_list] = ready[:early_count][-1].id
             is_behind = True
-        most = limit.size
-        # Behind jobs that wait in memory, a reservation only brings about the next poll. In their
-        # queue it does so once for each batch, instead of once for each job.
+
+        reservations_max = limit.size
+        # While claimed jobs still wait for the limit in memory, no job gets a reserved slot, and a
+        # reservation only serves to trigger the next poll. It then joins the queue of those jobs,
+        # where it is granted once after all of them, and not once after each.
         if is_behind:
-            most = 1
+            reservations_max = 1
             reservation = reservation._replace(queue=None)
-        number = min(len(ready) - early, most, room - early)
-        to_reserve[reservation] = max(number, 1) if early and ready else number
+        wanted_count = min(len(ready) - early_count, reservations_max, room - early_count)
+        to_reserve[reservation] = max(wanted_count, 1) if early_count and ready else wanted_count
         return chosen
 
 
@@ -386,8 +403,8 @@ class LimitedJobs:
     def __init__(self, claimer: Claimer, limits: JobLimits) -> None:
         self._claimer = claimer
         self._limits = limits
-        self._needed: dict[Range, None] = {}
-        self._rows: dict[Range, Sequence[Row]] = {}
+        self._needed: dict[Range, None] = {}  # The ranges of demands that the next poll reads.
+        self._rows: dict[Range, Sequence[Row]] = {}  # What the last poll has read of them.
 
     def ranges(self) -> list[Range]:
         """Return what the next poll reads for it."""
@@ -404,6 +421,9 @@ class LimitedJobs:
         return [] if flow is None else [*global_limits_of(flow)]
 
     def _flow_of_large_fleet(self, name: str, version: bytes) -> Flow[Any, Any] | None:
+        """Return the flow for a name and a version. Returns None if only few engines run the same
+        jobs as this one, or none has the flow registered.
+        """
         leases = self._claimer.leases
         if len(leases.rotation.engines) <= SMALL_FLEET or not leases.peers.has(name):
             return None
@@ -492,14 +512,14 @@ class KeyedJobs:
         # How many queues in the last `admit` were served by another engine meanwhile.
         self.lost = 0
         self.quick_turn = QUICK_TURN  # see `plan_claims`
-        # Where the next read of each kind of markers starts: see `_move_starts`.
+        # Where the next read of the markers starts: see `_move_starts`.
         self._markers_start = keys.KEY_MARKERS
-        self._timed_start = keys.TIMED_KEY_MARKERS
+        self._timed_start = keys.TIMED_KEY_MARKERS  # The same for the markers that have a time.
         self._postponed: list[_Visit] = []  # The `admit` of this poll makes these visits.
         self._unchecked: bytes | None = None  # where `_apply_changed_limits` continues
-        self._flows: Sequence[str] = ()
-        self._engines: set[str] = set()
-        self.next_timer = keys.TIMERS  # see `Timers.handled_until`
+        self._flows: Sequence[str] = ()  # This engine's flows at the last `_apply_changed_limits`.
+        self._engines: set[str] = set()  # The engines that had a lease at that time.
+        self.next_timer = keys.TIMERS  # The jobs of all timers before this key have been queued.
 
     def ranges(self) -> list[Range]:
         """Return the ranges of the markers that the next poll on duty reads."""
@@ -536,6 +556,7 @@ class KeyedJobs:
             by_queue.setdefault((flow, key), []).append(row)
         self._move_starts(*markers or ((), ()))
         self.has_more |= await self._apply_changed_limits()
+
         flows = {flow for flow, _ in by_queue}
         limits_by_flow = {flow: self._limits_of(flow, _ANY_VERSION) for flow in flows}
         visits = []
@@ -543,6 +564,7 @@ class KeyedJobs:
             limits = limits_by_flow[flow]
             if limits is not None:
                 visits.append(_Visit(flow, key, limits, rows))
+
         turns: dict[KeyTurn, Sequence[Row]] = {
             KeyTurn(*unpack(row.value)[:5]): [row] for row in turn_rows
         }
@@ -551,6 +573,7 @@ class KeyedJobs:
             self._postponed = visits
             visits = []
             self.has_more = True
+
         changed = {(queue.flow, queue.key): queue.turn for queue in await self._visit(visits)}
         turns = {turn: rows for turn, rows in turns.items() if (turn.flow, turn.key) not in changed}
         turns.update((turn, ()) for turn in changed.values() if turn is not None)
@@ -574,11 +597,13 @@ class KeyedJobs:
         self._engines = engines
         if self._unchecked is None:
             return False
+
         unchecked = Range(self._unchecked, keys.after(keys.KEY_QUEUES), _STATES)
         (rows,) = (await claimer.read([unchecked])).rows
         limits_by_flow = {keys.text(flow): self._limits_of(flow, _ANY_VERSION) for flow in flows}
-        # The limits, by the range of each queue's first job. A long key is shortened in the keys of
-        # rows, so only a job's head has it in full.
+        # The new limits of each queue to visit, by the range that reads the queue's first job. That
+        # job is needed to learn the queue's key: a long key is shortened in the keys of rows, and
+        # only a job's head has it in full.
         changed = {}
         for row in rows:
             try:
@@ -589,6 +614,7 @@ class KeyedJobs:
             limits = limits_by_flow.get(keys.with_next_text(name, b""))
             if limits and state.held_by and state.limits != limits.stored:
                 changed[keys.under(keys.BACKLOGS + name, 1)] = limits
+
         if changed:
             firsts = zip((await claimer.read([*changed])).rows, changed.values(), strict=True)
             by_job = {
@@ -605,7 +631,11 @@ class KeyedJobs:
     def _move_starts(
         self, markers: Sequence[Row], timed: Sequence[Row], passed: Sequence[Row] = ()
     ) -> None:
-        """Continue behind the last queue that was read, so that its markers delay no other."""
+        """Set where the next poll starts to read markers. After a full page, it starts behind the
+        last queue that was read, so that a queue with many markers does not delay the others.
+
+        The arguments are the rows of `ranges`. `passed` has the markers before the current start.
+        """
         self._markers_start = keys.KEY_MARKERS
         self._timed_start = keys.TIMED_KEY_MARKERS
         self.has_more = _MARKERS in (len(markers), len(timed))
@@ -663,6 +693,7 @@ class KeyedJobs:
             KeyQueue(visit.flow, visit.key, [*islice(rows_by_range, len(own_ranges))], snapshot.now)
             for visit, own_ranges in zip(visits, ranges, strict=True)
         ]
+
         starting_keys: list[bytes] = []
         for queue in queues:
             starting_keys += chain(*queue.starting)
@@ -671,6 +702,7 @@ class KeyedJobs:
         jobs = map(self._claimer.unreadable.job_of, rows[::2])
         heads = {job.head.nonce: job.head for job in jobs if job is not None}
         ready = {row.key for row in rows[1::2] if row is not None}
+
         applied = []
         for visit, queue in zip(visits, queues, strict=True):
             queue.note_starts(heads, ready, visit.limits.rate)

@@ -4,6 +4,9 @@ Each engine publishes *demands*: how many steps of each priority wait on it for 
 engines read the same demands and apply the same rules, so each can take its share without asking
 the others. An engine is *starved* if it has got nothing for a while, and then goes first within its
 priority. `shared_limits` does the reading and writing.
+
+A *slot* is the right to run one step within a `global_concurrency`, and a *start* is that within a
+`global_rate`.
 """
 
 from __future__ import annotations
@@ -25,7 +28,7 @@ class Demand(NamedTuple):
     priority: int
     steps: int
     starved_since: float | None  # None unless the engine has got nothing for a while
-    until: float
+    until: float  # When the demand expires.
 
     @property
     def rank(self) -> tuple[int, float]:
@@ -42,7 +45,7 @@ def share_of(engine: str, free: int, demands: Sequence[Demand], held: Mapping[st
     """
     if all(demand.engine == engine for demand in demands):
         return min(free, sum(demand.steps for demand in demands))
-    left = {demand: demand.steps for demand in demands}
+    unserved_steps = {demand: demand.steps for demand in demands}
     assigned: Counter[str] = Counter()
 
     def order(demand: Demand) -> tuple[int, float, int, bool]:
@@ -53,9 +56,9 @@ def share_of(engine: str, free: int, demands: Sequence[Demand], held: Mapping[st
             since = math.inf
         return priority, since, slots, name != engine
 
-    for _ in range(min(free, sum(left.values()))):
-        demand = min((demand for demand, steps in left.items() if steps), key=order)
-        left[demand] -= 1
+    for _ in range(min(free, sum(unserved_steps.values()))):
+        demand = min((demand for demand, steps in unserved_steps.items() if steps), key=order)
+        unserved_steps[demand] -= 1
         assigned[demand.engine] += 1
     return assigned[engine]
 

@@ -1,6 +1,7 @@
 """The slots within one engine, for limits and for finding what has crashed a process.
 
-`Slots` is a semaphore that serves by priority, and lets the queues of one priority take turns.
+`Slots` is a semaphore that serves by priority, and lets the queues of one priority take turns. A
+*queue* is the jobs with the same flow and key.
 
 When a process crashes, it is unknown which of its many jobs was the cause. So each of them counts
 the crash, and from the second crash on the suspects run apart from each other. `CrashedSteps` does
@@ -23,9 +24,10 @@ T = TypeVar("T")
 Release = Callable[[], None]
 
 CRASHES_TO_ISOLATE = 2
-# How long code waits before it runs, by its number of blames. The delays differ, so that crashes
-# with another cause do not hit the same moment again. They are shorter than those of steps, which
-# would otherwise be blamed too.
+# How long code waits before it runs, by its number of blames. The delays differ, so that a crash
+# with another cause, which comes at the same time after each start, does not hit the same code
+# again. They are shorter than `_STEP_DELAYS_S`, or steps would be running at the crash and be
+# blamed too.
 _CODE_DELAYS_S = (0.0, 0.1, 0.6)
 POISON_BLAMES = len(_CODE_DELAYS_S)  # Code with this many blames does not run again.
 
@@ -168,6 +170,7 @@ class CrashedSteps:
         self._limits = {
             crashes: Limit(
                 ("crashes", crashes),
+                # For 200 slots, this is 35 steps after 2 crashes, 6 after 3, and 1 after 4.
                 math.ceil(max_concurrency ** ((_CRASHES[-1] - crashes) / len(_CRASHES))),
                 f"steps that were in flight during {crashes} crashes",
             )
@@ -178,7 +181,8 @@ class CrashedSteps:
         self._sizes = dict.fromkeys(self._waiters, 1)
         self._current = self._limits[_CRASHES[0]]  # The limit of the steps that are running.
         self._running = 0
-        self._first_seen_at: dict[int, float] = {}  # by the number of crashes
+        # When `delay_s` first saw each number of crashes.
+        self._first_seen_at: dict[int, float] = {}
 
     def limit_after(self, crashes: int) -> Limit | None:
         """Return the limit of a step, if it has one."""
@@ -218,6 +222,9 @@ class CrashedSteps:
         self._admit()
 
     def _admit(self) -> None:
+        """Start waiting steps while there is room, those with the fewest crashes first. Steps of
+        another limit than the current one start only when no step is running.
+        """
         for limit, waiters in self._waiters.items():
             while waiters.top_priority() is not None:
                 size = self._sizes[limit] if limit == self._current else 1

@@ -4,6 +4,11 @@ A job can fall behind at three points. After its claim, it may take longer to lo
 After a grant, it may be woken after a later job that got its slot at the same time. In both cases
 the later job waits for it in memory. And it may have gone back to the store to wait for the limit,
 from where another engine may have taken it. Then the later job goes there too.
+
+A *queue* is the jobs with the same flow, key and priority. To *claim* a job is to take it into this
+engine's memory, and a *grant* gives it a *slot* of a limit. In the store, jobs wait in the limit's
+*wait list*. A job is *starting* from its claim until its first step runs, and its *head* is the row
+with its state.
 """
 
 from __future__ import annotations
@@ -32,7 +37,7 @@ class _Pending(NamedTuple):
     """A job for which later jobs of its queue wait."""
 
     head: Head
-    is_over: asyncio.Event
+    is_over: asyncio.Event  # Set once the later jobs may continue.
 
 
 class StartOrder:
@@ -119,10 +124,10 @@ class StartOrder:
         entry = _entry_of(head)
         _discard(waiting, entry)
         insort(waiting, entry)
-        before = bisect_left(waiting, entry)
+        earlier_count = bisect_left(waiting, entry)
         # A job that has not been in the wait list yet follows its predecessor into the store.
-        if head.held_at is None and before:
-            _, previous_id = waiting[before - 1]
+        if head.held_at is None and earlier_count:
+            _, previous_id = waiting[earlier_count - 1]
             if previous_id not in self._claimer.owned:
                 return False
         await acquire()
@@ -162,8 +167,11 @@ class StartOrder:
                 del self._granted[queue]
 
     def _has_no_order(self, limit: Limit) -> bool:
-        """Return whether jobs without a key pass a limit as they come. If several engines fill it,
-        each job that went back to the store would send back those that were claimed meanwhile.
+        """Return whether jobs without a key pass a limit in any order.
+
+        That is so for a quick rate, and for a quick limit that several engines fill. To keep the
+        order there, each job that goes back to the store would send back all that were claimed
+        meanwhile.
         """
         if limit.rate is not None:
             return limit.rate.distance_s < QUICK_RATE_S

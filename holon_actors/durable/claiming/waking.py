@@ -13,6 +13,11 @@ their spans.
 
 Engines take turns at being *on duty*: the one on duty reacts to notifications and timers at once,
 and the others later (see `plan.Rotation`).
+
+To *claim* a job is to become its owner. A *poll* is an engine's periodic read of the store, and its
+*lease* is the row that shows that it is alive. A job's *head* is the row with its state, its
+*inbox* has the rows that others have sent to it, and its *nonce* tells it from other jobs with the
+same id. A *span* is the job's entry in a trace.
 """
 
 from __future__ import annotations
@@ -52,7 +57,7 @@ _FIRST_TIMER = keys.after(INBOX_MARKERS)
 
 # The prefixes of the rows of waiting jobs. Each is followed by the name of a flow.
 _WAITING = (keys.QUEUE, keys.BACKLOGS, keys.WAIT_LISTS)
-_CHECK_CHILDREN_S = 2.0
+_CHECK_CHILDREN_S = 2.0  # The time between two checks for jobs of unknown flows.
 # The warning of an unknown flow waits this long, as an engine with the flow may be starting.
 _WARN_AFTER_S = 5.0
 
@@ -156,6 +161,7 @@ class Timers:
     _claimer: Claimer
     _retention_s: float
     _spans: JobSpans
+    # Called for each job that `wake_jobs` has finished.
     _on_stopped: Callable[[Head, Outcome], None]
     # After a full page the next read starts behind it, as its rows may be for other engines.
     _start: bytes = keys.TIMERS
@@ -187,6 +193,7 @@ class Timers:
         self.is_catching_up = False
         if not rows:
             return False
+
         by_job = self._notify_owned_jobs(rows)
         row_keys = []
         for job_id, nonce in by_job:
@@ -198,6 +205,7 @@ class Timers:
         for index, (job, timers) in enumerate(by_job.items()):
             rows_of_job = job_rows[3 * index : 3 * index + 3]
             writes += await self._writes_for(job, timers, due_spans, *rows_of_job)
+
         applied = [self._claimer.write(write) for write in writes]
         results = await asyncio.gather(*applied)
         for write, is_applied in zip(writes, results, strict=True):
@@ -209,6 +217,7 @@ class Timers:
         return any(results) or is_full
 
     def _report_outcome(self, write: Write, head: Head) -> None:
+        """Call `_on_stopped` if a write has finished its job."""
         outcome = dict(write.puts).get(keys.outcome(head.id))
         if outcome is not None:
             self._on_stopped(head, Outcome.of(outcome))
@@ -253,6 +262,7 @@ class Timers:
                 Write(row.key, row.stamp, connection.new_row_version(), None, clears=[inbox])
                 for row in markers
             ]
+
         head = job.head
         if head.owner is not None or self._is_other_engine(head.last_owner):
             return []
@@ -272,6 +282,7 @@ class Timers:
                 has_message=bool(markers),
                 records=records,
             )
+
         has_ended = head.status in FINISHED and not head.is_being_deleted
         has_span = has_ended and self._spans.tracer() is not None and job.take_due_span()
         # Only the markers are deleted. The job's next owner reads the inbox anyway.
@@ -288,6 +299,7 @@ class Timers:
         return [write]
 
     def _is_other_engine(self, engine_id: str | None) -> bool:
+        """Return whether an id is that of another engine which still has a lease."""
         return (
             engine_id != self._claimer.leases.engine_id
             and engine_id in self._claimer.leases.holders
@@ -397,6 +409,7 @@ class UnknownChildren:
         return Idle(_CHECK_CHILDREN_S)
 
     def _warn_of(self, heads: Sequence[Head]) -> None:
+        """Warn once for each flow of which a job has stayed queued without an engine to run it."""
         now = self._claimer.connection.local_time()
         before, self._first_seen = self._first_seen, {}
         for head in heads:
@@ -426,6 +439,7 @@ class UnknownChildren:
         return None
 
     async def _replay(self, parent: JobRows) -> None:
+        """Claim a waiting parent once, so that its code runs and reveals the flow of its child."""
         head = parent.head
         if head.status == "waiting" and head.owner is None and head.nonce not in self._replayed:
             claimed = self._claimer.claim(parent)
