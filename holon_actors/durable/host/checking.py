@@ -4,6 +4,9 @@ After a deploy, a job may no longer match its flow's code. A *dry run* finds tha
 claiming the job: it feeds the job's records to the code until the code has caught up with them, or
 would pause. Only *harmless* calls are carried out on the way, which are pure steps and new sleeps,
 and such a sleep ends at once.
+
+A *record* is the stored result of one call of the job's code, and a *pure* step has no side
+effects. A job's *head* is the row with its state.
 """
 
 from __future__ import annotations
@@ -38,7 +41,8 @@ from holon_actors.runtime import Engine
 from holon_actors.runtime.submission import submit_valid
 from holon_actors.storage.store import Row
 
-# Fewer records than this come from one snapshot. With more, the job may change in between.
+# Fewer records than this are fetched by one read, and so are consistent. More take several reads,
+# between which the job may change.
 _ONE_READ = 1_000
 
 
@@ -51,13 +55,13 @@ async def check_job(
     """
     read = connection.get
     while True:
-        before, input_row = await read([keys.head(head.id), keys.job_input(head.id)])
+        head_before, input_row = await read([keys.head(head.id), keys.job_input(head.id)])
         if input_row is None:
             return None
         records = await read_records(connection, head.id)
         if len(records) >= _ONE_READ:
-            (after,) = await read([keys.head(head.id)])
-            if after != before:
+            (head_after,) = await read([keys.head(head.id)])
+            if head_after != head_before:
                 continue
         results = LargeResults(connection, head.id, records)
         program = Program(flow, head, JobInput.of(input_row.value), records, context)
@@ -84,6 +88,7 @@ class _DryRun:
     _harmless: deque[JobCall] = field(default_factory=deque)  # pure steps and new sleeps
 
     async def run(self) -> Pause | None:
+        """Advance the code until it has caught up with the records. Returns any pause."""
         program = self._program
         while True:
             await asyncio.sleep(0)  # a long replay must not block the event loop
@@ -105,6 +110,9 @@ class _DryRun:
                 return pause
 
     async def _read_results(self, needed: ReadResult) -> Pause | None:
+        """Read a page of large results. Returns a pause if the needed one cannot be read. Raises
+        `_Outdated` if one of their records has changed meanwhile.
+        """
         pause = None
         try:
             await self._results.read_page(needed.record)
@@ -148,6 +156,9 @@ class _DryRun:
         return None
 
     async def _data_of(self, call: JobCall) -> bytes:
+        """Return the serialized result of a harmless call. A pure step runs, and a wait ends at
+        once.
+        """
         if call.context is None:
             return b"" if call.value is None else values.dump(call.value)
         context = call.context.copy()

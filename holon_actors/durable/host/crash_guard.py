@@ -6,7 +6,8 @@ code (see `claiming.slots`). Before the code runs, the job commits a raised `Hea
 afterwards it resets that count. So a crash leaves the count raised only in the job whose code was
 running. With `POISON_BLAMES` such crashes, the job is paused.
 
-Jobs without crashes, and these once they have got past that point, make no further commit.
+Only such jobs pay for these commits, and only until they have got past the point of the crash. A
+job's *owner* is the engine that runs it, and its `Head` is the row with its state.
 """
 
 from __future__ import annotations
@@ -36,12 +37,13 @@ class CrashGuard:
         self._journal = journal
         self._head = journal.head
         self._wake = wake
+        # The records of the steps that were in flight when the last owner lost the job.
         self._interrupted = {record for record in records if record.status == "interrupted"}
-        self._has_replayed = False
-        self._entering: asyncio.Task[None] | None = None
+        self._has_replayed = False  # True once the code has received all recorded results.
+        self._entering: asyncio.Task[None] | None = None  # The task that runs `_enter`.
         # Frees the slot. It is set from when the raised count is being committed.
         self._release: Release | None = None
-        self._may_run = False
+        self._may_run = False  # True while the job has the slot, and its raised count is committed.
 
     def pause(self) -> Pause | None:
         """Return the pause of a job whose code must not run again."""

@@ -7,6 +7,9 @@ and are then written with the job's next commit: see `rows.output_rows`.
 Both kinds of code may run again. A replay of the function repeats its calls, which are recognized
 by their position and ignored. A new attempt of a step emits new values with a higher attempt
 number, by which readers know to drop those of the earlier attempt.
+
+The *durable function* is the job's own code, which calls the steps. A *replay* runs it again from
+its start. The *journal* writes the job's changes to the store.
 """
 
 from __future__ import annotations
@@ -26,10 +29,10 @@ from holon_actors.flows.running import earlier_attempts
 
 # Values collect for this long. With a commit and a reader's poll, they arrive within 0.5 s.
 _WRITE_DELAY_S = 0.1
-_STEP_KEY_CHARACTERS = 12
+_STEP_KEY_CHARACTERS = 12  # This much of a step's idempotency key goes into the `Source`.
 # Beyond this size, the values of a step are not repeated after a `retry` within it.
 _REPEATED_BYTES = 256 << 10
-_FUNCTION = Source(step=None, attempt=1)
+_FUNCTION = Source(step=None, attempt=1)  # The source of the durable function's values.
 
 
 @dataclass(eq=False, repr=False)
@@ -48,13 +51,13 @@ class JobOutput:
     # True from the first value on. Until then, the journal need not ask for rows.
     has_values: bool = False
     _replay: Replay | None = None
-    _state: OutputState | None = None
+    _state: OutputState | None = None  # What earlier runs of the job have stored.
     _lazy_buffer: OutputBuffer | None = None
-    _position: tuple[int, int] = (0, 0)
+    _position: tuple[int, int] = (0, 0)  # The position of the function's last call.
     # The lock is reentrant, because a signal handler may emit.
     _lock: threading.RLock = field(init=False)
     _loop_thread: int = field(init=False)
-    _is_write_due: bool = False
+    _is_write_due: bool = False  # True while values collect for a write that is planned.
     _timer: asyncio.TimerHandle | None = None
     # Threads that wait for the store wait for this event.
     _has_caught_up: threading.Event | None = None
@@ -226,6 +229,7 @@ class StepOutput:
     def __init__(self, job: JobOutput, call: JobCall, attempt: int) -> None:
         self._job = job
         self.call: JobCall | None = call  # None once the attempt has finished
+        # Callbacks for when the step is asked to start no further stage.
         self.on_stopping: set[Callable[[], None]] = set()
         self._attempt = attempt
         self._shown: _ShownValues | None = None
@@ -260,7 +264,8 @@ class StepOutput:
         with self._job._lock:
             if self._shown is None:
                 step = f"{call.name}:{call.key.text[:_STEP_KEY_CHARACTERS]}"
-                # Earlier attempts may have used the next numbers for their retries.
+                # A `retry` within an earlier attempt of this step may have shown readers higher
+                # attempt numbers than the recorded one. This attempt skips those numbers.
                 skipped = self._job.extra_attempts if self._attempt > 1 else 0
                 self._shown = _ShownValues(Source(step, self._attempt + skipped + earlier), retries)
             for value in self._shown.add(data, retries):
@@ -286,7 +291,7 @@ class _ShownValues:
         self._attempts: dict[str, int] = {}  # The latest attempt of each retry.
         # The retries that all values so far were emitted in.
         self._around_all = {retry for retry, _ in retries}
-        self._values: list[tuple[bytes, Retries]] = []
+        self._values: list[tuple[bytes, Retries]] = []  # Each value, with the retries around it.
         self._size = 0  # This includes repeated values, so that they cannot multiply the output.
 
     def add(self, data: bytes, retries: Retries) -> list[bytes]:

@@ -10,6 +10,12 @@ message. Any engine may then claim and replay it. A job is *dropped* when it is 
 after its last write or because another engine has taken it over.
 
 `_TRANSITIONS` has the states of a run. `Inbox` reads what others have sent to the job.
+
+A *replay* runs the job's code again, and answers its calls from their *records* in the store. A
+job's *head* is the row with its state, and its *journal* writes all its changes. A step needs a
+*slot* of the engine, and a *permit* holds a slot of another limit. To *unwind* the code is to end
+its tasks without starting any further step. An inbox *marker* is a row by which a poll notices that
+something was sent to the job.
 """
 
 from __future__ import annotations
@@ -48,7 +54,7 @@ from holon_actors.flows import Flow
 LINGER_S = 50.0  # A job that only waits stays in memory for this long.
 
 _EXIT_S = 1.0  # Steps that a shutdown has stopped get this long to exit.
-_RESULTS_PER_TURN = 200
+_RESULTS_PER_TURN = 200  # After this many rounds of `_run_code`, other jobs get the event loop.
 
 _State = Literal["running", "finishing", "releasing", "leaving", "closing", "closed", "gone"]
 _Event = Literal["finish", "release", "close", "write", "drop"]
@@ -83,15 +89,17 @@ class Inbox:
     def __init__(self, run: _Recipient, services: JobServices, waits: Waits) -> None:
         # True until the first read, if the inbox may have rows from before this run.
         self.is_unread = False
-        self.reading: asyncio.Task[None] | None = None
+        self.reading: asyncio.Task[None] | None = None  # The read in flight.
         # The reference is weak, so that a job is freed without the garbage collector.
         self._run: _Recipient = weakref.proxy(run)
         self._services = services
         self._waits = waits
         # The keys of the inbox markers that have announced new rows.
         self._markers: dict[bytes, None] = {}
-        self._must_read = False
+        self._must_read = False  # True if a marker or the timer has come since the last read.
         self._timer: Cancellable | None = None
+        # What `_timer` is set for: "due" with the time of the job's next timer, or "lingering" with
+        # the time since which the job has been waiting.
         self._timer_for: tuple[str, float | None] = ("due", None)
 
     @property
@@ -114,6 +122,7 @@ class Inbox:
             self.reading = self._services.tasks.spawn(self._read(self._run))
 
     async def _read(self, run: _Recipient) -> None:
+        """Read the inbox, act on requests to stop the job, and delete the markers."""
         waits = self._waits
         # The deletions of rows that were taken must be committed first, or the read would find
         # them.
@@ -189,7 +198,7 @@ class JobRun:
         self._reading_results: asyncio.Task[None] | None = None
         # Only a job that has crashed has a guard, until it is past the point of the crash.
         self._crash_guard: CrashGuard | None = None
-        self._is_scheduled = False
+        self._is_scheduled = False  # True while a call of `_advance` is planned.
         self._state: _State = "running"
         # The events that the current state accepts, each with the next state. Code asks for an
         # event here to cover several states: "finish" is possible while the job's code has not
@@ -198,7 +207,8 @@ class JobRun:
         self._reason: _Reason = "released"  # Why the job is finishing or closing.
         self.is_undisturbed = True  # True until the job is first woken or dropped.
         self._inbox = Inbox(self, services, self.operations.waits)
-        self._exit_timer: Cancellable | None = None
+        self._exit_timer: Cancellable | None = None  # Ends the wait of `release_now` for the steps.
+        # The local time since which the job has had nothing to do but to wait.
         self._waiting_since: float | None = None
         # This is set while all the job's steps wait for limits.
         self._limit_wait: LimitWait | None = None
@@ -422,6 +432,7 @@ class JobRun:
         )
 
     def _close_without_steps(self) -> None:
+        """Make the job's last write without waiting any longer for its steps in flight."""
         if self._state != "gone":
             self.close_code()
             self._close_rows()
@@ -501,7 +512,9 @@ class JobRun:
             self.journal.flush()
 
     def _is_on_way_to_limit(self) -> bool:
-        """Return whether its first step may reach a limit without waiting for another job."""
+        """Return whether the job has not started, and may soon ask for the limit of its first step.
+        Later jobs of its queue wait for that, so that they do not overtake it: see `StartOrder`.
+        """
         if not life_cycle.is_starting(self.head) or self.is_closing:
             return False
         if self._program is None or self._is_scheduled or self.operations.steps:
@@ -587,7 +600,9 @@ class JobRun:
         return bool(operations.results) or self.is_closing
 
     def _take_next(self, program: Program) -> bool:
-        """Act on the earliest thing that the last read has shown."""
+        """Act on the earliest thing that the last read of the inbox has shown: a timer, an event,
+        the outcome of a child, or the job's deadline. Returns False if there is nothing to act on.
+        """
         head = self.head
         waits = self.operations.waits
         result = waits.peek()
@@ -618,13 +633,16 @@ class JobRun:
             program.deliver(call)
 
     def _wait(self) -> None:
-        """Wait for the next thing to happen, in memory or not."""
+        """Handle a job whose code cannot advance: release it, or set the timer that wakes it. Also
+        tell the engine how many slots the job uses.
+        """
         operations = self.operations
         head = self.head
         is_reading = self._inbox.reading is not None
         guard = self._crash_guard
         if guard is not None and not is_reading and guard.note_waiting(operations):
             self._crash_guard = None
+
         is_busy = operations.is_busy
         is_waiting = not (is_busy or operations.has_work)
         head.status = "waiting" if is_waiting else "running"
@@ -634,6 +652,7 @@ class JobRun:
         is_settled = is_waiting and not is_reading and not operations.steps
         if is_waiting:
             self._free_permits()
+
         # A job that is being released leaves as soon as no step and no read keeps it here.
         awaits_read = is_waiting and is_reading
         must_leave = "release" not in self._possible and not is_busy and not awaits_read
@@ -641,9 +660,10 @@ class JobRun:
             self._move("close", "released")
         else:
             self._inbox.set_timer(due, self._waiting_since)
+
         is_blocked = bool(operations.steps) and not self.needing_slots and not self.new_steps
-        load = 0 if is_waiting or is_blocked else max(self.needing_slots, 1)
-        self._services.capacity.note_use(head, load, is_blocked=is_blocked)
+        used_slots = 0 if is_waiting or is_blocked else max(self.needing_slots, 1)
+        self._services.capacity.note_use(head, used_slots, is_blocked=is_blocked)
         self._runner.note_waiting(self, is_waiting=is_waiting)
         if is_blocked or self._limit_wait is not None:
             self._watch_limits(is_blocked=is_blocked)
@@ -651,7 +671,9 @@ class JobRun:
             self._services.steps.limits.free_reserved(head.id)
 
     def _watch_limits(self, *, is_blocked: bool) -> None:
-        """Give the job back if it has nothing to do but to wait for one limit."""
+        """Release the job to the wait list of a limit if it has waited too long for that limit.
+        `is_blocked` means that all its steps wait for limits.
+        """
         if not is_blocked or "release" not in self._possible:
             if self._limit_wait is not None:
                 self._limit_wait.close()

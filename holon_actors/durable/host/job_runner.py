@@ -10,6 +10,11 @@ The engine's other periodic work for jobs is here too:
 - `delete_expired` deletes the jobs and rows whose retention is over.
 - `ChangedJobs` continues paused jobs that match this engine's code.
 - `StagedWatcher` applies the calls that applications have made in their own transactions.
+
+To *claim* a job is to become its owner, and a job is *unloaded* when its owner has made its last
+write. The *poller* reads the store periodically, and an engine's *lease* is the row that shows that
+it is alive. A job's *head* is the row with its state. A step needs one of the engine's *slots*. One
+engine at a time is *on duty*, and reacts to notifications at once.
 """
 
 from __future__ import annotations
@@ -79,7 +84,7 @@ from holon_actors.storage.store import Range, Row, Write
 from holon_actors.util.loops.asyncio_private import quiet_shield
 
 _EXPIRED = 200  # One call of `delete_expired` handles at most this many rows.
-_EVERY_S = 1.0
+_EVERY_S = 1.0  # The interval of `delete_expired` and of `ChangedJobs.retry`.
 _AGE_S = 5.0  # What has expired is left to each engine for this long, the newest one first.
 _STAGED_S = 0.1  # A staged call is left to each newer engine for this long.
 _LATE_S = 30.0  # The commit of a pause may come this much later than the time in its row.
@@ -106,11 +111,11 @@ def expired_range(connection: StoreConnection, leases: Leases | None, limit: int
     A row passes from one engine to the next as it ages, so that they share the work when there is
     much. The oldest engine takes all the rest.
     """
-    newer = leases.peers.newer_than(leases.engine_id) if leases else 0
-    until = connection.now() - newer * _AGE_S
+    newer_count = leases.peers.newer_than(leases.engine_id) if leases else 0
+    until = connection.now() - newer_count * _AGE_S
     expired = keys.until(keys.EXPIRIES, until, limit)
-    older = leases.peers.leases[: -newer - 1] if leases else []
-    is_oldest = all(lease.until <= connection.now() for lease in older)
+    older_leases = leases.peers.leases[: -newer_count - 1] if leases else []
+    is_oldest = all(lease.until <= connection.now() for lease in older_leases)
     start = keys.EXPIRIES + keys.time(until - _AGE_S)
     return expired if is_oldest else expired._replace(start=start)
 
@@ -133,12 +138,14 @@ async def delete_expired(
             deletions.append(Write(row.key, row.stamp, row_version, None, deletes=[expired_key]))
         elif kind == b"j":
             job_expiries.append(row)
+
     writes = []
     for deletion in deletions:
         renewal = await _renewal(connection, unreadable, deletion.deletes[0])
         writes.append(renewal or deletion)
     applied = [connection.write(write) for write in writes]
     has_deleted = any(await asyncio.gather(*applied))
+
     heads = await connection.get([keys.head(unpack(row.value)[0]) for row in job_expiries])
     jobs = []
     for job in filter(None, map(unreadable.job_of, heads)):
@@ -151,7 +158,9 @@ async def delete_expired(
 
 
 async def _renewal(connection: StoreConnection, unreadable: Unreadable, key: bytes) -> Write | None:
-    """Return the write that keeps the row of a deleted schedule, if its last job is unfinished."""
+    """Return the write that renews an expired row instead of deleting it, or None. The row of a
+    deleted schedule is renewed while the schedule's last job is unfinished.
+    """
     if not key.startswith(schedule_rows.STORED):
         return None
     (row,) = await connection.get([key])
@@ -211,9 +220,12 @@ class ChangedJobs:
         since = self._since
         now = connection.now()
         is_complete = True
+
         flows = self._flows
         flows.set_flows(self._claimer.flow_names())
-        # Reading the gaps puts each flow with paused jobs into use. A full gap is read again.
+        # The gaps are the key ranges of the flows that had no paused job so far (see `FlowRanges`).
+        # Reading them adds each flow that has one to `flows.in_use`. A read that has hit its limit
+        # is repeated.
         while True:
             gaps = await self._claimer.read(flows.gaps())
             if flows.take_gaps(gaps.rows) is not None:
@@ -221,6 +233,7 @@ class ChangedJobs:
         prefixes = flows.in_use.values()
         if not prefixes:
             return Idle(_EVERY_S)
+
         ranges = [Range(prefix + keys.time(since), keys.after(prefix)) for prefix in prefixes]
         firsts = await self._claimer.read([paused._replace(limit=1) for paused in ranges])
         for paused in compress(ranges, firsts.rows):
@@ -324,8 +337,8 @@ class JobRunner:
         )
         # The runs that only wait, the longest waiting one first.
         self._waiting: dict[Any, None] = {}
-        self._is_empty = asyncio.Event()
-        self._last_write_deadline: float | None = None
+        self._is_empty = asyncio.Event()  # Set when the last job leaves memory.
+        self._last_write_deadline: float | None = None  # See `last_writes_s`.
         self._make_periodic_tasks(claimer)
         registry.on_change = self.leases.renew_soon
         self.tasks.spawn(self._unwind_on_loop_stop())
@@ -346,6 +359,7 @@ class JobRunner:
         )
 
     def _make_periodic_tasks(self, claimer: Claimer) -> None:
+        """Create the poller with its parts, and the list of all periodic work for jobs."""
         connection = self.connection
         leases = self.leases
         takeover = Takeover(claimer)
@@ -491,13 +505,14 @@ class JobRunner:
             run = self._add(JobRun(self, self._services, job, flow))
             self.tasks.spawn(run.load())
             return run.journal.durable()
-        # A single step's start shares the commit of the claim, so its input is read before that.
-        # But crashes are counted by claims, so no code of the application may run that early.
+        # For a job of one step, the claim and the start of the step share one commit, so the input
+        # is decoded before the claim is committed. A crash counts only for a job whose claim is
+        # committed. So this shortcut is not taken if decoding may run code of the application.
         single = single_step_of(flow)
         if single is not None and not single.may_run_user_code(job_input):
-            quick = self._single_step_run(job, flow, job_input)
-            if quick is not None:
-                return self._add(quick).start()
+            single_run = self._single_step_run(job, flow, job_input)
+            if single_run is not None:
+                return self._add(single_run).start()
         return self._start_after_claim(job, flow, job_input, self.connection)
 
     def _start_after_claim(
@@ -517,15 +532,15 @@ class JobRunner:
             if written.cancelled() or written.exception() or not written.result():
                 run.drop()
                 return
-            quick = self._single_step_run(job, flow, job_input) if run.is_undisturbed else None
-            if quick is None:
+            single_run = self._single_step_run(job, flow, job_input) if run.is_undisturbed else None
+            if single_run is None:
                 run.start(job_input, [], None)
                 return
             # The `JobRun` has only held the job's place during the claim.
             run.journal.close()
             run.operations.close()
-            self.runs[job.head.id] = quick
-            quick.start()
+            self.runs[job.head.id] = single_run
+            single_run.start()
             self._services.wait_list_jobs.order.stop_waiting_for(job.head)
 
         written.add_done_callback(start, context=self.context)
@@ -551,6 +566,7 @@ class JobRunner:
         return SingleStepRun(self, self._services, job, flow, job_input, call, free_slot)
 
     def _add(self, run: R) -> R:
+        """Put a run into the table, and count it as using one slot."""
         self.runs[run.head.id] = run
         self._is_empty.clear()
         self.capacity.jobs_left -= 1
@@ -658,11 +674,11 @@ class StagedWatcher:
         self._connection = runner.connection
         self._calls = calls
         self._leases = runner.leases
-        self._last_keys: set[bytes] = set()
+        self._last_keys: set[bytes] = set()  # The keys of the calls that the last poll has found.
         self._tasks = runner.tasks
         self._on_applied = runner.poll_soon
         self._is_busy = False
-        self._failure = ""
+        self._failure = ""  # The last error that was logged.
 
     def ranges(self) -> list[Range]:
         """Return what the next poll reads for it."""

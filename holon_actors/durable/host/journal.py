@@ -7,6 +7,10 @@ and the journal is *fenced*: it never writes again.
 
 A large result has a row of its own. `LargeResults` reads such rows in pages while a replay needs
 them. The functions at the end turn the end of a job's code into its last write.
+
+A *record* holds one call of the job's code, such as a step, and its result. A *replay* runs the
+code again, and answers its calls from the records. The job's *head* is the row with its state. A
+write is *guarded* by the head: it is applied only if no other write has changed that row.
 """
 
 from __future__ import annotations
@@ -63,8 +67,9 @@ class LargeResults:
         self._connection = connection
         self._prefix = keys.results(job_id)
         large = (record for record in records if record.is_large)
+        # The records that no page has had yet, in the order in which the code will need them.
         self._ahead = deque(sorted(large, key=lambda record: (record.order or inf, record.seq)))
-        self._requested: set[JobRecord] = set()
+        self._requested: set[JobRecord] = set()  # The records that the code has asked for.
         self.page: list[JobRecord] = []  # The records whose results were read last.
 
     def _plan_page(self, needed: JobRecord) -> list[JobRecord]:
@@ -141,8 +146,9 @@ class Journal:
         self._connection = connection
         self._on_write: Callable[[bool], None] | None = on_write
         self._in_flight: asyncio.Future[bool] | None = None
-        # The futures of `durable` that wait for the write in flight, and for the write after it.
+        # The futures of `durable` that wait for the write in flight.
         self._waiting: list[asyncio.Future[bool]] = []
+        # Those that wait for the write after it.
         self._waiting_next: list[asyncio.Future[bool]] = []
 
     @property
@@ -307,6 +313,7 @@ class Journal:
             self.succeed(record, outcome.data)
 
     def _finish(self, record: JobRecord, status: str, data: bytes, error: str) -> None:
+        """Give a record its status, and its result or error. It is stored unless it was deleted."""
         record.status = status
         record.error = error
         record.is_stopping = False
@@ -444,6 +451,7 @@ def finish_job(
     records = list(journal.replay.records.values())
     error = finished.error
     causes = finished.causes.failed
+
     if finished.was_cancelled:
         stops = [record for record in records if record.kind == "stop"]
         head.stopping = head.stopping or stops[0].name
@@ -459,12 +467,14 @@ def finish_job(
             outcome = rows.finish_stopped(records, now, services.retention_s)
             _name_causes(head, stops + causes + finished.causes.replaced)
             return outcome
+
     try:
         data = values.dump_for_callers(finished.result) if error is None else dump_error(error)
     except CodecError as unstorable:
         pause_job(journal, pause_for(unstorable, "its result", None), now)
         return None
-    # A step's original error is preferred, because it reached the job's code without its frames.
+    # If a step has raised this error, the step's own exception is kept for the log. The job's code
+    # has only got a copy from the record, without the frames of the traceback.
     if error is not None:
         journal.raised.setdefault(error_text(data), error)
     status: JobStatus = "done" if error is None else "failed"

@@ -11,6 +11,12 @@ If the code stops waiting for a call, `withdraw` stops what the call has started
 
 Two kinds of calls store other jobs, and must do so only once despite crashes: `Children` handles
 `flows.child`, and `SubmitOnce` handles `flows.submit`.
+
+A *call* is anything that the job's code waits for, and its *record* in the store holds its result.
+A *replay* runs the code again, and answers its calls from the records. A job's *head* is the row
+with its state, and its *nonce* tells it from other jobs with the same id. The outcome of a child
+arrives as a *message* in its parent's *inbox*. A *barrier* has the cancelled calls whose work must
+finish before later calls start.
 """
 
 from __future__ import annotations
@@ -100,7 +106,7 @@ class Children:
         self._services = services
         self._waits = waits
         self._create_job = create
-        self._creating: dict[JobRecord, None] = {}
+        self._creating: dict[JobRecord, None] = {}  # The records whose children are being stored.
         # The records whose children may be missing, or may have finished without a message.
         self._unchecked: dict[JobRecord, None] = {}
         self._is_checking = False
@@ -188,6 +194,9 @@ class Children:
     async def _create(
         self, run: RunningJob, record: JobRecord, job: NewJob, *, is_new: bool
     ) -> None:
+        """Store a child once its record is durable. If the child exists already or is being
+        cancelled, have its state checked instead.
+        """
         try:
             if not await self._journal.durable():
                 return
@@ -206,7 +215,9 @@ class Children:
             run.wake()
 
     async def _continue(self, record: JobRecord) -> bool:
-        """Resume an earlier child if that is due. Returns whether it has to be stored."""
+        """Handle a child that an earlier run has launched: resume it if its record asks for that.
+        Returns True if the child has never been stored, and may be stored now.
+        """
         assert record.child is not None
         connection = self._services.connection
         force = record.resume_with_force
@@ -279,6 +290,7 @@ class Children:
             self._services.tasks.spawn(self._check_all(run))
 
     async def _check_all(self, run: RunningJob) -> None:
+        """Read the rows of the children in `_unchecked`, and `_check` each, until none is left."""
         connection = self._services.connection
         try:
             while self._unchecked:
@@ -375,6 +387,7 @@ class SubmitOnce:
         return head.id
 
     def _job_of(self, submission: Submission, options: SubmitOptions) -> NewJob:
+        """Return the job to store. Its write will go through `_write`, which adds the receipt."""
         rng = self._connection.rng
         target = submission.target
         # All attempts write the same row, so that a later one replaces an earlier placeholder.
@@ -462,7 +475,8 @@ class Operations:
         self.pending: dict[JobCall, None] = {}  # calls that have not been launched
         self.steps: dict[JobCall, StepRun] = {}
         self.results: deque[JobCall] = deque()  # recorded, and not yet received by the code
-        # The calls among `steps` whose threads have lost, and which nothing waits for.
+        # The calls among `steps` that have lost a race or timed out, and still run in a thread.
+        # Nothing waits for them.
         self._abandoned: dict[JobCall, None] = {}
         self._run = run
         self._journal = run.journal
@@ -575,6 +589,10 @@ class Operations:
     def _drop_attempts(
         self, backoff: JobRecord, dropped: Mapping[JobRecord, JobRecord | None]
     ) -> None:
+        """Delete the records of a failed attempt of a `retry`. `dropped` maps each to the record
+        that takes over its count of starts. The backoff takes over the counts that no such record
+        does.
+        """
         replay = self._journal.replay
         all_dropped = chain.from_iterable(map(replay.with_iteration, dropped))
         uncounted = [
@@ -601,6 +619,9 @@ class Operations:
         return bool(calls)
 
     def _launch_step(self, call: JobCall) -> None:
+        """Start an attempt of a step. Instead, a step with `idempotent=False` that may have run
+        fails with `OutcomeUnknown`, and a step that keeps crashing its process pauses the job.
+        """
         record = call.record
         if record is not None and record.may_have_run and call.subject.at_most_once:
             record.at_most_once = True
@@ -669,7 +690,10 @@ class Operations:
         program.unused = []
 
     def _keep_event(self, call: JobCall, gives_back: bool) -> None:
-        """Put the event of a wait into the inbox again, unless an earlier run has."""
+        """Put an event that cancelled code has received into the inbox again, unless an earlier run
+        has. With `gives_back` a later wait may receive it, and otherwise it is only listed as
+        unread.
+        """
         record = call.record
         head = self._journal.head
         if record is None or record.event_row is None:
@@ -699,6 +723,9 @@ class Operations:
             self._journal.cancel(call.record)
 
     def _withdraw_step(self, call: JobCall) -> None:
+        """Stop a step that the code no longer waits for, as far as its kind allows. A step that
+        sends a message or is shielded runs to its end.
+        """
         record = call.record
         is_unstoppable = call.subject.is_message or call.is_shielded
         must_finish = is_unstoppable and not call.is_abandoned

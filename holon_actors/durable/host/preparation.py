@@ -2,6 +2,9 @@
 
 Servers and workers do this at their start. So a resource that cannot be opened is reported at once,
 and the first job does not wait for a process.
+
+A step's *isolation* says where it runs, such as in a thread or a worker process. *Labels* name what
+an engine has, such as "gpu", and a flow may require some.
 """
 
 from __future__ import annotations

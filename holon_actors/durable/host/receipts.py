@@ -1,10 +1,12 @@
 """Makes the SQL of a step with `transaction=` take effect exactly once.
 
-Before an attempt, the engine puts an empty row, the *receipt*, with a new stamp. The attempt puts
-its result there, last in its own transaction, and rolls back if the row has another stamp or is
-gone. So only the latest attempt can commit, and the row shows whether one has.
+Before an attempt, the engine puts an empty row, the *receipt*, with a new *stamp*, which is the
+random version that each write gives a row. The attempt puts its result there, last in its own
+transaction, and rolls back if the row has another stamp or is gone. So only the latest attempt can
+commit, and the row shows whether one has.
 
-A frozen attempt may hold the row's lock. The engine's writes require the row, and so never wait.
+An attempt whose process is frozen may hold the row's lock. The engine's writes name the row in
+`Write.requires`, which makes them fail instead of waiting for that lock.
 """
 
 from __future__ import annotations
@@ -38,7 +40,7 @@ from holon_actors.util.user_errors import add_note
 # is the engine's lease, but within these bounds.
 _IDLE_MIN_S = 5.0
 _IDLE_MAX_S = 3_600.0
-_ATTEMPTS_MAX = 50
+_ATTEMPTS_MAX = 50  # A step that keeps being rolled back fails after this many attempts.
 _IDLE_TOO_LONG = "25P03"  # The SQLSTATE of a session that was frozen before its commit.
 # Notes on an error, which also reach the engine from a worker process.
 _HAS_COMMITTED = "the step is not repeated, as it has committed by itself despite transaction="
@@ -96,6 +98,7 @@ class _OpenReceipt(NamedTuple):
             raise ExecutionCancelled("a step that another attempt has replaced")
 
     async def explain(self, connection: AppConnection, error: Exception) -> None:
+        # SQLSTATE 25001: the statement is not allowed in a transaction that is already active.
         if sqlstate(error) == "25001" and connection.is_first_at_address:
             add_note(error, _AFTER_CHECK)
         elif is_setting_too_late(error):
@@ -111,7 +114,7 @@ class Receipts:
         self._connection = connection
         self._owned = keys.owned(engine_id)
         self._idle_s = min(max(lease_s, _IDLE_MIN_S), _IDLE_MAX_S)
-        self._reported: set[str] = set()
+        self._reported: set[str] = set()  # The steps that `_report_other_store` has warned of.
 
     async def run(
         self,
@@ -130,11 +133,12 @@ class Receipts:
             return await attempt()
         try:
             table = await self._connection.foreground.shared_table()
-        # The error fails the step only if the store works otherwise. So this waits for a successful
-        # read, and then tries once more.
+        # The error should fail the step only if the rest of the store works. So this waits until a
+        # read succeeds, and then tries once more.
         except ConfigError:
             await self._connection.read([])
             table = await self._connection.foreground.shared_table()
+
         row = await self._reset(head, record, lambda _: is_held_back())
         if row.value:
             return Committed(row.value)
@@ -152,6 +156,7 @@ class Receipts:
                 if not isinstance(error, ExecutionCancelled):
                     _log.exception("job %r: error after step %r committed", head.id, record.name)
                 return Committed(data)
+
             cause = error.__cause__ if isinstance(error, ResourceError) else None
             is_late = cause is not None and sqlstate(cause) == _IDLE_TOO_LONG
             notes = getattr(error, "__notes__", ())
@@ -163,6 +168,7 @@ class Receipts:
             may_repeat = record.attempts < _ATTEMPTS_MAX and not record.at_most_once
             may_succeed = is_late or is_after_check or is_transient(error)
             if may_repeat and may_succeed and _HAS_COMMITTED not in notes:
+                # SQLSTATE class 40 is a rollback by the server, as after a deadlock.
                 level = logging.INFO if sqlstate(error).startswith("40") else logging.WARNING
                 _log.log(level, "job %r: step %r is repeated: %s", head.id, record.name, error)
                 record.may_have_run = False
@@ -228,6 +234,7 @@ class Receipts:
 
 
 def _give_to_step(receipt: object) -> None:
+    """Put a receipt into `current_step`, where the step's transaction finds it."""
     step = current_step.get()
     assert step is not None
     current_step.set(step._replace(receipt=receipt))

@@ -6,6 +6,10 @@ that keeps it in memory. Three of those parts are defined here:
 - `StepSlots` has the `Engine` on which steps run, and the limits that they wait for.
 - `TimeSlice` keeps jobs from occupying the event loop for too long.
 - `Report` logs what happens to jobs, and counts it for the metrics.
+
+A job's *head* is the row with its state. A *turn* is one run of a job's or an entity's code between
+two waits, and a *replay* runs a job's code again with its recorded results. A job is *unloaded*
+when its engine has made its last write.
 """
 
 from __future__ import annotations
@@ -109,10 +113,12 @@ class TimeSlice:
         self._loop = loop
         self._clock = clock
         self._context = context
-        # In a simulation work takes no time, so the slice never ends.
+        # The end of the current slice, or None until one starts. In a simulation work takes no
+        # time, so the slice never ends.
         self._deadline = inf if is_simulated(loop) else None
         self._is_scheduled = False
         self._arrivals = count()
+        # A heap of the waiters, by their arrival. The future is True for the first one woken.
         self._waiting: list[tuple[int, asyncio.Future[bool]]] = []
 
     def is_over(self) -> bool:
@@ -139,6 +145,7 @@ class TimeSlice:
             self._loop.call_soon(self._renew, context=self._context)
 
     def _renew(self) -> None:
+        """End the slice, so that the next work starts a new one, and wake the earliest waiters."""
         self._deadline = None
         self._is_scheduled = False
         woken = 0
@@ -173,7 +180,7 @@ class Report:
         self.paused: Counter[tuple[str, str]] = Counter()  # by flow and reason
         self.invalid_events: Counter[str] = Counter()  # by flow
         self.missed: Counter[str] = Counter()  # by schedule
-        self._mislabelled: set[str] = set()
+        self._mislabelled: set[str] = set()  # The steps that `check_labels` has warned of.
         self._modules: dict[tuple[object, ...], Pause | None] = {}  # results of `check_module`
 
     def job_unloaded(self, head: Head) -> None:

@@ -6,6 +6,10 @@ step.
 The claim is committed together with the step's start, and the job's end with its result. The rows
 are those that a `JobRun` would have written. If anything else happens, such as an error, output, a
 cancellation or a shutdown, a `JobRun` takes over the job and its step in flight.
+
+The *claim* is the write that makes this engine the job's owner. A `JobRun` has a *program*, which
+runs the job's code, and a *journal*, which writes its changes. An inbox *marker* is a row that
+announces that something was sent to the job, such as a cancellation.
 """
 
 from __future__ import annotations
@@ -61,7 +65,7 @@ class SingleStepRun:
         self._call = call
         self._free_slot = free_slot
         self._state: Literal["starting", "running", "finishing", "gone"] = "starting"
-        self._is_released = False
+        self._is_released = False  # True once the job has been asked to leave this engine.
         # The inbox markers that have come while the job was starting.
         self._markers: tuple[bytes, ...] = ()
 
@@ -96,7 +100,8 @@ class SingleStepRun:
         if self._state != "starting" or written.cancelled() or not written.result():
             self.drop()
             return
-        # Output makes a `JobRun` take over, whose first write then has that output.
+        # If the step emits output, `confirm_ownership` hands the job over to a `JobRun`, whose
+        # first write then stores that output.
         write_output = self.confirm_ownership
         self._output = JobOutput(self.head.id, written.get_loop(), services.context, write_output)
         if self._is_released or self._markers or services.steps.engine.state != "running":
@@ -126,6 +131,7 @@ class SingleStepRun:
         self._state = "running"
 
     def _take_result(self, _: object = None) -> None:
+        """Finish the job with the step's result, or hand it over if there is an error or output."""
         if self._state != "running":
             return
         execution = self._step.execution
@@ -142,6 +148,7 @@ class SingleStepRun:
         self._hand_over()
 
     def _finish(self, data: bytes) -> None:
+        """Write the step's serialized result and the end of the job in one commit."""
         services = self._services
         head = self.head
         record = self._record
@@ -152,6 +159,7 @@ class SingleStepRun:
         self._free_slot()
         services.capacity.note_use(head, 0)
         services.leases.finished_steps.add(record.name)
+
         now = record.finished_at = services.connection.now()
         record.status = "done"
         record.may_have_run = False
@@ -159,6 +167,7 @@ class SingleStepRun:
         record.protects_cleanup = True
         self._rows.save_result(record, data)
         record.size = len(data) if record.is_large else 0
+
         head.steps_done = 1
         self._outcome = self._rows.finish("done", data, now, services.retention_s)
         self._rows.take_due_span()
@@ -168,6 +177,7 @@ class SingleStepRun:
         del self._step, self._call, self._output, self._job_input
 
     def _unload(self, written: asyncio.Future[bool]) -> None:
+        """Remove the job from memory, now that its last write was applied or rejected."""
         if self._state != "finishing":
             return
         self.drop()

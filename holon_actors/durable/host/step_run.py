@@ -12,6 +12,11 @@ function has not been called yet.
 Two helpers depend on the waits of steps for limits. `Timeouts` starts the timer of a `timeout` only
 when the work within it starts, and `LimitWait` decides when a job that only waits for a limit goes
 back to the store.
+
+A limit has *slots*, and a *permit* holds one of them. A *pacer* is a `rate_limit` or a `throttle`
+around the step. The step's *record* in the store has its start and its result. To *release* a job
+is to give it back to the store, from where any engine can take it. An engine *drains* while it
+shuts down.
 """
 
 from __future__ import annotations
@@ -60,7 +65,7 @@ from holon_actors.serving.errors import OutcomeUnknown
 # Calls of these kinds do not start the timer of a `timeout` around them.
 _NO_WORK = ("timeout", "loop")
 
-_EXIT_CODES = (-SIGTERM, -SIGINT)
+_EXIT_CODES = (-SIGTERM, -SIGINT)  # The exit codes of a process that a shutdown signal has killed.
 
 T = TypeVar("T")
 
@@ -255,16 +260,18 @@ class StepRun:
         self._execution: Execution[Any] | None = None
         self._output: StepOutput | None = None
         self._waits = 0  # How many waits for other jobs are in progress: see `without_slot`.
-        self._is_interrupted = False
-        self._is_stopped = False
+        self._is_interrupted = False  # True once `hold_back` has cancelled the attempt.
+        self._is_stopped = False  # True once `stop` has cancelled the running function.
         # The stages that had been abandoned before the step was stopped. It does not wait for them.
         self._lost: Collection[object] = ()
+
         assert call.context is not None
         self._context = context = call.context.copy()
         context.run(active_probe.set, None)
         used_retries = call.position.used_retries
         info = StepInfo(run.head.id, call.key.text, run.head.key, used_retries=used_retries)
         context.run(current_step.set, info)
+
         if started is not None:
             self._adopt(started)
             return
@@ -281,6 +288,7 @@ class StepRun:
             self._record_start().add_done_callback(self._on_commit, context=context)
 
     def _adopt(self, started: StartedStep) -> None:
+        """Take over an attempt that a `SingleStepRun` has started, and wait for its outcome."""
         self.has_started = True
         self._execution = started.execution
         self._output = started.output
@@ -345,6 +353,7 @@ class StepRun:
                 await self._take_slot_again()
 
     async def _take_slot_again(self) -> None:
+        """Get a slot of the engine after `without_slot`, unless the step needs none by then."""
         run = self._run
         release = await self._services.steps.limits.take_slot(run.head)
         if self._waits or self._release or not run.is_running(self):
@@ -376,6 +385,7 @@ class StepRun:
     # --- in a task ---
 
     async def _perform(self, outcome: Callable[[], Awaitable[Any]]) -> None:
+        """Await the attempt's outcome, record it, and notify the job."""
         try:
             self._succeed(await outcome())
         except BaseException as error:  # noqa: BLE001
@@ -424,8 +434,10 @@ class StepRun:
         self.awaited_limit = None
 
     async def _hold_after_pacers(self, pacing: Permit, permits: list[Permit]) -> None:
-        """Pass the pacers, and then the limits. Only the wait for `pacing` lets the job go back to
-        the store, as it would lose its turn in the pacers afterwards.
+        """Get the permit `pacing`, pass the pacers, and then get the step's own `permits`.
+
+        The job may go back to the store only while it waits for `pacing`. If it left later, it
+        would lose the turn that it has got in the pacers.
         """
         head = self._run.head
         call: AsyncCall = _unchanged
@@ -502,6 +514,9 @@ class StepRun:
                 timer.cancel()
 
     async def _outcome_of(self, execution: Execution[Any]) -> Any:
+        """Return the result of the step's function. If it was cancelled, first wait for what it has
+        left running: its worker process, or the threads of its stages.
+        """
         try:
             return await execution
         except asyncio.CancelledError:
@@ -514,8 +529,10 @@ class StepRun:
         return self._result_of(execution)
 
     async def _wait_for_stages(self, execution: Execution[Any]) -> None:
-        """Wait for the threads and the batch that a cancelled async step has left running. A thread
-        that a timeout within the step would have abandoned may never end.
+        """Wait for the threads and the batch that a cancelled async step has left running.
+
+        If the step contains timeouts, this waits no longer than the longest of them, because a
+        thread that such a timeout would have abandoned may never end.
         """
         bodies = [stage.body for stage in stages_of(self._step.flow)]
         limits = [body.limit_s for body in bodies if isinstance(body, TimeoutBody)]
@@ -626,6 +643,7 @@ class StepRun:
         self._run.step_finished(self)
 
     def _succeed(self, result: Any) -> None:
+        """Record the step's result, or pause the job if the result cannot be stored."""
         record = self.call.record
         name = self._step.name
         assert record is not None
@@ -668,6 +686,9 @@ class StepRun:
             run.journal.save(record)
 
     def _fail(self, error: BaseException) -> None:
+        """Record an error as the step's outcome. If the `Engine` has shut down, release the job
+        instead.
+        """
         journal = self._run.journal
         step = self._step
         if isinstance(error, EngineClosed) and self._services.steps.engine.state != "running":
@@ -697,9 +718,9 @@ class LimitWait:
         self._services = services
         self._head = head
         self._wake = wake
-        self._limit: Limit | None = None
+        self._limit: Limit | None = None  # The limit that the job is waiting for.
         self._timer: Cancellable | None = None
-        self._is_over = False
+        self._is_over = False  # True once the job has waited `LIMIT_WAIT_S` for that limit.
 
     def check(self, steps: Iterable[StepRun]) -> str | None:
         """Return the name of the limit that all these steps wait for, if that takes too long.
@@ -722,7 +743,8 @@ class LimitWait:
             self._start(limit)
         if limit is None:
             return None
-        # A job that was taken back waits the full time, or it might never pass two limits in a row.
+        # A job leaves at once if the limit is slow. But a job that has come back from a wait list
+        # waits the full time, or it might never pass two limits in a row.
         is_hopeless = self._head.held_at is None and limits.is_slow(limit)
         return limit.name if self._is_over or is_hopeless else None
 
@@ -731,6 +753,7 @@ class LimitWait:
         self._start(None)
 
     def _start(self, limit: Limit | None) -> None:
+        """Start to time the wait for another limit, or stop timing if `limit` is None."""
         if self._timer is not None:
             self._timer.cancel()
         self._limit = limit

@@ -6,6 +6,8 @@ running sees an event that came before its timeout, and not one that came after 
 The job's *inbox* has its events, and its *messages*: the outcomes of children, and the requests to
 cancel or terminate it. `plan_read` says which of those rows to read, and `take_read` keeps them.
 Then `peek` returns the earliest thing that has happened, and `take` removes it.
+
+A *call* is one thing that the job's code waits for. A *nonce* is random bytes that identify a job.
 """
 
 from __future__ import annotations
@@ -20,7 +22,7 @@ from holon_actors.durable.rows import Event, Head, JobRecord, Outcome, keys
 from holon_actors.storage.store import Range, Snapshot
 
 _EVENTS = 16  # One read has at most this many events of each name.
-_MESSAGES = 256
+_MESSAGES = 256  # One read has at most this many messages.
 # Up to this many names of events get a range each. With more, one range has all events of the job.
 # It has room for one event of each name, and for `_OTHER_EVENTS` more.
 _NAMES_MAX = 16
@@ -48,8 +50,8 @@ class Waits:
         # The waiting calls. That of a child job has the child's nonce as its value.
         self.calls: dict[JobCall, bytes | None] = {}
         self.stopping: dict[bytes, JobRecord] = {}  # the cancelled children, by their nonce
-        self.is_cancelled = False
-        self.is_terminated = False
+        self.is_cancelled = False  # True if the inbox has a request to cancel the job.
+        self.is_terminated = False  # True if it has a request to terminate the job.
         self.takes_events = False  # True once the job has waited for any event.
         self.read_at = 0.0  # the store's time at the last read
         self._job = head.id, head.nonce
@@ -57,8 +59,8 @@ class Waits:
         # while.
         self._timers: list[tuple[float, int, JobCall]] = []
         self._timer_count = 0
-        self._by_name: dict[str, dict[JobCall, None]] = {}
-        self._by_nonce: dict[bytes, JobCall] = {}
+        self._by_name: dict[str, dict[JobCall, None]] = {}  # The calls that wait for each event.
+        self._by_nonce: dict[bytes, JobCall] = {}  # The call that waits for each child.
         # The events of the last read with their keys, by name. A name that was not read has no
         # entry.
         self._events: dict[str, deque[tuple[bytes, Event]]] = {}
@@ -67,10 +69,11 @@ class Waits:
         # A heap with the time of the first event of each name. Some entries may be outdated.
         self._firsts: list[tuple[float, str]] = []
         self._has_all = False  # True if the last read has shown all events, whatever their names.
-        # True if the last read asked for all events and hit `_events_limit`. The next reads by
-        # name.
+        # True if the last read asked for all events and hit `_events_limit`. The next read then
+        # asks for each name separately.
         self._has_too_many = False
-        self._events_limit = 0
+        self._events_limit = 0  # The row limit of the last read that asked for all events.
+        # The outcomes of children with their keys, the earliest first.
         self._outcomes: deque[tuple[bytes, Outcome]] = deque()
         # The names that have more events than were read. None stands for the messages.
         self._has_more: set[str | None] = set()
@@ -166,18 +169,19 @@ class Waits:
     def take_read(self, names: Sequence[str] | None, snapshot: Snapshot) -> None:
         """Replace what is known of the inbox."""
         messages, *events = snapshot.rows
-        cancel = keys.messages(*self._job)
-        terminate = keys.termination(*self._job)
+        cancel_key = keys.messages(*self._job)
+        terminate_key = keys.termination(*self._job)
         self.read_at = snapshot.now
-        self.is_cancelled = any(row.key == cancel for row in messages)
-        self.is_terminated = any(row.key == terminate for row in messages)
+        self.is_cancelled = any(row.key == cancel_key for row in messages)
+        self.is_terminated = any(row.key == terminate_key for row in messages)
         outcomes = [
             (row.key, Outcome.of(row.value))
             for row in messages
-            if row.key not in (cancel, terminate)
+            if row.key not in (cancel_key, terminate_key)
         ]
         self._outcomes = deque(sorted(outcomes, key=_time_of_outcome))
         self._has_more = {None} if len(messages) == _MESSAGES else set()
+
         self._has_too_many = names is None and len(events[0]) == self._events_limit
         self._has_all = names is None and not self._has_too_many
         self._events = {}
@@ -207,6 +211,7 @@ class Waits:
             self._note_first(event.name)
 
     def _note_first(self, name: str) -> None:
+        """Add the first event of a name to the heap `_firsts`, if there is one."""
         events = self._events.get(name)
         if events:
             _, first = events[0]
