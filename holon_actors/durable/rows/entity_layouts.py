@@ -19,6 +19,10 @@ A TIME ...            asks and sends without an id, until their caller has timed
 J TIME ...            the outbox: jobs that turns have submitted, and that are not created yet
 O ENGINE TYPE KEY     rows that exist only because an engine has activated their entity
 D TIME ...            dead letters
+
+An entity's *owner* or *host* is the engine that has it in memory, and an engine's *lease* is the
+row that shows that it is alive. A row *guards* a write if the write is applied only while that row
+is unchanged. A *digest* is a hash of a message.
 """
 
 from __future__ import annotations
@@ -231,7 +235,7 @@ class Reminder(Layout):
     name: str
     data: bytes
     due: float
-    every_s: float | None
+    every_s: float | None  # The interval of a reminder that repeats.
     trace: list[str] | None = None  # The trace of the turn that set the reminder.
 
 
@@ -259,7 +263,7 @@ class Submitted(Layout):
 
     head: bytes
     given: bytes
-    sender: list[str]
+    sender: list[str]  # The type and the key of the entity that has submitted the job.
 
 
 @dataclass(slots=True)

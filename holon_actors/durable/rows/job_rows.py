@@ -10,8 +10,11 @@ To reach a job without writing its head, others put a row into its *inbox*: an e
 cancel or terminate it, or the outcome of a child. The same write puts an *inbox marker* among the
 timers, where the next poll of an engine finds it.
 
-A job's *nonce* is random bytes that tell it from other jobs with the same id. See `key_queues` for
-*backlogs* and *places*, and `life_cycle` for when a job has *started*.
+A job's *nonce* is random bytes that tell it from other jobs with the same id. Its *owner* is the
+engine that has it in memory, and a *record* holds one call of its code. A job has *started* once it
+has had an effect (see `life_cycle`). A job with a key waits in the *backlog* of that key until it
+is *admitted*, and then has a *place*, which counts for `key_concurrency` (see `key_queues`). A
+*wait list* has the jobs that wait for a limit.
 """
 
 from __future__ import annotations
@@ -59,7 +62,8 @@ class JobSpan(NamedTuple):
     parent_id: str  # "" if the trace starts with the job
     phase: Literal["open", "due", "recorded"] = "open"
     started_at: float | None = None  # None for the first span, which starts with the job
-    # Only for the `JobUpdate` of a subscriber. The job's code gets them from `JobInput`.
+    # The trace's `tracestate` and `baggage`. They are stored here only for the `JobUpdate` of a
+    # subscriber. The job's code gets them from `JobInput`.
     state: str = ""
     baggage: str = ""
 
@@ -201,14 +205,18 @@ class JobRows:
         self.has_waited = False
         self._is_start = False  # True if the next write starts the job.
         self._prefix = keys.job(head.id)
-        # The index rows as of the last write, and the fields of the head that they follow from.
+        # The index rows as of the last write.
         self._indexed = {} if row_version == ABSENT else _index_rows(head)
+        # The fields of the head from which those index rows follow: see `_state`.
         self._indexed_state = None if row_version == ABSENT else self._state()
+        # The rows that the next write puts, by key. None deletes the row.
         self._rows: dict[bytes, bytes | None] = {}
-        self._records: dict[int, JobRecord] = {}
+        self._records: dict[int, JobRecord] = {}  # The records that the next write stores.
         # The packed id and nonce of each job for which the next write puts an inbox marker.
         self._recipients: dict[bytes, None] = {}
-        self._clears: Sequence[tuple[bytes, bytes]] = ()
+        self._clears: Sequence[
+            tuple[bytes, bytes]
+        ] = ()  # The key ranges that the next write deletes.
         # True if the next write has to put a marker, so that an engine records the job's span.
         self._has_due_span = False
 
@@ -278,6 +286,7 @@ class JobRows:
         for index, reference in enumerate(self._recipients):
             rows[INBOX_MARKERS + keys.number(row_version) + keys.number(index)] = reference
         self.has_sent_message = bool(self._recipients)
+
         state = self._state()
         if state != self._indexed_state:
             before = self._indexed
@@ -294,6 +303,7 @@ class JobRows:
         if self._is_start and self.has_waited and self.head.key is not None:
             rows.update([key_marker_for(self.head.flow, self.head.key, row_version)])
             self.has_sent_message = True
+
         self.is_changed = self._is_start = False
         self._records = {}
         self._recipients = {}
@@ -545,6 +555,7 @@ class JobRows:
                 self.put(key, value)
 
     def _stop(self, status: JobStatus, error: str, now: float) -> None:
+        """Change the head of a job that finishes or pauses, and take the job from its owner."""
         head = self.head
         # The job's code may have finished or paused without any call that would have started it.
         self.start(now)
@@ -588,7 +599,8 @@ def event_write(
 ) -> Write:
     """Return the write of an event for a job. A second one with its `key` is not applied."""
     unique = keys.number(row_version)
-    # The mark guards the write, so the event is stored only once.
+    # The mark is a row that the write creates, and expects to be absent. So a second write with the
+    # same mark is rejected, and the event is stored only once.
     mark = keys.event_key(head.id, head.nonce, event.name, key)
     if key is None:
         mark += unique

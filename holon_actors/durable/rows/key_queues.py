@@ -11,6 +11,10 @@ jobs that continue after a wait, those that start in the place of an ancestor, a
 
 An admitted job may still wait for a limit of its first step. A queue with a rate or a window keeps
 it as *starting*, and counts it as if it started now, until it finds the time of its real start.
+
+The *window* is the most jobs of a queue that may be starting at once. A job's *head* is the row
+with its state, and its *nonce* tells it from other jobs with the same id. A row *guards* a write if
+the write is applied only while that row is unchanged.
 """
 
 from __future__ import annotations
@@ -150,7 +154,7 @@ class KeyQueue:
         self._sharing = _due_jobs(sharing)
         self._new = _due_jobs(new)
         self._placed: list[DueJob] = []  # the admitted jobs that get a place
-        self._places = sum(map(len, places))
+        self._places = sum(map(len, places))  # How many places are taken.
         self._starting = [_Starting(*values[:5]) for values in self._state.starting]
         self._now = now
 
@@ -193,8 +197,9 @@ class KeyQueue:
             elif head.has_started:  # Otherwise the job is back in the backlog, or was stopped.
                 times.append(max(job.admitted_at, head.last_start_at or 0.0))
         state = self._state
-        # The starts are counted again with the distance that applied at their admission. With a
-        # rate that was lowered since, they would be capped.
+        # At its admission, each starting job has moved `paced_until` ahead by `distance_s`. That is
+        # taken back, and counted again from the job's real start. This uses the stored distance and
+        # not `count_start`, which would cap the starts if the rate was lowered since.
         if rate is not None and state.distance_s:
             state.paced_until -= len(before) * state.distance_s
             for started_at in sorted(times):
@@ -209,8 +214,8 @@ class KeyQueue:
         """
         state = self._state
         state.paced_at = state.paced_at or state.served_at
-        # A queue without a row admits nothing yet. The guard of its write could hold although the
-        # queue has been used in the meantime.
+        # A queue without a row admits nothing yet. Its write expects the row to be absent, which
+        # would also hold if another engine had created, used and deleted the row in the meantime.
         attempts = 0 if self._row_version == ABSENT else jobs
         for _ in range(attempts):
             section = self._next_section(limits)
@@ -255,6 +260,7 @@ class KeyQueue:
         return "window" if ahead >= min(limits.window or math.inf, _STARTING_MAX) else None
 
     def _next_section(self, limits: KeyLimits) -> deque[DueJob] | None:
+        """Return the section whose first job comes next, among those that no limit holds back."""
         free = (jobs for jobs, held_by in self._sections(limits) if held_by is None)
         return max(free, key=lambda jobs: jobs[0].priority, default=None)
 
@@ -269,9 +275,9 @@ class KeyQueue:
         paced_until = state.paced_by(limits.rate) if limits.rate else state.paced_until
         section = self._next_section(limits)
         if section is not None:
-            first = section[0]
-            turn_at = max(first.due_at, state.served_at)
-            self.turn = KeyTurn(self.flow, first.version, self.key, first.priority, turn_at)
+            first_job = section[0]
+            turn_at = max(first_job.due_at, state.served_at)
+            self.turn = KeyTurn(self.flow, first_job.version, self.key, first_job.priority, turn_at)
             state.next_row = self.turn.row_key
         elif "key_rate" in held_by and limits.rate is not None:
             due = paced_until - limits.rate.burst_s

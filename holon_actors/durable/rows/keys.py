@@ -33,6 +33,11 @@ first byte shows what a row is for:
 
 Capital letters are for entities, see `entity_layouts`. A long string is shortened in a key, so a
 row that refers to a job has the id in its value.
+
+The modules that use these rows explain them. In short: a *record* holds one call of a job's code,
+and a *lease* shows that an engine is alive. A job with a key waits in the *backlog* of that key
+until the key has its *turn*, and then takes a *place*, which counts for `key_concurrency`. A
+*marker* makes polling engines look at a queue or an inbox.
 """
 
 from __future__ import annotations
@@ -67,6 +72,7 @@ TICK_S = 2e-6  # times that differ by this have different keys, although `time` 
 
 _TEXT_MAX = 96  # bytes; PostgreSQL limits the size of an index entry
 _NUMBER_MAX = 2**63
+# The number in a key for priority 0. Higher priorities get lower numbers, and sort first.
 _PRIORITY_ZERO = 2**62
 
 

@@ -10,6 +10,10 @@ ignores and drops them. The values of users are bytes within the list: see `code
 
 Most rows have format 1. The head of a job with a key or tags has format 2, so that Holon 0.2.0
 leaves it alone. The head of a job that 0.3.0 cannot replay has format 3.
+
+A *digest* is a hash of an input. *Cleanup* is the calls in `except` and `finally` blocks. A
+*backoff* is the wait between two attempts of a `retry`. A *wait list* has the jobs that wait in the
+store for a limit.
 """
 
 from __future__ import annotations
@@ -32,8 +36,8 @@ HOLON_VERSION = "holon"
 _KEYED_FORMAT = 2
 _NEWEST_FORMAT = 3
 _DAMAGED = "the store has a damaged row: restore it from a backup"
-_DROPPED_NAMES_MAX = 32
-_PACKER_BYTES = 4_096
+_DROPPED_NAMES_MAX = 32  # The most names in `JobRecord.dropped_names`.
+_PACKER_BYTES = 4_096  # The initial size of a packer's buffer.
 
 # Packers are reused, because making one costs more than packing a small row.
 _idle_packers: list[msgpack.Packer] = []
@@ -75,7 +79,7 @@ class Layout:
     """Base class of the dataclasses that are stored as a row."""
 
     __slots__ = ()
-    _values: ClassVar[Any] = None
+    _values: ClassVar[Any] = None  # Returns the stored fields of an instance. `packed` creates it.
 
     def __init_subclass__(cls) -> None:
         cls._values = None  # The getter of a base class would leave out the fields of the subclass.
@@ -112,7 +116,7 @@ class Head(Layout):
     created_at: float
     priority: int = 0
     timeout_s: float | None = None
-    deadline: float | None = None
+    deadline: float | None = None  # When the job times out.
     parent: list[Any] | None = None  # The id and the nonce of the parent job.
     status: JobStatus = "queued"
     owner: str | None = None  # The engine that has the job in memory.
@@ -126,21 +130,20 @@ class Head(Layout):
     steps_done: int = 0
     retries: int = 0  # steps that ran again because they were interrupted
     stopped_at: float | None = None  # When the job finished or paused.
-    expires_at: float | None = None
+    expires_at: float | None = None  # When the finished job is deleted.
     error: str = ""  # Why the job has failed or paused.
     pause_reason: str | None = None
     step: str | None = None  # The step at which the job has failed or paused.
     step_seq: int | None = None  # the record of that step
-    caller: str | None = None
+    caller: str | None = None  # The identity of the caller that has submitted the job.
     # A job that an entity has started: where its updates go.
     subscriber: list[Any] | None = None
     root: bytes | None = None  # The nonce of the job's topmost ancestor.
     has_children: bool = False
     may_skip_cleanup: bool = False  # True if the job was cancelled while it was paused.
-    # `failed_seqs` has the records of the failures that the job has not recovered from, if there
-    # are several. `replaced_seqs` has the records whose errors it was handling when its cleanup
-    # failed.
+    # The records of the failures that the job has not recovered from, if there are several.
     failed_seqs: list[int] | None = None
+    # The records whose errors the job was handling when its cleanup failed.
     replaced_seqs: list[int] | None = None
     # The owner of a job when it was terminated. That engine may still have the job in memory.
     last_owner: str | None = None
@@ -151,7 +154,8 @@ class Head(Layout):
     code_crashes: int = 0
     key: str | None = None
     held_at: float | None = None  # When the job last entered the wait list of a limit.
-    held_rank: int | None = None  # see `StartOrder.rank`
+    # The position of a job with a key in a wait list: see `StartOrder.rank`.
+    held_rank: int | None = None
     due_at: float | None = None  # The job's position in the queue of its key.
     has_place: bool = False  # True while the job counts for `key_concurrency`.
     # The flows of the job's ancestors. A job of such a flow shares the ancestor's place.
@@ -232,7 +236,7 @@ class JobRecord(Layout):
     show what had finished before something else started.
     """
 
-    seq: int
+    seq: int  # The number of the record.
     kind: Kind
     name: str
     digest: bytes  # The digest of the call's input.
@@ -240,12 +244,12 @@ class JobRecord(Layout):
     scope: str  # the branch or item of a combinator
     number: int  # Counts the calls with the same name and input in the scope.
     key: str  # the idempotency key
-    has_effects: bool
-    at_most_once: bool
+    has_effects: bool  # False for a call that may be repeated or left out, such as a pure step.
+    at_most_once: bool  # True for a step with `idempotent=False`, or a child that may have one.
     started_at: float
     status: str = "running"  # or "waiting", "interrupted", "cancelled", "done", "failed"
     attempts: int = 0
-    crashes: int = 0
+    crashes: int = 0  # The crashes during which the step was in flight.
     may_have_run: bool = False  # an attempt has started, and its outcome is not known
     finished_at: float | None = None
     # The number at which the code received the result, or None if it has not.
@@ -253,7 +257,7 @@ class JobRecord(Layout):
     # True if the code received this result before some results with an earlier `order`.
     is_inserted: bool = False
     is_exempt: bool = False  # True if a replay need not make this call again.
-    due: float | None = None
+    due: float | None = None  # When a sleep, a backoff, a timeout or the wait for an event is over.
     child: str | None = None  # the id of the child job
     error: str = ""
     is_large: bool = False  # `inline` is empty, and the result has a row of its own
@@ -270,9 +274,10 @@ class JobRecord(Layout):
     # 0.2.0 did not, and a replay has to behave as the first run did.
     protects_cleanup: bool = False
     size: int = 0  # The bytes of a large result, or 0 if an engine of 0.2.0 has written the record.
-    # The later attempts with the same key whose records a `retry` has deleted.
+    # The number of later attempts with the same key, whose records a `retry` has deleted.
     dropped_attempts: int = 0
-    # The last number of the job's sequence when this backoff replaced the records of such attempts.
+    # Only for a backoff: the last number of the job's sequence when the records of a failed attempt
+    # were deleted. It keeps their numbers from being used again.
     last_number: int = 0
     # Only for the backoff of a `retry`: the starts in deleted records that no other record counts,
     # by idempotency key.

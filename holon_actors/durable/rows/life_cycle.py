@@ -1,11 +1,15 @@
 """Decides whether a job has started. Suspension, `if_queued`, rates and stopping depend on that.
 
-A job has *started* once one of its steps has, or it has recorded a wait, a child or output. A claim
-is no start, and neither is the wait for a limit. Until its start a job has had no effect, so it can
-be held back, replaced or stopped without its code.
+A job has *started* once one of its steps has, or it has recorded a wait, a child or output. A
+*claim*, by which an engine takes the job into its memory, is no start, and neither is the wait for
+a limit. Until its start a job has had no effect, so it can be held back, replaced or stopped
+without its code.
 
 A "claimed" job is stored as a started one with a further field. An engine of 0.3.0 ignores or drops
 that field, and so treats the job like one that it has claimed itself.
+
+The state is stored in the job's *head*, the row with its status. A job with a key needs a *place*,
+which counts for `key_concurrency`, and gets it when the queue of its key *admits* it.
 """
 
 from __future__ import annotations
@@ -49,7 +53,8 @@ def move(head: Head, event: Event) -> bool:
     state = TRANSITIONS[state_of(head)].get(event)
     if state is None:
         return False
-    # A resumed job keeps `has_started`, so it is new again if it had timed out before its start.
+    # A `resume` leaves `has_started` as it is. So a job that had timed out before its start is
+    # "new" again after a `resume`.
     if state != "resumed":
         head.has_started = state != "new"
     head.is_only_claimed = state == "claimed"

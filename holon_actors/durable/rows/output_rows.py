@@ -10,6 +10,9 @@ the last value that it has passed to `flows.set_progress`. Their rows are:
 The job's row guards them, and 0.2.0 deletes them with the job. The state lies between the job's row
 and its input, so that one range has it with either of them. It is not in the job's row, because
 0.2.0 would drop it there. Ids count from 1 and have no gaps.
+
+A *record* holds the result of a step. The *durable function* is the job's own code, which a
+*replay* runs again from its start.
 """
 
 from __future__ import annotations
@@ -25,8 +28,8 @@ from holon_actors.storage.store import Range, Row
 
 # While more bytes than this are unwritten, steps that can wait for the store do so.
 BACKLOG_BYTES = 8 << 20
-# The most that a write with records takes. It is above `BACKLOG_BYTES`, so that steps which wait
-# for the store do not delay the writes of records.
+# A write that has records takes at most this many bytes of the values of steps. It is above
+# `BACKLOG_BYTES`, so steps that wait for the store do not fill it, and do not delay the records.
 _WRITE_BYTES = 12 << 20
 _CHUNK_BYTES = 64 << 10  # a chunk ends with the value that reaches it
 _OVERHEAD_BYTES = 64  # What a value takes in memory, besides its data.
@@ -87,8 +90,8 @@ def outputs_in(chunk: Row) -> list[StoredOutput]:
     values = []
     for step, attempt, run in unpack(chunk.value):
         values += [(data, step, attempt) for data in run]
-    first = int.from_bytes(chunk.key[-8:], "big") - len(values) + 1
-    return [StoredOutput(output_id, *value) for output_id, value in enumerate(values, first)]
+    first_id = int.from_bytes(chunk.key[-8:], "big") - len(values) + 1
+    return [StoredOutput(output_id, *value) for output_id, value in enumerate(values, first_id)]
 
 
 class OutputBuffer:

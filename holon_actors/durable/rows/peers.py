@@ -1,8 +1,9 @@
 """Answers questions about the *peers*: the live engines of a store, as their leases describe them.
 
-Each lease lists the flows and versions of its engine. All engines read the same leases, so without
-talking to each other they agree on which of them runs which version of a flow, and which of them
-does the work that only one has to do.
+A *lease* is the row by which an engine shows that it is alive. Each lease lists the flows and
+versions of its engine. All engines read the same leases, so without talking to each other they
+agree on which of them runs which version of a flow, and which of them does the work that only one
+has to do.
 """
 
 from __future__ import annotations

@@ -12,6 +12,11 @@ as the code may now take another path.
 
 `force` is needed if a step with `idempotent=False` could run twice, or if a step ran after the
 failure and may have undone earlier steps.
+
+A *record* holds one call of the job's code and its result. Its `seq` says when the call started,
+and its `order` when the code received the result. *Cleanup* is the calls in `except` and `finally`
+blocks. A *backoff* is the wait between two attempts of a `retry`. A job with a key needs a *place*,
+which counts for `key_concurrency`.
 """
 
 from __future__ import annotations
@@ -24,6 +29,7 @@ from holon_actors.durable.rows.job_rows import CLOCKS_DIFFER_S, JobRows
 from holon_actors.durable.rows.layouts import Head, JobRecord
 from holon_actors.errors import ConfigError
 
+# The kinds of the records of an expired `timeout`, and of the cancellation of the whole job.
 _TIME_LIMITS = ("timeout", "stop")
 
 
@@ -61,9 +67,10 @@ class Resumption:
         self.job = job
         self._records = records
         self._force = force
+
         by_seq: dict[int | None, JobRecord] = {record.seq: record for record in records}
-        numbers: Sequence[int | None] = head.failed_seqs or [head.step_seq]
-        self._causes = [by_seq[seq] for seq in numbers if seq in by_seq]
+        cause_seqs: Sequence[int | None] = head.failed_seqs or [head.step_seq]
+        self._causes = [by_seq[seq] for seq in cause_seqs if seq in by_seq]
         self._exhausted = {
             record: Exhaustion(*record.exhaustion[:4]) for record in records if record.exhaustion
         }
@@ -72,12 +79,15 @@ class Resumption:
             for backoff, exhaustion in self._exhausted.items()
             if exhaustion.cause == backoff.seq
         ]
+
         # These are the failures that the code was handling when its cleanup failed too.
         replaced = [by_seq[seq] for seq in head.replaced_seqs or () if seq in by_seq]
         forced = replaced if force else []
         self._keeps_stopping = self._decide_on_stop(forced)
         self._causes += [record for record in replaced if self._may_repeat_replaced(record)]
+
         self._affected = self._find_affected()
+        # The records that are reset, so that their calls run again.
         self._repeated = dict.fromkeys(self._causes)
         self._repeated.update(
             (record, None) for record in self._affected if record.status == "failed"
@@ -245,6 +255,7 @@ class Resumption:
         for record in exempt:
             record.is_exempt = True
         self._renew_retries()
+
         for record, child in children.items():
             if child is None or (child.stopping == "cancelled" and child.status != "done"):
                 record.status = "cancelled"  # A new child replaces that of a cancelled record.
@@ -252,6 +263,7 @@ class Resumption:
                 record.is_stopping = child is not None and _will_report(record, child)
             record.failed_in_cleanup = False
             record.resume_with_force = None
+
         if not self._keeps_stopping:
             head.stopping = None
             if head.timeout_s is not None and head.deadline is not None and head.deadline <= now:

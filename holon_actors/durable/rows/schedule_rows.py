@@ -4,7 +4,9 @@
     y d FLOW TIME NAME    when an engine with that flow next has to look at it
     y i NAME              its input
 
-The schedule's row guards every write of the others, and of its jobs.
+The schedule's row *guards* every write of the other two rows, and the creation of its jobs: such a
+write is applied only if that row is unchanged. To *fire* a schedule is to create the job for one of
+its times. An engine's *lease* is the row that shows that it is alive, and what it runs.
 
 Schedules that engines declare in their code have only a `ScheduleRow`, under `schedule_key`. A
 *reservation* is a row under `r` that holds no schedule: see `reservation`.
@@ -28,7 +30,7 @@ SCHEDULING = "schedules"
 STORED = b"r"
 DUE = b"yd"
 
-_RESERVED_S = 60.0
+_RESERVED_S = 60.0  # A reservation lasts at least this long.
 
 
 @dataclass(slots=True)
@@ -44,7 +46,7 @@ class ScheduleRow(Layout):
     tz: str
     decided: int  # Times up to this one have been decided on, and get no further job.
     last: int | None = None  # the time of its last job
-    missed: int = 0
+    missed: int = 0  # How many of its times have got no job.
 
     @property
     def times(self) -> Times:

@@ -119,16 +119,16 @@ class Times:
         (else `after`). The times of a cron expression are counted up to `limit`.
         """
         if self.every is not None:
-            number = max(until // self.every - after // self.every, 0)
-            if not number:
+            time_count = max(until // self.every - after // self.every, 0)
+            if not time_count:
                 return 0, after
-            return number, until // self.every * self.every
-        number = 0
+            return time_count, until // self.every * self.every
+        time_count = 0
         last = after
         for time in self.after(after):
-            if time > until or number == limit:
+            if time > until or time_count == limit:
                 break
-            number = number + 1
+            time_count = time_count + 1
             last = time
         # If counting has stopped at the limit, a bisection finds the last time.
         while True:
@@ -141,4 +141,4 @@ class Times:
             else:
                 last = time_after
                 until = (time_after + until) // 2
-        return number, last
+        return time_count, last

@@ -26,8 +26,9 @@ BUSY_S = 0.2
 _TOPICS = (JOBS, RESULTS, OUTPUT, ENTITIES)
 _BUSY_SHIFT = 4
 _GAP_S = 0.02  # The average time between two notifications of one writer for one topic.
-_BURST_S = 10 * _GAP_S
+_BURST_S = 10 * _GAP_S  # A burst of about ten events does not count as too frequent.
 
+# A new row under one of these prefixes may be work for an engine.
 _FOR_ENGINES = (
     keys.QUEUE,
     keys.WAIT_LISTS,
@@ -37,6 +38,7 @@ _FOR_ENGINES = (
     staged_rows.CALLS,
     schedule_rows.DUE,
 )
+# The topic of a new row, by the first byte of its key. A finished job gets an expiry row.
 _BY_FIRST_BYTE = {
     **{prefix[0]: JOBS for prefix in _FOR_ENGINES},
     keys.EXPIRIES[0]: RESULTS,
