@@ -1,6 +1,7 @@
 """Reduces a value to its *content*: plain values that msgpack packs in only one way.
 
-A digest is the hash of a content. Digests are stored, so these rules must never change:
+A *digest* is the hash of a content. A job uses it to recognize the input of a step. Digests are
+stored, so these rules must never change:
 
 - A list and a tuple have the same content, and so have an object and a dict of its fields.
 - The order of a dict or a set does not count.
@@ -8,6 +9,10 @@ A digest is the hash of a content. Digests are stored, so these rules must never
 - A value of a type that msgpack lacks becomes a list that starts with a tag.
 
 Each kind of value has a *reducer*, a function that `_reducer_for` chooses once for each class.
+
+A *record* is a dataclass, a pydantic model or a named tuple. A *wire name* is the name under which
+a class is stored and sent. A *history* is a list that grows from step to step, whose packed items
+are kept (see `histories`).
 """
 
 from __future__ import annotations
@@ -293,6 +298,7 @@ def _defaults_of(cls: Any) -> dict[str, Default | None]:
 
 
 def _record(reader: ContentReader, value: Any, depth_left: int) -> Any:
+    """Return the contents of a record's fields by name, without those that have their default."""
     cls: type = type(value)
     contents = {}
     for name, default in _defaults_of(cls).items():
@@ -329,6 +335,7 @@ def _flat_records(reader: ContentReader, cls: type, records: list[Any]) -> list[
     if not columns:
         return None
     rows = zip(*columns, strict=True)
+    # This makes `dict(zip(names, row))` of each row, without a loop in Python.
     contents = list(map(dict, map(zip, repeat(defaults), rows)))
     for name, default in defaults.items():
         if default is not None:
@@ -339,6 +346,7 @@ def _flat_records(reader: ContentReader, cls: type, records: list[Any]) -> list[
 
 
 def _model(reader: ContentReader, value: Any, depth_left: int) -> Any:
+    """Return the content of a pydantic model: that of its fields, including the extra ones."""
     if value.__pydantic_root_model__:
         return _content(reader, value.root, depth_left)
     contents = _record(reader, value, depth_left)
@@ -432,6 +440,7 @@ def _set(reader: ContentReader, value: Any, depth_left: int) -> list[Any]:
 
 
 def _mapping(reader: ContentReader, value: Any, depth_left: int) -> Any:
+    """Return the content of a mapping: a sorted dict if its keys are strings, else sorted pairs."""
     if type(value) is dict and _ONLY_STR.issuperset(map(type, value)):
         contents = {}
         for key in sorted(value):
@@ -485,6 +494,7 @@ def _error_message(error: BaseException) -> bytes:
 
 
 def _other(reader: ContentReader, value: Any, depth_left: int) -> Any:
+    """Return the content of a value that no other reducer covers, or raise `CodecError`."""
     if isroutine(value):
         return _named(reader, value, depth_left)
     # The attributes of an iterator or a random generator do not show its state.
@@ -503,6 +513,7 @@ def _other(reader: ContentReader, value: Any, depth_left: int) -> Any:
 
 
 def _array(reader: ContentReader, value: Any, depth_left: int) -> Any:
+    """Return the content of a NumPy array. Its numbers count by the hash of their bytes."""
     numpy = sys.modules["numpy"]
     dtype = value.dtype
     shape = list(value.shape)
@@ -615,6 +626,7 @@ def _reducer_for(cls: type) -> Reducer:
 
 
 def _library_reducer(cls: type) -> Reducer | None:
+    """Return the reducer for a class of a library such as NumPy or pandas, or None."""
     numpy = sys.modules.get("numpy")
     if numpy is not None and issubclass(cls, numpy.ndarray | numpy.generic):
         return _array if issubclass(cls, numpy.ndarray) else _numpy_scalar

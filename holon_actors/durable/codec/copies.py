@@ -1,7 +1,8 @@
 """Recognizes a value that validation has only copied, so that it is not digested a second time.
 
-Validation returns new lists and dicts, but with the same objects in them unless it converts one.
-Equality would not do: 1 equals 1.0 and True, and their digests differ.
+A *digest* is a hash of a value. Validation returns new lists and dicts, but with the same objects
+in them unless it converts one. Equality would not do: 1 equals 1.0 and True, and their digests
+differ.
 """
 
 from __future__ import annotations

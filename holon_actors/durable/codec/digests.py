@@ -3,6 +3,9 @@
 A digest is the hash of a value's *content*, which `contents` defines. This module adds the rule for
 calls: an input has one digest, however its arguments are passed. Digests are stored, so they must
 never change.
+
+*Replay* runs a job's code again, and answers each step from its stored result. A *wire name* is the
+name under which a class is stored and sent.
 """
 
 from __future__ import annotations
@@ -139,6 +142,7 @@ class _Signature:
         return digest_of(content)
 
     def _content(self, reader: ContentReader, value: Any) -> Any:
+        """Return the content of an input, which is the same however its arguments are passed."""
         if type(value) is ExternalInput:
             value = value.value
         parameters = self._parameters
@@ -176,6 +180,7 @@ class _Signature:
     def _contents_without_defaults(
         self, reader: ContentReader, arguments: dict[str, Any]
     ) -> dict[str, Any]:
+        """Return the content of each argument by name, without those that equal their default."""
         contents = {}
         for name, argument in arguments.items():
             default = self._defaults.get(name)

@@ -1,8 +1,10 @@
 """Keeps the packed items of lists that grow from call to call, such as the messages of a chat.
 
-A digest covers all items of a list, and reducing them takes far longer than hashing their bytes.
-Those bytes are used again only if every object within the items is still the same one, in the same
-place. An item that could change unnoticed, such as one with an array, is reduced each time.
+A *digest* is the hash of a step's input, and covers all items of a list. Each item is first
+*reduced* to plain values and packed into bytes (see `contents`), which takes far longer than
+hashing those bytes. Those bytes are used again only if every object within the items is still the
+same one, in the same place. An item that could change unnoticed, such as one with an array, is
+reduced each time.
 
 Such a list is a *history*. Its items are kept in *blocks* of neighbours, each with their bytes and
 a *snapshot* of the objects within them. The bytes have to be hashed each time, since they start
@@ -26,8 +28,8 @@ ITEMS_MIN = 16  # A shorter list is reduced in each call.
 # A list is recognized by the item at this index. The first ones, such as a system prompt, may be
 # new objects in each call.
 _SAMPLE_AT = 8
-_LISTS_MAX = 64
-_DEPTH_MAX = 32
+_LISTS_MAX = 64  # A job keeps the histories of this many lists.
+_DEPTH_MAX = 32  # An item that is nested more deeply gets no snapshot.
 
 _IMMUTABLE = frozenset(
     {type(None), bool, int, float, str, bytes, Decimal, UUID}
@@ -90,6 +92,7 @@ class _History:
 
         # An item joins a block only in its second call, as the last ones may be new in each call.
         is_repeated = map(is_, items[start:], self._tail)
+        # This is the position, counted from 1, of the last item that was there in the last call.
         repeated_count = max(compress(count(1), is_repeated), default=0)
         _extend(blocks, items[start : start + repeated_count], reader)
         self._blocks = blocks
@@ -159,8 +162,8 @@ class _Snapshot:
 
     def __init__(self) -> None:
         self.items: list[Any] = []
-        self._collections: list[Any] = []
-        self._sizes: list[int] = []
+        self._collections: list[Any] = []  # All lists, tuples, sets and dicts within the items.
+        self._sizes: list[int] = []  # The length of each of these collections.
         self._parts: dict[Read, tuple[list[Any], list[Any]]] = {}  # objects, and their parts
 
     def matches(self, items: list[Any]) -> bool:

@@ -1,6 +1,7 @@
 """Packs and hashes the *content* of a value, which `contents` defines.
 
-Digests are stored, so these bytes must never change.
+A content consists of plain values that msgpack packs in only one way, and its hash is the value's
+*digest*. Digests are stored, so these bytes must never change.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Finds the unions in type hints.
 
-A digest counts an object by its fields, and not by its class. That is not enough for a parameter
-such as `Deposit | Withdrawal`, whose classes may have the same fields. So a job's input gets one
-more digest, in which the names of such classes count.
+A *digest* is a hash by which two inputs are compared. It counts an object by its fields, and not by
+its class. That is not enough for a parameter such as `Deposit | Withdrawal`, whose classes may have
+the same fields. So a job's input gets one more digest, in which the names of such classes count.
 """
 
 from __future__ import annotations

@@ -5,6 +5,9 @@ written by `holon_transports.codec.stored`. Stored bytes never cause an import o
 
 There is a `load_...` function for each kind of reader. They differ in what happens if the class of
 a stored object is unknown here, or has changed.
+
+A class is *allowed* once a type hint has named it, and only then may its instances be stored. A
+*digest* is a hash of a value, by which a repeated submit is recognized.
 """
 
 from __future__ import annotations
@@ -138,6 +141,7 @@ def _call_from(parts: list[Any]) -> CallArguments:
 
 
 def _plain_arguments(parts: list[Any]) -> Any:
+    """Return stored positional and named arguments as plain data, or `{}` if there are none."""
     return without_flow(CallArguments(*parts)) if any(parts) else {}
 
 
@@ -170,9 +174,11 @@ _OWN_TYPES = (
         plain_from_stored=lambda value: value,
     ),
 )
+# Reads Holon's own classes back as they were.
 _TYPED = Extensions(
     *(extension(own.cls, own.stored_name, own.to_stored, own.from_stored) for own in _OWN_TYPES)
 )
+# Reads them in their form for display.
 _PLAIN = Extensions(
     *(
         extension(own.cls, own.stored_name, own.to_stored, own.plain_from_stored)
@@ -221,6 +227,9 @@ def is_validated(data: bytes) -> bool:
 
 
 def _dump(value: object, flags: int, any_class: bool, *, for_callers: bool = False) -> bytes:
+    """Return the header and the bytes of a value. JSON data that the codec cannot encode is stored
+    as its text, with the flag `_EXACT_JSON`.
+    """
     size_max = VALUE_BYTES_MAX - _HEADER_SIZE
     try:
         data = encode(value, _TYPED, size_max, any_class=any_class, for_callers=for_callers)
@@ -434,6 +443,7 @@ _WRONG_SCALARS = {
 
 
 def _is_wrong_scalar(problem: dict[str, Any]) -> bool:
+    """Return whether one of pydantic's errors is about a conversion in `_WRONG_SCALARS`."""
     if "[key]" in problem["loc"]:  # JSON has only strings as keys.
         return False
     return type(problem["input"]) in _WRONG_SCALARS.get(problem["type"], ())
@@ -483,6 +493,7 @@ def _validated(data: bytes, flow: Flow[Any, Any]) -> Any:
 
 
 def _coerced(flow: Flow[Any, Any], value: Any) -> Any:
+    """Convert a loaded input to the types of a flow, and validate it. Raises `FlowInputError`."""
     # `holon submit NAME` stores its arguments as texts.
     if type(value) is ExternalInput and type(value.value) is NamedInput:
         return coerce_input(flow, read_named_texts(flow, value.value).value)
