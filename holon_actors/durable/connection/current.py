@@ -13,9 +13,11 @@ if TYPE_CHECKING:
     from holon_actors.actors import ActorSystem
 
 
-# A `DurableEngine`, or None. Each reader declares the part of it that it uses.
+# The current `DurableEngine`, or None. It is typed as `Any`, and each module that reads it declares
+# the type that it needs.
 current_engine: ContextVar[Any] = ContextVar("holon_durable_engine", default=None)
-# Returns the actor system for the asks of engines that have none, if the event loop has one.
+# A function that returns the event loop's shared actor system, or None. An engine without a system
+# of its own uses that system to ask entities.
 shared_system: ContextVar[Callable[[], ActorSystem | None] | None] = ContextVar(
     "holon_shared_system", default=None
 )

@@ -3,7 +3,8 @@
 Periodic work that has found nothing returns an `Idle`, which says what could give it something to
 do. Outside of a simulation only its `delay_s` counts. A simulation instead *parks* the work: it
 wakes it when a row of the store changes or one of the named times comes, and meanwhile renews the
-engine's lease for it. The simulation's side is `holon_actors.testing._run.idlers`.
+engine's *lease*, the row that shows that the engine is alive. The simulation's side is
+`holon_actors.testing._run.idlers`.
 """
 
 from __future__ import annotations
@@ -31,10 +32,10 @@ class Idle(NamedTuple):
     """
 
     delay_s: float
-    max_idle_s: float = math.inf
+    max_idle_s: float = math.inf  # The work is parked for no longer than this.
     timers: Sequence[bytes] = ()  # prefixes of keys that continue with a time
     watches_leases: bool = False  # True if the expiry of any lease wakes the work too.
-    renewal: Renewal | None = None
+    renewal: Renewal | None = None  # The lease to renew while the work is parked.
 
 
 class Cancellable(Protocol):

@@ -27,7 +27,7 @@ from holon_actors.durable.rows import topics
 from holon_actors.storage.notifications import MISSED, can_notify
 from holon_actors.storage.store import Range, Snapshot
 
-_BUSY_POLL_S = 0.01
+_BUSY_POLL_S = 0.01  # The interval of `Subscription`'s calls while notifications are frequent.
 
 K = TypeVar("K")
 T = TypeVar("T")
@@ -52,7 +52,7 @@ class Subscription:
         self._wake: Callable[[], None] | None = wake
         self._context = copy_context()
         self._pace = topics.Pace()
-        self._busy_at = -math.inf
+        self._busy_at = -math.inf  # When notifications were last found to be frequent.
         self._timer: asyncio.TimerHandle | None = None
         store = connection.store
         self._stop = store.listen(self._receive) if can_notify(store) else None
@@ -73,6 +73,7 @@ class Subscription:
                 loop.call_soon_threadsafe(self._take, signals, context=self._context)
 
     def _take(self, signals: int) -> None:
+        """Handle a notification on the event loop. A pending timer makes the call instead."""
         now = self._connection.local_time()
         if self._pace.is_exceeded_by_event(now) or signals & self._busy:
             self._busy_at = now
@@ -80,6 +81,7 @@ class Subscription:
             self._call()
 
     def _call(self) -> None:
+        """Call `wake`, and plan the next call if notifications have been frequent lately."""
         self._timer = None
         if self._wake is not None:
             if 0 <= self._connection.local_time() - self._busy_at < topics.BUSY_S:
@@ -95,8 +97,8 @@ class Sleeper:
         self._is_due = asyncio.Event()
         self._topics = topic_bits
         self._subscription: Subscription | None = None
-        self._users = 0
-        self.wakeups = 0
+        self._users = 0  # How many `listening` blocks are open.
+        self.wakeups = 0  # Counts the calls of `wake`.
 
     @contextmanager
     def listening(self) -> Iterator[None]:
@@ -142,7 +144,7 @@ class Waiters(Generic[K, T]):
         self.futures: dict[K, dict[asyncio.Future[T], None]] = {}
         self._loop = connection.loop
         self._context = context
-        self._count = 0
+        self._count = 0  # How many callers are waiting.
         self._task: asyncio.Task[None] | None = None
 
     async def wait(self, key: K, serve: Callable[[], Coroutine[Any, Any, None]]) -> T:
@@ -245,6 +247,7 @@ class SharedReads:
         return future
 
     async def _serve(self) -> None:
+        """Make one request for each batch of queued reads, and give each read its own rows."""
         try:
             while self._queue:
                 batch = self._queue[: self._reads_max]
@@ -274,7 +277,7 @@ class PeriodicTask:
     topics: int = 0
     # The actor that runs the work sets this, and `trigger` calls it.
     on_due: Callable[[], None] | None = None
-    is_due: bool = False
+    is_due: bool = False  # True from a `trigger` until the work starts.
     wait_s: Callable[[], float] = lambda: 0.0
 
     def trigger(self) -> None:

@@ -2,11 +2,13 @@
 
 `StoreConnection` retries each read and write until it succeeds, so its users need not handle an
 outage. It has one commit in flight at a time. Writes that arrive meanwhile wait in a `WriteQueue`,
-and share the next commit as a *batch*. Each write in a batch has its own guard, and is applied or
-rejected on its own.
+and share the next commit as a *batch*. Each write in a batch is applied or rejected on its own, by
+its *guard*: a row that must still have the expected *row version*. That version is a random number,
+which each write replaces.
 
-A commit that fails may still have been applied. Its retry is then rejected by its own guard, so the
-connection reads the row to see whether it has the write's row version.
+A commit that fails may still have been applied. The retry of such a write is then rejected, because
+the first attempt has changed the guard. So the connection reads that row, and counts the write as
+applied if the row has the version that the write has set.
 
 All times in rows are on the store's clock, so that the engines' clocks need not agree. Each read
 returns that time, and `StoreClock` estimates it between reads.
@@ -60,7 +62,7 @@ POLL_S = 0.2  # The time between two polls for what other engines have done.
 UNAVAILABLE_S = 30.0  # A caller gets `StoreUnavailable` after waiting this long.
 _LARGE_BATCH = 16  # From this many writes on, a batch may be halved: see `_first_batch_size`.
 _PAGE = 1_000  # A read of many keys, or a scan, asks for this many rows at a time.
-_STALLED_S = 30.0
+_STALLED_S = 30.0  # `watch` reports a problem that has lasted this long.
 _NO_COMMIT = "no commit has finished"
 
 _log = logging.getLogger("holon_actors.durable")
@@ -125,7 +127,7 @@ class QueuedWrite:
 
     write: Write
     applied: asyncio.Future[bool]
-    retries_config_errors: bool
+    retries_config_errors: bool  # True for background work, which has no caller to get the error.
     is_repeated: bool = False  # an earlier attempt may have been applied
     # If the write has failed in a batch of its own: the number of successful commits until then.
     failed_alone_at: int | None = None
@@ -154,8 +156,8 @@ class WriteQueue:
 
     def __init__(self) -> None:
         self.waiting: list[QueuedWrite] = []
-        self._max_writes = BATCH_WRITES
-        self._successes = 0
+        self._max_writes = BATCH_WRITES  # The current limit for the writes in one batch.
+        self._successes = 0  # The number of batches that have been committed.
 
     def take_batch(self, max_writes: int) -> list[QueuedWrite]:
         """Remove and return the writes of the next commit."""
@@ -262,11 +264,13 @@ class StoreConnection:
         self.loop = loop = asyncio.get_running_loop()
         self.rng = _rng_of(loop)
         self.local_time = precise_clock(loop)
+        # Makes a time later than all that it has returned before: see `IncreasingTimes`.
         self.ordered = IncreasingTimes().next
         # Why the store is unavailable: the error of the last commit, or else of the last read.
         self.failure: str | None = None
-        self.had_outage = False
+        self.had_outage = False  # True once an operation has failed twice in a row.
         self.failed_commits = 0  # A commit that has failed may still be applied.
+        # Called with the duration of each successful commit.
         self.on_commit: Callable[[float], None] = lambda seconds: None
         self.catch_up = catch_up or _never
         self._failures: dict[str, str] = {}  # by operation
@@ -408,6 +412,7 @@ class StoreConnection:
         return applied
 
     def _notify(self, applied: Iterable[Write]) -> None:
+        """Wake the engines and callers that these writes may concern: see `rows.topics`."""
         if self._notifying is None:
             return
         touched_topics = topics.topics_of(applied)
@@ -417,6 +422,7 @@ class StoreConnection:
                 self._notifying.notify(signals)
 
     async def _retried(self, operation: str, attempt: Callable[[], Awaitable[T]]) -> T:
+        """Repeat `attempt` until it succeeds. Only the foreground view raises a `ConfigError`."""
         failed = 0
         while True:
             try:
@@ -452,6 +458,7 @@ class StoreConnection:
                 self.note_success(_NO_COMMIT)
 
     async def _commit_all(self) -> None:
+        """Commit one batch after another, until the queue has no write that is ready."""
         failed = 0
         max_writes = self._first_batch_size()
         while batch := self._queue.take_batch(max_writes):
@@ -480,7 +487,9 @@ class StoreConnection:
                 self.on_commit(self._last_commit_finished - started)
 
     def _delay(self, queued: QueuedWrite, error: Exception, took_s: float) -> None:
-        """Leave the store to the other writes for as long as this one has taken to fail."""
+        """Leave a write that keeps failing out of the batches for as long as its failure has taken,
+        so that the other writes get the store meanwhile.
+        """
 
         def retry() -> None:
             queued.is_delayed = False
@@ -500,6 +509,9 @@ class StoreConnection:
         return [*self._batch, *self._queue.waiting]
 
     def _fail_batch(self, batch: list[QueuedWrite], error: Exception) -> None:
+        """Give up a batch after an unexpected error. Callers get the error, and background writes
+        are cancelled.
+        """
         _log.error("store %s: internal error in a commit", self.store.name, exc_info=error)
         for queued in batch:
             if queued.retries_config_errors:
@@ -510,9 +522,10 @@ class StoreConnection:
     def _first_batch_size(self) -> int:
         """Return the maximum number of writes for a commit that follows an idle period.
 
-        Writers that share every commit all wait at the same time, while the event loop is idle. As
-        two groups, one runs during the commit of the other. That costs a further commit, which
-        pays if they take longer to run than to commit.
+        If all writers share each commit, they all wait for it at the same time, and the event loop
+        is idle. A batch of half the writes splits them into two groups, of which one runs during
+        the commit of the other. That costs a further commit, which is worth it if the writers take
+        longer to run than a commit takes.
         """
         started = self._last_commit_started
         finished = self._last_commit_finished
@@ -522,6 +535,7 @@ class StoreConnection:
         return min((waiting + 1) // 2, BATCH_WRITES) if is_halved else BATCH_WRITES
 
     async def _commit_batch(self, batch: list[QueuedWrite]) -> None:
+        """Commit a batch, and tell each write whether it was applied."""
         writes = [queued.write for queued in batch]
         results = await self.store.commit(writes)
         self._notify(compress(writes, results))
@@ -639,8 +653,11 @@ def connect(
 
 
 def _rng_of(loop: asyncio.AbstractEventLoop) -> random.Random:
-    """Return a source of row versions and ids. In a simulation they do not come from the tape, as
-    they have to differ also when a failing run is shrunk.
+    """Return a source of row versions and ids.
+
+    In a simulation, each connection gets a fixed seed of its own. The numbers do not come from the
+    simulation's *tape* of recorded random choices: shrinking a failed run simplifies those choices,
+    and row versions have to stay unique.
     """
     seed = None
     if is_simulated(loop):

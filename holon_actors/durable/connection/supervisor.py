@@ -5,6 +5,9 @@
              +- retention   deletes what has expired
              +- ...
 
+An engine's *lease* is the row that shows that it is alive. In a simulation, idle work is *parked*
+until the store changes: see `idling`.
+
 Jobs are kept outside of the actors, so a child that fails and is restarted loses nothing.
 """
 
