@@ -7,6 +7,12 @@ so that a client does not load them.
 
 Several servers may use one `DurableEngine`. Each has an `EngineShare`, by which the first one
 starts the engine and the last one shuts it down.
+
+A *job* is one call of a flow whose progress is in the store, and a *step* is a function within it
+whose result is recorded. An *entity* is an actor whose state is in the store. An engine *claims* a
+job to become its owner, and keeps renewing a *lease*, a row that shows that the engine is alive. To
+*drain* is to start no further step and to release all jobs to other engines. A call is *staged* if
+it is only inserted in the application's own transaction, and applied after that commits.
 """
 
 from __future__ import annotations
@@ -67,7 +73,7 @@ DRAIN_S = 10.0
 _STEPS = 200
 # `start` waits at most this long for takeovers and for the replay of paused jobs.
 _FIRST_WORK_S = 5.0
-_LEASE_DELETE_S = 2.0
+_LEASE_DELETE_S = 2.0  # A shutdown waits at most this long for the deletion of its lease.
 
 _STARTED = ("running", "draining")
 
@@ -167,8 +173,8 @@ class DurableEngine(ScheduleClient):
         self._runner: JobRunner | None = None
         self._schedulers: tuple[Scheduler | StoredScheduler, ...] = ()
         self._state: Literal["new", "starting", "running", "draining", "closed"] = "new"
-        self._closing: asyncio.Task[None] | None = None
-        self._parts = AsyncExitStack()
+        self._closing: asyncio.Task[None] | None = None  # The task that shuts the engine down.
+        self._parts = AsyncExitStack()  # Stops the parts that have started, in reverse order.
 
     @property
     def max_concurrency(self) -> int:
@@ -192,8 +198,8 @@ class DurableEngine(ScheduleClient):
 
     @property
     def _driver(self) -> Driver | None:
-        """The driver of the open `TestEngine`, to which an engine that runs no jobs sends its
-        calls.
+        """The driver of the open `TestEngine`, or None. While a `TestEngine` is open, an engine
+        that runs no jobs itself passes calls such as `submit` to that driver.
         """
         runs_jobs = self._runner is not None and self._state != "closed"
         return None if runs_jobs else open_driver()
@@ -293,11 +299,12 @@ class DurableEngine(ScheduleClient):
         self._state = "running"
 
     async def _start_on(self, engine: Engine, *, is_alone: bool) -> None:
-        """Start with the steps on a server's `engine`, unless that would override this one's
-        settings.
+        """Start for a server. The steps run on the server's `engine` if that has the slots,
+        resources and isolation that this `DurableEngine` asks for, and otherwise on an `Engine` of
+        their own.
 
-        The steps leave half of its slots to the server's calls, unless `is_alone` says that there
-        are none.
+        The steps take at most half of the slots of `engine`, and leave the rest to the server's
+        calls. `is_alone` means that the server has no such calls, and the steps may take all slots.
         """
         slots = engine.max_concurrency if is_alone else max(1, engine.max_concurrency // 2)
         has_enough_slots = self._max_concurrency is None or self._max_concurrency <= slots
@@ -310,11 +317,13 @@ class DurableEngine(ScheduleClient):
         await self.start()
 
     async def _open(self) -> None:
+        """Make an empty read, which opens the store or raises an error."""
         connection = self._jobs.connection
         async with connection.time_limit():
             await connection.read([])
 
     async def _start_runner(self) -> None:
+        """Start all that runs jobs and entities. Each part registers in `_parts` how to stop it."""
         from holon_actors.durable.admin import record_secret_flows
         from holon_actors.durable.host import JobRunner, StagedWatcher
         from holon_actors.durable.metrics import EngineMetrics
@@ -326,6 +335,7 @@ class DurableEngine(ScheduleClient):
         # The store is opened first, so that nothing starts if it cannot be used.
         await self._open()
         await record_secret_flows(self._jobs.connection, self._registry)
+
         self.system = await self._system_for_runner()
         offer_for_tracing(self.system)
         context = _clean_context(self)
@@ -340,6 +350,7 @@ class DurableEngine(ScheduleClient):
             await engine.start()
             self._parts.push_async_callback(engine.shutdown, 0.0)
         await self._find_steps(engine)
+
         jobs = self._new_own_jobs(context)
         context.run(store_clock.set, jobs.connection.now)
         runner = self._runner = JobRunner(
@@ -354,9 +365,11 @@ class DurableEngine(ScheduleClient):
         )
         if self._max_jobs is not None:
             runner.capacity.jobs_left = self._max_jobs
-        # After an outage, the other engines have missed their renewals too.
+        # If the store has just had an outage, the other engines could not renew their leases
+        # either. They get time to do so before they count as dead.
         if self._jobs.connection.had_outage:
             runner.leases.note_outage()
+
         scheduler = self._make_scheduler(runner)
         runner.poller.watchers.append(StagedWatcher(jobs.staged, runner))
         metrics = EngineMetrics(runner, jobs, self._entities)
@@ -364,6 +377,7 @@ class DurableEngine(ScheduleClient):
         self._parts.callback(self.system.remove_metrics, metrics.read)
         self._parts.push_async_callback(self._stop_runner, runner, jobs)
         self._parts.callback(self._entities.abort)
+
         await self._entities.start(runner, jobs, self.system)
         async with jobs.connection.time_limit():
             await runner.leases.renew(has_caller=True)
@@ -390,6 +404,7 @@ class DurableEngine(ScheduleClient):
     async def _start_periodic_tasks(
         self, runner: JobRunner, jobs: JobStore, context: Context
     ) -> None:
+        """Run `_first_work` for a limited time, and then start the actors of the periodic tasks."""
         from holon_actors.actors.kernel.component import Component
         from holon_actors.durable.connection import DurableSupervisor
 
@@ -409,6 +424,9 @@ class DurableEngine(ScheduleClient):
         self._parts.callback(self._supervisor.kill)
 
     def _make_scheduler(self, runner: JobRunner) -> Scheduler:
+        """Create both schedulers: one for the schedules that this engine was given, which is
+        returned, and one for those that `put_schedule` has stored.
+        """
         from holon_actors.durable.schedules import Scheduler, StoredScheduler
 
         scheduler = Scheduler(
@@ -487,7 +505,8 @@ class DurableEngine(ScheduleClient):
         finally:
             has_given_system = self._given_system or self._given_engine
             if self._runner is not None and not has_given_system:
-                # The engine's own system has stopped. This makes the caller's context forget it.
+                # The engine's own actor system has stopped, but the caller's context may still name
+                # it as the current system. Leaving the system's `with` block removes it from there.
                 await self.system.__aexit__(None)
 
     async def _close(self, timeout_s: float | None) -> None:
@@ -528,7 +547,7 @@ class _Servers:
 
     serving: set[EngineShare] = field(default_factory=set)  # The servers that are not draining.
     running: set[EngineShare] = field(default_factory=set)  # The servers that have not stopped.
-    starting: asyncio.Lock = field(default_factory=asyncio.Lock)
+    starting: asyncio.Lock = field(default_factory=asyncio.Lock)  # Held while the engine starts.
     # The `Engine` of a server that has stopped, if the steps still run on it.
     left_engine: Engine | None = None
 
@@ -639,8 +658,8 @@ def _clean_context(engine: DurableEngine) -> Context:
     context.run(current_origin.set, NO_ORIGIN)
     context.run(held_permits.set, ())
     context.run(earlier_attempts.set, 0)
-    of_a_call = (current_execution, inherited_deadline, current_caller, current_trace, current_step)
-    for variable in (*of_a_call, active_probe, running_function):
+    per_call = (current_execution, inherited_deadline, current_caller, current_trace, current_step)
+    for variable in (*per_call, active_probe, running_function):
         context.run(variable.set, None)
     return context
 

@@ -2,6 +2,10 @@
 
 The counters come from this engine's `Report`. The gauges describe the whole store, so all engines
 report the same values for them. A *scrape* is one reading of the metrics by a monitoring system.
+
+A job is *due* once it may run, and then waits in the queue of its flow until an engine takes it. A
+*dead letter* is work that an entity has given up on, such as a message whose attempts have all
+failed.
 """
 
 from __future__ import annotations
@@ -26,11 +30,11 @@ if TYPE_CHECKING:
 
 # The jobs of one flow and one finished status are counted only up to this number.
 FINISHED_COUNTED = 100_000
-_REFRESH_S = 2.0
+_REFRESH_S = 2.0  # The shortest time between two counts of the jobs.
 _SHARE = 0.01  # Counting takes at most this share of the time.
 _UNREAD_S = 300.0  # Counting stops after this time without a scrape.
-_QUEUE_PAGE = 200
-_QUEUE_READS = 100
+_QUEUE_PAGE = 200  # One read of the queue asks for this many rows.
+_QUEUE_READS = 100  # One search for the oldest jobs makes at most this many reads.
 
 JOBS = Metric(
     "holon_durable_jobs",
@@ -143,12 +147,14 @@ class EngineMetrics:
         self._runner = runner
         self._jobs = jobs
         self._connection = runner.connection
-        self._commits = [0] * (len(BOUNDS_S) + 1)
-        self._commit_s = 0.0
-        self._counts: dict[tuple[str, str], int] = {}
-        self._lengths: dict[str, float] = {}
+        self._commits = [0] * (len(BOUNDS_S) + 1)  # The number of commits in each latency bucket.
+        self._commit_s = 0.0  # The total duration of all commits.
+        self._counts: dict[tuple[str, str], int] = {}  # The number of jobs, by flow and status.
+        self._lengths: dict[str, float] = {}  # The number of due jobs, by flow.
+        # The seconds that the oldest due job has waited, by flow.
         self._ages: dict[str, float] = {}
-        self._read_at: float | None = None  # None while there are no scrapes
+        # The time of the last scrape, or None while there are no scrapes.
+        self._read_at: float | None = None
         self._refresher = PeriodicTask("metrics", self._refresh)
         runner.periodic_tasks.append(self._refresher)
         runner.connection.on_commit = self._committed
@@ -165,27 +171,29 @@ class EngineMetrics:
             self._connection.loop.call_soon_threadsafe(
                 self._refresher.trigger, context=self._runner.context
             )
+
         readings.declare(*METRICS)
         report = self._runner.report
         names = self._runner.registry.catalog.names
-        # A counter that starts at 0 shows its first increase.
+        # Each counter is reported from 0 on, so that a monitoring system sees its first increase.
         finished: dict[tuple[str, str], int] = dict.fromkeys(product(names, sorted(FINISHED)), 0)
-        for metric, pairs in (
+        for metric, by_two_labels in (
             (JOBS, self._counts),
             (FINISHED_JOBS, {**finished, **report.finished}),
             (PAUSED, report.paused),
         ):
-            for labels, number in pairs.items():
+            for labels, number in by_two_labels.items():
                 readings.add(metric, number, *labels)
-        for metric, singles in (
+        for metric, by_one_label in (
             (QUEUE_LENGTH, self._lengths),
             (OLDEST_DUE, self._ages),
             (INVALID_EVENTS, {**dict.fromkeys(names, 0), **report.invalid_events}),
             (MISSED, report.missed),
             (REJECTED_CALLS, self._jobs.staged.rejected),
         ):
-            for label, value in singles.items():
+            for label, value in by_one_label.items():
                 readings.add(metric, value, label)
+
         readings.add(COMMIT_SECONDS, Distribution(BOUNDS_S, tuple(self._commits), self._commit_s))
         is_available = self._connection.failure is None and self._runner.leases.is_current
         readings.add(UNAVAILABLE, int(not is_available))
@@ -231,7 +239,11 @@ class EngineMetrics:
         return min(max(took_s / _SHARE, _REFRESH_S), 60.0)
 
     async def _count(self) -> dict[tuple[str, str], int]:
-        """Count each list with a read of its own, so that the engine's reads get their turn."""
+        """Return the number of jobs by flow and status.
+
+        The store has a list of jobs for each flow and status. Each list is counted by a separate
+        read, so that the engine's other reads can run in between.
+        """
         names = self._runner.registry.catalog.names
         # A long name is shortened in a key, so the prefixes of this engine's flows are looked up.
         labels_by_prefix: dict[bytes, tuple[str, str]] = {
@@ -264,9 +276,11 @@ class EngineMetrics:
             if len(snapshot.rows[0]) < _QUEUE_PAGE:
                 break
             # The next read skips the remaining jobs with the same flow, version and priority.
-            last = snapshot.rows[0][-1].key
-            version = keys.with_next_text(last, keys.with_next_text(last, keys.QUEUE))
-            start = keys.after(last[: len(version) + len(keys.number(0))])
+            last_key = snapshot.rows[0][-1].key
+            version_prefix = keys.with_next_text(
+                last_key, keys.with_next_text(last_key, keys.QUEUE)
+            )
+            start = keys.after(last_key[: len(version_prefix) + len(keys.number(0))])
         return ages
 
 

@@ -7,6 +7,9 @@ call has one, so a retry finds the same job.
 
 Callers can later read, follow or cancel a job by its id. They see only their own jobs, of flows
 that this server serves: see `_check_access`.
+
+A job's *head* is the row with its state. The *runner* is the part of a `DurableEngine` that runs
+jobs; an engine that only submits jobs has none. A server *drains* while it shuts down.
 """
 
 from __future__ import annotations
@@ -68,7 +71,7 @@ if TYPE_CHECKING:
 
 AnyFlow = Flow[Any, Any]
 
-_RETRY_S = 1.0
+_RETRY_S = 1.0  # The time after which a rejected caller is asked to retry.
 _STORING_MIN_S = 2.0  # Even a call with a shorter timeout gets this long to store its job.
 # The id of a schedule's job has this time after the schedule's name.
 _SCHEDULED = re.compile(r"@\d{4}-\d\d-\d\dT\d\d:\d\d:[\d.]+Z")
@@ -91,7 +94,7 @@ class ServedJobs:
         self.durable = store if isinstance(store, DurableEngine) else DurableEngine(store)
         self._share = EngineShare(self.durable)
         self._flows: dict[str, dict[str | None, AnyFlow]] = {}  # by name in the store, and version
-        self._names: dict[AnyFlow, str] = {}
+        self._names: dict[AnyFlow, str] = {}  # The name of each flow in the store.
         # The time limit of each call that waits for its job, with the call's task.
         self._waits: dict[asyncio.Timeout, asyncio.Task[Any] | None] = {}
         self._has_drained = False
@@ -225,13 +228,13 @@ class ServedJobs:
             name = self._names.get(flow, served.name)
             job = new_job(job_id, jobs.connection.rng.randbytes(16), flow, data, name=name)
         except (CodecError, ConfigError) as error:
-            # The input is valid but has a secret, so this is the server's fault and not the
-            # caller's.
+            # A secret cannot be stored. The caller has sent valid input, so the fault lies with the
+            # server, which serves a durable flow that takes a secret.
             if type(error) is CodecError and takes_secrets(flow):
                 _log.error("the input of flow %r cannot be stored: %s", served.name, error)
                 return Answer(Code.FAILED, error=error)
-            wrong = FlowInputError(served.name, None, str(error))
-            return Answer(Code.INVALID_INPUT, error=wrong)
+            input_error = FlowInputError(served.name, None, str(error))
+            return Answer(Code.INVALID_INPUT, error=input_error)
         job.head.priority = level_of(call.priority)
         head = await self._store_job(call, job, flow)
         if isinstance(head, Answer):
@@ -255,13 +258,14 @@ class ServedJobs:
         is_named = call.job_id is not None or key is not None
         timeout_s = inf if call.job_id or call.timeout is None else call.timeout
         limit_s = max(timeout_s, _STORING_MIN_S) if timeout_s < UNAVAILABLE_S else None
+        # True while the caller can retry without the risk of creating a second job.
         may_repeat = True
         try:
             async with jobs.connection.time_limit(job_id, limit_s):
                 while not is_named and jobs.runner is not None and jobs.connection.failure:  # noqa: ASYNC110
                     await asyncio.sleep(POLL_S)
                 may_repeat = is_named
-                # This call stands for a record from a broker, whose key is the job's id.
+                # The job's id comes from the key if the call is for a record from a message broker.
                 if key is not None and call.job_id in (key, job_id_of(key)):
                     return await self._create_for_key(job, flow)
                 head = await jobs.create(job)
@@ -275,18 +279,23 @@ class ServedJobs:
             return _unavailable() if may_repeat else _unavailable(job_id)
 
     async def _create_for_key(self, job: NewJob, flow: AnyFlow) -> Head:
-        """Store the job of a record with a key. The key is its id, unless another flow's job has
-        that: several groups may read the record. The id is then derived from the flow and the key.
+        """Store the job for a broker's record that has a key.
+
+        The key becomes the job's id. But several consumer groups may read the same record, each for
+        another flow. So if a job of another flow has that id, the id is derived from the flow and
+        the key instead.
         """
         jobs = self._share.jobs
         key = job.head.id
-        derived = job_id_of("record", job.head.flow, key)
+        derived_id = job_id_of("record", job.head.flow, key)
         while True:
             # The job with the derived id may outlive the one that has the key.
-            of_key, of_derived = await jobs.connection.get([keys.head(key), keys.head(derived)])
-            holder = None if of_key is None else Head.of(of_key.value)
-            if of_derived is not None or (holder and not self._is_job_of(holder, job, flow)):
-                return await jobs.create(NewJob(replace(job.head, id=derived), job.given))
+            key_row, derived_row = await jobs.connection.get(
+                [keys.head(key), keys.head(derived_id)]
+            )
+            holder = None if key_row is None else Head.of(key_row.value)
+            if derived_row is not None or (holder and not self._is_job_of(holder, job, flow)):
+                return await jobs.create(NewJob(replace(job.head, id=derived_id), job.given))
             try:
                 return await jobs.create(job)
             except errors.KeyReused:
@@ -314,8 +323,10 @@ class ServedJobs:
         return state
 
     def _unfinished(self, call: Call, state: JobState) -> Answer:
-        """Return the `Answer` to a call that waits no longer. Without a key, a retry on another
-        server would make a second job.
+        """Return the `Answer` to a call whose wait has ended before its job has finished.
+
+        In a shutdown, only a call with an idempotency key is asked to retry. Without a key, a retry
+        on another server would create a second job.
         """
         text = f"job {state.id!r} has not finished yet, and continues without this call"
         if not self._has_drained:
@@ -364,6 +375,7 @@ class ServedJobs:
         return update
 
     async def _response_about(self, job_id: str, read: Callable[[], Awaitable[object]]) -> Answer:
+        """Return the result of `read` as an `Answer`, or that for a missing job or an outage."""
         try:
             async with self._share.jobs.connection.time_limit(job_id):
                 return Answer(Code.OK, await read())
@@ -417,8 +429,8 @@ class ServedJobs:
 
 
 def _is_visible(head: Head, caller: str | None) -> bool:
-    """Return whether a job is a caller's. Those of schedules have no caller, and anybody can guess
-    their ids, so callers without an identity do not get them.
+    """Return whether a caller may see a job. The jobs of schedules have no caller, and their ids
+    are easy to guess, so they are hidden even from callers without an identity.
     """
     is_scheduled = head.caller is None and _SCHEDULED.search(head.id) is not None
     return head.caller == caller and not is_scheduled and not head.is_being_deleted
@@ -480,7 +492,7 @@ def _response_of(outcome: Outcome, flow: AnyFlow) -> Answer:
 
 def _sent_value(data: bytes) -> Any:
     """Return stored output or progress as JSON values and bytes. A part without a JSON form becomes
-    a string, as a reader could never get past an error.
+    a string, because an error here would keep a reader from ever reaching the later values.
     """
     try:
         return _UNTYPED.values(values.load_for_caller(data))
@@ -489,8 +501,10 @@ def _sent_value(data: bytes) -> Any:
 
 
 def _unavailable(unsure_id: str | None = None) -> Answer:
-    """Return the `Answer` during an outage. It does not reveal the store's address. With the id of
-    a job that a retry would duplicate, it is one that clients do not retry.
+    """Return the `Answer` during an outage. It does not reveal the store's address.
+
+    `unsure_id` names a job that may have been stored, and that a retry would duplicate. The answer
+    then has the code `OUTCOME_UNKNOWN`, which clients do not retry.
     """
     error = errors.StoreUnavailable(_RETRY_S)
     if unsure_id is not None:
