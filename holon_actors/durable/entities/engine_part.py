@@ -1,6 +1,9 @@
 """The part of a `DurableEngine` that hosts entities and calls them.
 
-The host and the router are imported on first use, as a client of jobs needs neither.
+The *host* keeps entities in memory and runs their handlers. A *router* delivers the asks and sends
+of one event loop. Both are imported on first use, as a client of jobs needs neither.
+
+An engine's *lease* is the row that shows other engines that it is alive, and what it hosts.
 """
 
 from __future__ import annotations

@@ -1,7 +1,9 @@
 """`Entity`: the base class of actors that are addressed by key and have persistent state.
 
-Methods such as `send` and `remind` only add to the `Effects` of the running turn. The owner commits
-these together with the state when the handler has returned; see `owner/turns.py`.
+A *turn* is an entity's handling of one message, which is committed as a whole or not at all.
+Methods such as `send` and `remind` only add to the `Effects` of the running turn. The engine that
+has the entity in memory commits these effects together with the state when the handler has
+returned; see `owner/turns.py`.
 """
 
 from __future__ import annotations
@@ -203,6 +205,7 @@ class Entity(Generic[S]):
         self._turn("delete").is_deleted = True
 
     def _turn(self, verb: str) -> Effects:
+        """Return the effects of the running turn, or raise `NotInHandler` for the method `verb`."""
         effects = self._effects
         turn_of_task = current_turn.get()
         # A task that an earlier turn has left behind is no part of the turn that runs now.

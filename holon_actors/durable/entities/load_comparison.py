@@ -1,7 +1,8 @@
 """Warns under a `TestEngine` of what the handlers of an entity would not see after a restart.
 
-After each turn, the state is compared with a loaded one. A difference is only a suspicion: an index
-may differ in ways that mean nothing. So a running engine makes no such comparison.
+After each turn, the state in memory is compared with the state that loading its stored bytes gives.
+A difference is only a suspicion: an index that the state derives from its fields may differ in ways
+that mean nothing. So a `DurableEngine` makes no such comparison.
 
 A *turn* is an entity's handling of one message, which is committed as a whole or not at all.
 """

@@ -3,6 +3,10 @@
 A caller first has a host activate the entity (`Activate`), and then sends its ask to that
 activation (`AskEntity`). If the reply is "moved", it looks up the owner again and makes another
 *attempt*.
+
+An *entity host* is the part of an engine that keeps entities in memory. The host that has an entity
+is its *owner*, and one such period is an *activation*, which has a number. An *ask* waits for a
+reply, while a *send* only stores its message for the entity.
 """
 
 from __future__ import annotations
@@ -26,6 +30,7 @@ class Reply:
 
     status: str  # "ok"; "error"; or "moved", after which the caller looks up the owner again
     data: bytes = b""  # the reply or the error
+    # In the reply to `Activate`: the number of the activation.
     activation: int = 0
 
 
@@ -53,16 +58,16 @@ class AskEntity(Request[Reply]):
     key: str
     activation: int
     data: bytes
-    # Identifies the ask in all its attempts. Without an `id`, it is also the key of the row that
-    # records that the ask was applied.
+    # Identifies the ask in all its attempts. If the ask has no `id`, the token is also the key of
+    # the row that records that the ask was applied.
     token: bytes
-    attempt: int
+    attempt: int  # counts from 0
     timeout_s: float | None
     id: str | None = None
     # The digest of the message, if the ask has an id.
     digest: bytes = b""
-    job: str | None = None
-    sender: tuple[str, str] | None = None
+    job: str | None = None  # the id of the job that asks
+    sender: tuple[str, str] | None = None  # the type and the key of the entity that asks
     # Whether stored messages may have to be handled before this ask.
     after_sends: bool = False
     # The time of the caller's last send. It is 0 if only other tasks have sent, and None if the
@@ -73,7 +78,8 @@ class AskEntity(Request[Reply]):
     # The number of hosts that were lost during earlier attempts.
     crashes: int = 0
     trace: list[str] | None = None  # traceparent, tracestate and baggage
-    wire_digest: bytes = b""  # see `UsedId`
+    # A second digest of the message, if the ask has an id; see `UsedId`.
+    wire_digest: bytes = b""
 
 
 # These two are plain dataclasses because each ask creates both, and a frozen `@message` takes
@@ -134,6 +140,7 @@ def sendable(request: Activate | AskEntity) -> Activate | AskEntity | Escaped:
 def _converted(
     request: Activate | AskEntity, convert: Callable[[str], str]
 ) -> Activate | AskEntity:
+    """Return a copy of a request in which `convert` is applied to each name, key and id."""
     if isinstance(request, Activate):
         return Activate(convert(request.type), convert(request.key))
     converted = replace(request, type=convert(request.type), key=convert(request.key))

@@ -1,9 +1,13 @@
 """Decides on which entity host an entity is activated.
 
+An *entity host* is an engine that keeps entities in memory, and to *activate* an entity is to load
+it there. The *head* is the entity's own row. A *lease* is the row that an engine keeps renewing to
+show that it is alive.
+
 Each host announces its address and the versions of its entity classes in its lease. Callers and
-hosts rank the hosts that are able to take an entity by a hash of the two names (rendezvous
-hashing). So they agree without talking to each other, and few entities move when a host comes or
-goes.
+hosts rank the hosts that are able to take an entity by a hash of the host's id and the entity's
+name (rendezvous hashing). So they agree without talking to each other, and few entities move when a
+host comes or goes.
 
 The module does no I/O and reads no clock.
 """
@@ -34,6 +38,7 @@ class HostInfo(NamedTuple):
     address: str | None
     # The version of each entity class, by its name.
     versions: dict[str, int]
+    # True while the host releases its entities before it stops.
     is_draining: bool
     # The time at which its lease expires.
     until: float

@@ -1,9 +1,9 @@
 """`EntityRef`: how callers, jobs and other entities address an entity.
 
 A reference is only a type and a key, so it can be stored and sent. It finds its engine either
-because it was *bound* to one, or through the context. It passes each call to that engine's
-`Router`. In a durable function the call is first wrapped in a step, so that a replay does not
-repeat it.
+because it was *bound* to one, or through a context variable. It passes each call to that engine's
+`Router`. In a durable function the call is first wrapped in a *step*, whose result is recorded, so
+that the call is not repeated when the function is replayed.
 """
 
 from __future__ import annotations

@@ -1,11 +1,17 @@
 """The caller's side of entities: finds the owner of an entity, and follows it when it moves.
 
+The *owner* is the *entity host* (the part of an engine) that has the entity in memory, and one such
+period is an *activation*. The entity's own row, its *head*, names both. A *lease* is the row that
+an engine keeps renewing to show that it is alive.
+
 Each event loop has its own `Router`. An ask goes straight to the activation if that is on the same
-loop. Otherwise the router reads the entity's row and the leases, has a host activate the entity if
-nobody owns it, and remembers the *route*. After the reply "moved" it makes another attempt.
+loop. Otherwise the router reads the head and the leases, has a host activate the entity if nobody
+owns it, and remembers the *route*: the host and the activation. After the reply "moved" it makes
+another attempt.
 
 All attempts of an ask have one *token*. An ask that is applied leaves a row, its *mark*, under that
-token or under its id, so that no later attempt is applied again.
+token or under its id, so that no later attempt is applied again. A `SendMark` is something else: it
+describes the caller's earlier sends, which the entity has to handle before the ask.
 """
 
 from __future__ import annotations
@@ -57,10 +63,12 @@ from holon_actors.util.loops.asyncio_private import quiet_shield
 _ROUTES_REMEMBERED = 10_000
 # How long a mark outlasts the timeout of its caller.
 _MARK_S = 60.0
+# How long the mark of an ask without a timeout is kept.
 _NO_TIMEOUT_MARK_S = 7 * 86_400.0
 # After an outage, a live entity host renews its expired lease within this time.
 _EXPIRED_LEASE_S = 3.0
-# A job waits this long for a host, so that it outlasts a partition or a restart of the only one.
+# An ask in a job waits this long for a host, so that the job outlasts a network partition, or a
+# restart of the only host.
 _WAIT_LIMIT_IN_JOB_S = 30.0
 _HISTORY_PAGE = 200
 
@@ -72,7 +80,9 @@ class _Route(NamedTuple):
 
 @dataclass(slots=True)
 class _Search:
-    """What one ask has learned so far."""
+    """One ask, and what it has learned so far about the way to its entity. The fields from `data`
+    to `version` are passed on in each attempt; see `AskEntity`.
+    """
 
     name: Name
     data: bytes
@@ -86,11 +96,12 @@ class _Search:
     deadline: float  # by the clock of the event loop
     # What the ask is waiting for, for the text of a timeout.
     doing: str = "waiting for its turn or for the store"
+    # The local time since which no running host could take the entity.
     without_host_since: float | None = None
     # By engine: the expiry of its lease when it was first found unreachable.
     unreachable: dict[str, float] = field(default_factory=dict)
     lost: set[str] = field(default_factory=set)  # the engines that were lost during an attempt
-    last: AskEntity | None = None
+    last: AskEntity | None = None  # the latest attempt
 
     @property
     def wait_limit_s(self) -> float:
@@ -123,8 +134,9 @@ class Router:
         self._deadlines = Deadlines(connection)
         self._remote_calls = RemoteCalls(connection)
         self._closing_waits = ClosingWaits()
+        # The actor system that this router starts to reach other hosts, if the engine has none.
         self._own_system: ActorSystem | None = None
-        self._system_task: asyncio.Task[None] | None = None
+        self._system_task: asyncio.Task[None] | None = None  # keeps `_own_system` running
 
     # --- asks ---
 
@@ -167,7 +179,7 @@ class Router:
     ) -> Any:
         """Ask, after the caller's own sends in `marks`."""
         timeout_s = options.timeout_s
-        recent = self._sends.mark(name)
+        recent_mark = self._sends.mark(name)
         sent_until = max(mark.until for mark in marks) if marks else 0.0
         sender = options.sender
         search = _Search(
@@ -177,7 +189,7 @@ class Router:
             digests=options.digests_of(message),
             job=options.job,
             sender=None if sender is None else (sender.type, sender.key),
-            after_sends=bool(marks) or options.job is not None or recent is not None,
+            after_sends=bool(marks) or options.job is not None or recent_mark is not None,
             sent_until=None if sent_until == inf else sent_until,
             version=options.version or self._versions.get(name.type, 0),
             deadline=inf if timeout_s is None else self.connection.loop.time() + timeout_s,
@@ -187,12 +199,12 @@ class Router:
             local = None if self.host is None else self.host.find(name)
             if local is not None:
                 # The usual case shares one timer with other asks, instead of setting its own.
-                first = local.asks.add(self._next_attempt(search, local.number))
-                self._deadlines.add(first, search.deadline)
+                first_reply = local.asks.add(self._next_attempt(search, local.number))
+                self._deadlines.add(first_reply, search.deadline)
                 try:
-                    reply = await first
+                    reply = await first_reply
                 finally:
-                    self._deadlines.remove(first)
+                    self._deadlines.remove(first_reply)
             if reply.status == "moved":
                 deadline = None if timeout_s is None else search.deadline
                 async with asyncio.timeout_at(deadline):
@@ -201,10 +213,11 @@ class Router:
             if timeout_s is None:
                 raise
             raise self._timeout_error(search, type(message).__name__, timeout_s) from None
+
         if reply.status == "error":
             raise load_error(reply.data)
-        if recent is not None:
-            self._sends.handled(name, recent)
+        if recent_mark is not None:
+            self._sends.handled(name, recent_mark)
         for mark in marks:
             mark.note_reply(name)
         return load_with_refs(reply.data, self._engine)
@@ -297,6 +310,7 @@ class Router:
         return entity_layouts.mark_until(expires_at, connection.new_row_version())
 
     async def _look_up(self, search: _Search) -> _Route | Reply:
+        """Call `_find`, and let other asks to the entity wait for the route that it finds."""
         lookup = self._lookups.setdefault(search.name, asyncio.Event())
         try:
             return await self._find(search)
@@ -311,15 +325,16 @@ class Router:
         """
         name = search.name
         last = search.last
-        marks = []
+        mark_keys = []
         if last is not None:
-            marks.append(last.token if last.id is None else name.id_key(last.id))
-        ranges = [keys.only(name.head), keys.under(keys.LEASES), *map(keys.only, marks)]
+            mark_keys.append(last.token if last.id is None else name.id_key(last.id))
+        ranges = [keys.only(name.head), keys.under(keys.LEASES), *map(keys.only, mark_keys)]
         snapshot = await self.connection.read(ranges)
         heads, leases, *applied = snapshot.rows
         for used in (UsedId.of(row.value) for rows in applied for row in rows):
             if used.is_for(*search.digests) and used.reply is not None:
                 return Reply("ok", used.reply)  # an earlier attempt was applied
+
         head = EntityHead.of(heads[0].value) if heads else EntityHead(*name)
         hosts = Hosts(Lease.of(row.value) for row in leases)
         self._check_hosts(search, hosts, head, snapshot.now)
@@ -341,6 +356,7 @@ class Router:
             if reply.status != "ok":
                 return reply
             route = _Route(chosen, reply.activation)
+
         if not self._is_local(route.host):
             self._routes[name] = route
             if len(self._routes) > _ROUTES_REMEMBERED:
@@ -355,6 +371,7 @@ class Router:
         if any(host in alive for host in able):
             search.without_host_since = None
             return
+
         search.doing = "no running engine hosts it"
         search.without_host_since = search.without_host_since or self.connection.local_time()
         waited_s = self.connection.local_time() - search.without_host_since
@@ -422,6 +439,7 @@ class Router:
             raise NodeUnreachable(search.name, f"{reason}; that engine is running, so send() works")
 
     def _system(self) -> ActorSystem:
+        """Return the actor system through which other hosts are asked. Start one if needed."""
         system = self._engine._system_for_asks() or self._own_system
         if system is None:
             system = self._own_system = client_system()
@@ -480,6 +498,7 @@ class Router:
                 return
 
     def _note_send(self, name: Name, sent_at: float, options: CallOptions) -> None:
+        """Have the later asks of this engine, task and entity come after a send."""
         self._sends.note(name)
         for sent in options.sent:
             sent.note(sent_at)

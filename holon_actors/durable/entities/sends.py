@@ -1,11 +1,14 @@
 """Encodes sends, and remembers them so that later asks are handled after them.
 
-A send is stored in the inbox, while an ask goes straight to the owner and could overtake it.
-Reading the inbox before every ask would be slow. So callers remember to which entities they have
-sent, and only an ask that follows a send has the inbox read first.
+A *send* stores its message in the entity's *inbox*, while an *ask* goes straight to the engine that
+has the entity in memory, and could overtake the send. Reading the inbox before every ask would be
+slow. So callers remember to which entities they have sent, and only an ask that follows a send has
+the inbox read first.
 
-`OwnSends` has the sends of one task or entity, which its asks always wait for. `RecentSends` has
-those of all tasks of an engine, which an ask waits for only briefly; see `owner/asks.py`.
+`OwnSends` has the sends of one task or entity, which the asks of that caller always wait for.
+`RecentSends` has the sends of all tasks of an engine, which an ask waits for only briefly; see
+`owner/asks.py`. In both, a *mark* describes the sends before an ask. It is handed back with the
+reply, so that the next ask need not wait for the same sends.
 """
 
 from __future__ import annotations
@@ -48,11 +51,13 @@ class Sent:
 
     def __init__(self, until: float = 0.0) -> None:
         self.until = until
-        self.count = 0
-        self.in_flight = 0
-        # The entities that have replied to an ask since the last send, so they need no further
-        # check.
+        self.count = 0  # how often `note` was called
+        self.in_flight = 0  # the sends that have started and not ended
+        # The entities that have replied to an ask since the last send. Further asks to them need
+        # not wait for the inbox.
         self.followed: set[Name] = set()
+        # Set when `OwnSends.by_name` drops this object. A send that is noted here afterwards is
+        # also noted in `merged_into`.
         self.merged_into: Sent | None = None
 
     def note(self, sent_at: float) -> None:
@@ -68,8 +73,8 @@ class SendMark(NamedTuple):
     """The sends that an ask comes after."""
 
     sent: Sent
-    until: float
-    sends: int
+    until: float  # `sent.until` when the ask started
+    sends: int  # `sent.count` when the ask started
 
     def note_reply(self, name: Name) -> None:
         """Note that the ask has got its reply."""
@@ -110,8 +115,8 @@ class OwnSends(NamedTuple):
         return OwnSends(by_name, self.others), sent
 
 
-# The sends of the current task, by the `id()` of the engine whose asks wait for them. Under None
-# are those that the asks through any engine wait for.
+# The sends of the current task, by the `id()` of the engine whose asks wait for them. The key None
+# has the sends that an ask waits for whichever engine it uses.
 _of_task: ContextVar[dict[int | None, OwnSends] | None] = ContextVar("holon_sends", default=None)
 
 
@@ -142,11 +147,11 @@ class RecentSends:
     """The entities to which any task has sent through one engine."""
 
     def __init__(self) -> None:
-        # The number of the last send, or None once an ask has followed it.
+        # By entity: the number of the last send, or None once an ask has followed that send.
         self._last: dict[Name, int | None] = {}
         self._count = 0
-        # Once `_last` has overflowed, this number stands for the last send to every entity not in
-        # it.
+        # `_last` is cleared when it is full. From then on, any entity that is missing from `_last`
+        # is assumed to have had a send with this number.
         self._forgotten: int | None = None
         self._lock = threading.Lock()
 

@@ -3,6 +3,10 @@
 `Deadlines` times out the asks to local activations, with one timer for all of them. `ClosingWaits`
 breaks a deadlock among entities that are being passivated. `RemoteCalls` gives up on an entity host
 that has lost its lease.
+
+An *entity host* is the part of an engine that keeps entities in memory. An *activation* is one
+period in which it has an entity, and *passivation* ends that period. A *lease* is the row that an
+engine keeps renewing to show that it is alive.
 """
 
 from __future__ import annotations
@@ -19,6 +23,7 @@ from holon_actors.durable.rows import Lease, Name, keys
 
 T = TypeVar("T")
 
+# After the timer of `Deadlines` has fired, it is set at least this far ahead.
 _PRECISION_S = 0.01
 _LEASE_CHECK_S = 2 * POLL_S
 
@@ -58,14 +63,15 @@ class Deadlines:
             self._timer = self._loop.call_at(deadline, self._expire, context=self._context.copy())
 
     def _expire(self) -> None:
+        """Fail the asks whose deadline has come, and set the timer for the next deadline."""
         now = max(self._loop.time(), self._timer_at)
-        first = inf
+        next_deadline = inf
         for reply, deadline in self._waiting.items():
             if deadline > now:
-                first = min(first, deadline)
+                next_deadline = min(next_deadline, deadline)
             elif not reply.done():
                 reply.set_exception(TimeoutError())
-        self._set_timer(max(first, now + _PRECISION_S))
+        self._set_timer(max(next_deadline, now + _PRECISION_S))
 
 
 class ClosingWaits:
@@ -125,6 +131,7 @@ class RemoteCalls:
         self._connection = connection
         # The timeout of each call, with the engine that it calls.
         self._calls: dict[asyncio.Timeout, str] = {}
+        # The timer for the next check of the leases, or the task of the check that is running.
         self._check: asyncio.TimerHandle | asyncio.Task[None] | None = None
 
     async def response(self, engine: str, call: Awaitable[T]) -> T | Reply:
@@ -153,7 +160,9 @@ class RemoteCalls:
         self._check = self._connection.loop.create_task(self._check_leases())
 
     async def _check_leases(self) -> None:
-        # Only the calls so far are judged, as the host of a later call may be newer than the read.
+        """Time out the calls to hosts that have no lease."""
+        # Only the calls that started before the read are checked. A later call may go to a new
+        # host, whose lease the read has missed.
         earlier = dict(self._calls)
         snapshot = await self._connection.read([keys.under(keys.LEASES)])
         (rows,) = snapshot.rows

@@ -9,7 +9,10 @@ entity's row. It then writes nothing more, and its callers look up the owner aga
 
 `CrashGuard` finds the message whose handler crashes the process.
 
-A *turn* is an entity's handling of one message, which is committed as a whole or not at all.
+A *turn* is an entity's handling of one message, which is committed as a whole or not at all. The
+*head* is the entity's own row, and the *inbox* has its stored messages. A *held* ask waits until
+earlier stored messages are handled. To *passivate* an entity is to end its activation in an orderly
+way.
 """
 
 from __future__ import annotations
@@ -69,6 +72,7 @@ class GuardHost(Protocol):
 def count_activation(head: EntityHead, *, has_work: bool, has_lost_owner: bool) -> None:
     """Count a crash in advance, for the next owner to find if this activation crashes."""
     if has_work:
+        # An owner that has vanished counts as one crash, even if it had counted none in advance.
         head.crashes = max(head.crashes, has_lost_owner) + 1
     else:
         head.crashes = 0
@@ -92,6 +96,7 @@ class CrashGuard:
         self._host = host
         self._buffer = buffer
         self._commits = commits
+        # The turns until the count of crashes is reset.
         self._turns_left = uncommitted_max
 
     # --- stored messages and reminders ---
@@ -137,7 +142,8 @@ class CrashGuard:
         """Run a turn while no other suspect does. `blame` puts its number of blames into the write
         buffer. Yields False if the entity is lost.
         """
-        # The list is emptied by whoever frees the slot first, so that it is freed only once.
+        # `enter` waits for a slot in which suspect code may run, and returns the function that
+        # frees the slot. Whoever frees it first empties this list, so that it is freed only once.
         releases = [await self._host.crashed_code.enter(blames)]
         watch = self._host.tasks.spawn(self._free_while_asking(releases))
         try:
@@ -181,6 +187,7 @@ class Activation:
         self.used_ids = UsedIds(self.commits, lambda: self.asks.last_admitted)
         uncommitted_max = 1 if self.turns.is_async else PAGE
         self.crash_guard = CrashGuard(host, buffer, self.commits, uncommitted_max)
+        # What this entity has sent to others. Its asks to them have to come after these messages.
         self.sends = OwnSends({}, Sent(buffer.head.sent_at))
         self.actor: ActorRef[Any] | None = None
         self.used_at = host.connection.local_time()
@@ -188,9 +195,11 @@ class Activation:
         self.closed: asyncio.Future[None] = host.connection.loop.create_future()
         # What the next owner must have, if this one lacks the code for a message.
         self._wanted: Wanted | None = None
+        # True once `release` has called `stopped` and given up the ownership.
         self._is_released = False
-        # The handler or hook that is being awaited now, and the one that was at the last poll.
+        # The handler or hook that is being awaited.
         self._awaited: object = None
+        # What `_awaited` was at the last poll; see `note_poll`.
         self._awaited_at_poll: object = None
 
     @property
@@ -259,6 +268,7 @@ class Activation:
         operator may have dropped the message of that turn, which takes the entity from its owner.
         """
         if self._awaited is not None and self._awaited is self._awaited_at_poll:
+            # A waiting callback makes `Commits` confirm the ownership, or else drop the activation.
             self.commits.after_commit(lambda is_owner: None)
         self._awaited_at_poll = self._awaited
 
@@ -324,6 +334,7 @@ class Activation:
         return await self._move_to(needed._replace(avoided=[*needed.avoided, self.host.code]))
 
     async def _move_to(self, needed: Wanted) -> bool:
+        """Passivate the entity if a running host has what is `needed`. Returns whether one has."""
         hosts = await self.host.read_hosts()
         if not any(map(needed.accepts(self.name.type), hosts.able(self.buffer.head))):
             return False

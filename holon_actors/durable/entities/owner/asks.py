@@ -7,7 +7,10 @@ committed.
 A caller may make several attempts of one ask. So an applied ask leaves a row with its reply, and an
 ask that may be a repetition looks that row up before it runs.
 
-A *turn* is an entity's handling of one message, which is committed as a whole or not at all.
+A *turn* is an entity's handling of one message, which is committed as a whole or not at all. An
+*activation* is one period in which a host has the entity in memory. *Stored messages* are those
+that callers have sent to the entity's inbox, without waiting for a reply. The reply "moved" makes
+the caller look up the entity's owner again, for another attempt.
 """
 
 from __future__ import annotations
@@ -45,10 +48,11 @@ _SENDERS_AHEAD_S = 1.0
 
 ASKS_MAX = 10_000
 _RETRIES_REMEMBERED = 10_000
-# The numbers of blames (see `CrashGuard`) at which an ask is rejected, and at which it has been
-# stored as a dead letter. An ask gets fewer tries than a stored message, because its attempts
+# A *blame* is a crash of a host during which an ask has run alone; see `CrashGuard`. An ask with
+# this many blames is rejected. It gets fewer tries than a stored message, because its attempts
 # follow each other at once, on hosts that are still running.
 _POISON = 1
+# Stored in place of the number of blames once the ask is a dead letter, so that it gets only one.
 _DEAD_LETTER = 2
 
 
@@ -58,7 +62,9 @@ class _HeldAsk(Generic[T]):
     # The time of the caller's last send. If the caller does not know it, it is infinite until the
     # next read of the inbox.
     sent_until: float
-    first_read: int  # the number of the first read that has all sends of its caller
+    # The number of the first read of the inbox that starts after the ask has arrived. That read
+    # sees all sends of the caller.
+    first_read: int
 
 
 class HeldAsks(Generic[T]):
@@ -72,7 +78,9 @@ class HeldAsks(Generic[T]):
 
     def __init__(self) -> None:
         self._held: list[_HeldAsk[T]] = []
+        # The number of reads of the inbox that have started.
         self._reads = 0
+        # When the current run of reads started, or None if the last read left nothing to handle.
         self._backlog_since: float | None = None
 
     def __bool__(self) -> bool:
@@ -143,9 +151,9 @@ class Turn(DeadLetterSuppression):
     is_for_turn: bool
     # The position in the order in which asks were admitted to the mailbox.
     number: int = 0
-    # If the ask may have been applied before: the key of the row that would show so, and the read
-    # of that row.
+    # If the ask may have been applied before: the key of the row that would show so.
     id_key: bytes | None = None
+    # The read of that row, and after repeated crashes also of the row with the ask's blames.
     lookup: asyncio.Future[Snapshot] | None = None
 
     def __repr__(self) -> str:
@@ -160,8 +168,8 @@ class Asks:
         self.held = HeldAsks[Turn]()
         # True while every ask has to wait for the messages that were stored before the activation.
         self.holds_all = False
-        self.last_admitted = 0
-        self.last_taken = 0
+        self.last_admitted = 0  # the `Turn.number` of the last ask that entered the mailbox
+        self.last_taken = 0  # the `Turn.number` of the last ask that left the mailbox
         self._activation = activation
         self._host = activation.host
         # By token: the number of the latest attempt, for the asks that had several.
@@ -189,6 +197,7 @@ class Asks:
         return future
 
     def _enqueue(self, ask: AskEntity, future: asyncio.Future[Reply]) -> None:
+        """Hold a new ask if it has to wait for stored messages, and else admit it."""
         activation = self._activation
         activation.used_at = now = self._host.touch(activation)
         deadline = None if ask.timeout_s is None else now + ask.timeout_s
@@ -231,6 +240,7 @@ class Asks:
         return self._run(turn)
 
     async def _take_later(self, turn: Turn) -> None:
+        """Wait for all that the turn of an ask needs, and then handle the ask."""
         activation = self._activation
         if turn.lookup is not None:
             await turn.lookup
@@ -314,6 +324,7 @@ class Asks:
             await rest
 
     def _run(self, turn: Turn) -> Awaitable[None] | None:
+        """Call the handler. Returns what is left to await, or None if the turn has ended."""
         activation = self._activation
         load = partial(load_ask, turn.ask.data, activation.kind.cls)
         tracer = self._host.system._tracer
@@ -349,6 +360,7 @@ class Asks:
         self._reply(turn, failed(error))
 
     def _conclude(self, turn: Turn, handled: Handled) -> None:
+        """Put a successful turn into the write buffer, and reply once it is committed."""
         ask = turn.ask
         activation = self._activation
         used = UsedId(ask.digest, handled.reply, ask.job, wire_digest=ask.wire_digest)
@@ -379,6 +391,7 @@ class Asks:
             self.send_reply(turn, MOVED)
 
     def _reply(self, turn: Turn, reply: Reply) -> None:
+        """Reply once all turns so far are committed."""
         self._activation.commits.after_commit(partial(self.send_reply, turn, reply))
 
     def send_reply(self, turn: Turn, reply: Reply, is_owner: bool = True) -> None:

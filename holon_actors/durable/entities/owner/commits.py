@@ -1,6 +1,8 @@
 """Commits the turns of one activation, and holds their replies back until they may be sent.
 
-A *turn* is an entity's handling of one message, which is committed as a whole or not at all.
+A *turn* is an entity's handling of one message, which is committed as a whole or not at all. An
+*activation* is one period in which a host owns the entity and has it in memory. It is *fenced* once
+it finds that another activation has written the entity's row, and then writes nothing more.
 
 One operation is in flight at a time, for all turns that finished before it started: a write if they
 have changed something, and else a read of the entity's row. Either shows that the activation still
@@ -47,11 +49,12 @@ class Commits:
         self._host = host
         self._buffer = buffer
         self._on_fenced = on_fenced
-        # The callbacks that wait for the next operation, and for the one that is in flight.
+        # The callbacks that wait for the next operation.
         self._next: list[Callback] = []
+        # The callbacks that wait for the operation in flight, or None if there is no operation.
         self._in_flight: list[Callback] | None = None
-        self._is_writing = False
-        self._is_scheduled = False
+        self._is_writing = False  # whether the operation in flight is a write
+        self._is_scheduled = False  # whether a call of `_flush` is pending
 
     @property
     def is_durable(self) -> bool:
@@ -106,6 +109,7 @@ class Commits:
                 callback(False)
 
     def _flush(self) -> None:
+        """Start the next operation, if one is needed and none is in flight."""
         self._is_scheduled = False
         buffer = self._buffer
         host = self._host
@@ -123,6 +127,7 @@ class Commits:
         operation.add_done_callback(self._finished, context=host.context)
 
     def _finished(self, operation: asyncio.Future[Any]) -> None:
+        """Call the callbacks of an operation that has ended, or fence if the entity is lost."""
         if self.is_fenced:
             return
         buffer = self._buffer

@@ -3,10 +3,14 @@
 To activate an entity, a host reads its rows and then writes itself into the entity's row, the
 *head*, as the owner. That write is conditional, so only one of several hosts succeeds.
 
-A host passivates an entity that is idle, that exceeds `max_active`, or that belongs on another host
-(a *handover*). A *drain* passivates all entities before the engine stops.
+An *activation* is one period in which a host has an entity in memory, and to *passivate* the entity
+is to end that period. A host passivates an entity that is idle, that exceeds `max_active`, or that
+belongs on another host (a *handover*). A *drain* passivates all entities before the engine stops.
+An activation is *lost* if it ends without having released its entity, for example because another
+host has taken the entity over.
 
-A *turn* is an entity's handling of one message, which is committed as a whole or not at all.
+A *turn* is an entity's handling of one message, which is committed as a whole or not at all. A
+*lease* is the row that an engine keeps renewing to show that it is alive, and what it hosts.
 """
 
 from __future__ import annotations
@@ -140,6 +144,7 @@ class EntityHost:
         self.time_slice = time_slice
         self.leases = leases
         self.crashed_code = crashed_code
+        # Equal for hosts that can decode the same messages.
         self.code = message_classes_digest()
         self.create_job = create_job
         self.common_resources = resources
@@ -151,21 +156,24 @@ class EntityHost:
         self.retention_s = owner._retention_s
         self.name_of_flow = name_of_flow
         self.reads = SharedReads(connection, tasks.spawn)
-        # By type, and then by key with the one that was used last at the end.
+        # By type, and then by key. The entity that was used last is at the end.
         self.active: dict[str, OrderedDict[str, Activation]] = {n: OrderedDict() for n in types}
         # The entities whose state could not be loaded, with the version that their row had then.
         self.unreadable: dict[Name, int] = {}
         # The number of turns, by entity type and outcome.
         self.counts: Counter[tuple[str, str]] = Counter()
-        self.dead_letters: Counter[str] = Counter()
+        self.dead_letters: Counter[str] = Counter()  # by entity type
         self.asking: Counter[Name] = Counter()  # the asks in flight, by the entity that waits
         self.is_draining = False
         self.on_turn: Callable[[Name, type], None] | None = None
         self.after_turn: AfterTurn | None = None
         self.poller = EntityPoller(self)
+        # How often the drain has passivated all entities. A `stopped` hook that asks an entity
+        # activates it again, which takes another round.
         self._drain_rounds = 0
         # The local time after which a drain starts no further turn; see `is_leaving`.
         self._last_start_at = math.inf
+        # True if entities are dropped as in a crash, without calls of their `stopped` hooks.
         self._is_aborted = False
         # The tasks that call the `stopped` hooks of lost activations.
         self._lost: dict[Name, asyncio.Task[None]] = {}
@@ -177,15 +185,19 @@ class EntityHost:
             PeriodicTask("entity-ids", retention),
         ]
         self._max_active = max_active
+        # The entities that are being activated, each with the futures of the callers that wait.
         self._activating: dict[Name, list[asyncio.Future[Reply]]] = {}
-        self._closing = 0
+        self._closing = 0  # the passivations that `_passivate` has started and that still run
         self._address: str | None = None
         self._hosts = Hosts(())
+        # The peers from which `_hosts` was computed.
         self._hosts_of = leases.peers
+        # The other hosts as `_rebalance` saw them last.
         self._balanced_for: object = None
+        # The activations that `_rebalance` still has to consider for a handover.
         self._to_examine: deque[Activation] = deque()
-        self._actor_count = 0
-        self._soon: list[Callable[[], None]] = []
+        self._actor_count = 0  # makes the names of the actors unique
+        self._soon: list[Callable[[], None]] = []  # see `call_soon`
 
     async def start(self, system: ActorSystem) -> None:
         """Open the resources of the entities, and announce the hosted types in the lease."""
@@ -352,6 +364,7 @@ class EntityHost:
         return future
 
     async def _activate_for_all(self, name: Name, is_for_turn: bool) -> None:
+        """Activate an entity, and give the reply to all callers that wait for that."""
         reply = MOVED
         try:
             reply = await self._activate(name, is_for_turn)
@@ -363,6 +376,7 @@ class EntityHost:
                     future.set_result(reply)
 
     async def _activate(self, name: Name, is_for_turn: bool) -> Reply:
+        """Load an entity and become its owner. Returns "moved" if this host may not own it."""
         existing = self.find(name)
         if existing is not None:
             if not existing.is_closing:
@@ -375,6 +389,7 @@ class EntityHost:
         is_refused = self.is_draining and not is_for_turn
         if kind is None or is_refused or not self.leases.is_held:
             return MOVED
+
         rows = map(keys.only, (name.head, name.large_state, name.last_deleted_event))
         ranges = (*rows, keys.under(name.reminders), keys.under(name.inbox, 1))
         snapshot = await self.reads.read(*ranges)
@@ -382,6 +397,7 @@ class EntityHost:
         head = EntityHead.of(heads[0].value) if heads else EntityHead(*name)
         if not await self._may_own(kind, head):
             return MOVED
+
         await self.time_slice.wait()
         row_version = heads[0].stamp if heads else ABSENT
         state = large[0].value if large else head.state
@@ -394,6 +410,7 @@ class EntityHost:
             self.connection.new_row_version,
             last_deleted_event,
         )
+
         is_due = head.wake_at is not None and head.wake_at <= snapshot.now
         has_work = bool(inbox) or is_due
         count_activation(head, has_work=has_work, has_lost_owner=head.owner not in (None, self.id))
@@ -405,9 +422,12 @@ class EntityHost:
         return Reply("ok", activation=activation.number)
 
     async def _may_own(self, kind: EntityType, head: EntityHead) -> bool:
+        """Return whether this host has the code for an entity, and no other owner has a lease."""
         # Newer code has upgraded the state since the caller chose this host.
         if head.version > kind.version:
             return False
+        # The last owner could not handle a message. Leave the entity to a host that has the code
+        # for it, if there is one.
         if head.wanted is not None:
             able = (await self.read_hosts()).able(head)
             fitting = [host.engine for host in filter(Wanted.of(head).accepts(head.type), able)]
@@ -422,10 +442,12 @@ class EntityHost:
     async def _claim(self, buffer: WriteBuffer) -> bool:
         """Write this host into the entity's row as its owner. Returns whether that has succeeded.
 
-        The row of an entity without state is deleted on release. If a commit has failed on the way,
-        a late copy of the write that created the row could then restore it with its row version,
-        and a write of this activation would pass. So in that case the row is written once more,
-        which gives it a row version that it can never have again.
+        A new row is written a second time if a commit failed while it was created, because a copy
+        of the first write may still be on its way to the store. That copy only requires the row to
+        be absent, and the row of an entity without state is deleted on release. So the copy could
+        create the row again, with the same row version, and a stale write of this activation that
+        expects this version would pass. The second write gives the row a version that it can never
+        have again.
         """
         connection = self.connection
         is_new = buffer.row_version == ABSENT
@@ -437,6 +459,7 @@ class EntityHost:
                 return is_owner
 
     def _load(self, kind: EntityType, head: EntityHead, row_version: int, data: bytes) -> Loaded:
+        """Return the state of an entity. An unreadable one is logged once for each row version."""
         name = Name(head.type, head.key)
         try:
             return kind.load(name, data, head.version) if head.version else kind.new_state()
@@ -450,6 +473,7 @@ class EntityHost:
             raise
 
     def _add(self, activation: Activation, *, has_work: bool) -> None:
+        """Start the actor of a new activation, and passivate others if there are too many."""
         entity_type, key = activation.name
         self._actor_count += 1
         label = re.sub(r"[^A-Za-z0-9_-]", "_", f"{entity_type[:40]}-{key[:40]}").lstrip("_-")
@@ -470,8 +494,8 @@ class EntityHost:
             self._closing += 1
             activation.closed.add_done_callback(closed, context=self.context)
             activation.passivate()
-            # Move it to the end, so that the search for the next idle entity does not start with
-            # it.
+            # Move the entity to the end of `active`, so that the search for the next idle entity
+            # does not start with it.
             self.touch(activation)
 
     def _passivate_excess(self) -> None:
@@ -506,6 +530,7 @@ class EntityHost:
                     self._passivate(oldest)
         self._passivate_excess()
         self._rebalance()
+
         idle_deadlines = [
             next(iter(of_type.values())).used_at + self.types[entity_type].idle_timeout_s
             for entity_type, of_type in self.active.items()

@@ -6,6 +6,11 @@ its message. The markers are deleted once the inbox is empty.
 
 A message whose handler fails is retried later, and holds up those behind it. After its last attempt
 it becomes a dead letter.
+
+A *turn* is the handling of one message, and an *activation* is one period in which the entity is in
+the memory of a host. The entity is *lost* when another activation has taken it over. The *head* is
+the entity's own row. Its `failure` is `[key, attempts, retry_at, error]` for the message or
+reminder that waits for a retry.
 """
 
 from __future__ import annotations
@@ -40,10 +45,13 @@ if TYPE_CHECKING:
 PAGE = 64
 # The first page is short, because the size of a backlog's messages is not known yet.
 _FIRST_PAGE = 4
+# The bytes that a page should have at most, judging by the largest message of the last page.
 _PAGE_BYTES = 8 * 1024 * 1024
-# The time after which a page is cut short, without and with asks that wait.
+# The time after which a page is cut short if no ask waits.
 _PAGE_S = 1.0
+# The time after which a page is cut short if an ask waits.
 _PAGE_WITH_ASKS_S = 0.05
+# If an entity has more markers than this, they are replaced by one.
 _MARKERS_MAX = 1_000
 # A sender that has the default retention leaves the choice of the retention to the host.
 _DEFAULT_RETENTION_S = 7 * 86_400
@@ -110,13 +118,14 @@ class Inbox:
             self._activation.tell(CheckInbox())
 
     async def handle_some(self) -> None:
-        """Handle one page, and come back for the next one behind the asks that wait."""
+        """Handle one page. If more is due, queue the next check behind the asks that wait."""
         activation = self._activation
         self._merge_markers()
         # Without this wait, the read would find messages that are already handled.
         if not await activation.commits.durable():
             return
         activation.used_ids.forget_before(activation.asks.last_taken + 1)
+
         markers = list(self._markers)
         activation.held_asks.start_read(self._host.connection.local_time())
         page = await self._read()
@@ -127,6 +136,8 @@ class Inbox:
             activation.crash_guard.note_idle()
             self._delete_markers(markers)
         activation.commits.flush_soon()
+
+        # Held asks wait for the messages that were sent before them; see `HeldAsks`.
         if not has_more:
             next_at = inf
         elif page.messages:
@@ -165,16 +176,19 @@ class Inbox:
         # If another activation has owned the entity, this one may not know all reminders.
         if not self._activation.commits.confirm(heads):
             return None
+
         # A message that has failed is retried first, even if an earlier one has arrived since.
         first = [row for failed_rows in failed for row in failed_rows]
         ordered = [*first, *(row for row in rows if row not in first)]
         messages = deque(_Due(row.key, Stored.of(row.value)) for row in ordered)
+
         later_at = inf
-        fitting = _FIRST_PAGE
+        rows_that_fit = _FIRST_PAGE
         if len(rows) == self._page_size:
             later_at = messages[-1].stored.sent_at
-            fitting = _PAGE_BYTES // max(len(row.value) for row in rows)
-        self._page_size = max(1, min(PAGE, fitting))
+            rows_that_fit = _PAGE_BYTES // max(len(row.value) for row in rows)
+        self._page_size = max(1, min(PAGE, rows_that_fit))
+
         stored_ids = [due.stored.id for due in messages if due.stored.id]
         id_keys = [name.id_key(message_id) for message_id, *_ in stored_ids]
         id_rows: Sequence[Sequence[Row]] = ()
@@ -236,6 +250,8 @@ class Inbox:
             return True
         if not guard.isolates:
             return await self._run(due, page)
+        # Earlier owners have crashed repeatedly. The blames of a message are the crashes during
+        # which it has run alone; see `CrashGuard`.
         blames = guard.blames_of(due.key)
         if blames >= POISON_BLAMES:
             self._give_up_poison(due, page)
@@ -244,6 +260,9 @@ class Inbox:
             return is_owner and not activation.leave_inbox() and await self._run(due, page)
 
     async def _run(self, due: _Due, page: _Page) -> bool:
+        """Run the turn, and note its success or failure. Returns False if the message cannot be
+        decoded here, and the entity moves to a host with other message classes.
+        """
         activation = self._activation
         load = partial(message_of, due.stored, activation.kind.cls)
         outcome: Any = None
@@ -269,6 +288,7 @@ class Inbox:
         return True
 
     def _consume(self, due: _Due, page: _Page, *, is_applied: bool) -> None:
+        """Remove a message and its marker, or end or reschedule a reminder."""
         self._buffer.consume(due.key, due.reminder, page.now)
         if due.reminder is None:
             self._markers.pop(entity_layouts.marker_of(self._buffer.name, due.key), None)
@@ -285,7 +305,8 @@ class Inbox:
         used = self._activation.used_ids.find(key, page.id_rows[key])
         if used is None:
             return False
-        if used.reply is None and not used.is_applied:  # The row is that of this very send.
+        # The sender has written this row together with the message, so the id is still unused.
+        if used.reply is None and not used.is_applied:
             return False
         without_id = due._replace(stored=replace(due.stored, id=None))
         if used.is_for(send_id.digest, due.stored.wire_digest):
@@ -310,6 +331,7 @@ class Inbox:
     # --- failures ---
 
     def _fail(self, due: _Due, page: _Page, error: Exception) -> None:
+        """Schedule a retry, or make a dead letter if this was the last attempt."""
         buffer = self._buffer
         self._host.counts[buffer.name.type, "failed"] += 1
         text = error_text(dump_error(error))
@@ -324,6 +346,7 @@ class Inbox:
             self._give_up(due, page, error, attempts)
 
     def _give_up_poison(self, due: _Due, page: _Page) -> None:
+        """Make a dead letter of a message or a reminder whose handler keeps crashing hosts."""
         crashes = CRASHES_TO_ISOLATE + POISON_BLAMES
         error = PoisonMessage(*self._buffer.name, due.kind, crashes)
         # A periodic reminder is ended, or it would crash hosts again in each interval.

@@ -6,7 +6,10 @@ whose timer row is called a marker. The poller activates the entities whose time
 The *outbox* has the jobs that turns have submitted. A turn commits only the outbox row, and the job
 is created in a later write, which removes that row.
 
-A *turn* is an entity's handling of one message, which is committed as a whole or not at all.
+A *turn* is an entity's handling of one message, which is committed as a whole or not at all. A
+*host* is the part of an engine that keeps entities in memory, and to *activate* an entity is to
+load it there. The *head* is the entity's own row. An *orphan* is a row that belongs to an engine
+without a lease, that is, to a dead one.
 """
 
 from __future__ import annotations
@@ -44,7 +47,7 @@ if TYPE_CHECKING:
 _ROWS = 256
 # With this many hosts or fewer, it is cheap for each to examine every row.
 _FEW_HOSTS = 3
-# Polls that find nothing may run this far ahead of an even pace before they are paused.
+# How far `EntityPoller._paced_until` may be in the future before polls are paused.
 _BURST_S = 0.6
 
 _log = logging.getLogger("holon_actors.durable")
@@ -69,7 +72,8 @@ class EntityPoller:
         self._starting: dict[bytes, asyncio.Task[None]] = {}  # by the key in the outbox
         # The keys of the rows in the last poll, each with the time at which it was first seen.
         self._first_seen: dict[bytes, float] = {}
-        # The time at which the polls that found nothing would be over at an even pace.
+        # Each poll that finds nothing moves this local time ahead by a fixed step. Polls are paused
+        # while it is more than `_BURST_S` in the future.
         self._paced_until = 0.0
         self.paused_until = 0.0  # by the local clock
 
@@ -89,18 +93,19 @@ class EntityPoller:
         pause_s = self.paused_until - started
         if 1e-3 < pause_s <= POLL_S:
             return pause_s
+
         types = [] if host.is_draining else list(host.types)
         ranges = [keys.under(entity_layouts.OUTBOX, _ROWS), *map(self._due_timers, types)]
         orphans = host.leases.orphan_ranges(entity_layouts.EMPTY_HEADS)
         snapshot = await connection.read([*ranges, *orphans])
-        outbox, *rest = snapshot.rows
-        orphan_rows = [row for rows in rest[len(types) :] for row in rows]
+        outbox, *other_rows = snapshot.rows
+        orphan_rows = [row for rows in other_rows[len(types) :] for row in rows]
         has_more = len(outbox) == _ROWS
         row_keys = (row.key for rows in snapshot.rows for row in rows)
         first_seen = {key: self._first_seen.get(key, started) for key in row_keys}
         self._first_seen = first_seen
-        hosts = len(host.hosts.by_engine)
-        takes_all = hosts <= _FEW_HOSTS or bool(self._continue_at) or len(first_seen) >= _ROWS
+        host_count = len(host.hosts.by_engine)
+        takes_all = host_count <= _FEW_HOSTS or bool(self._continue_at) or len(first_seen) >= _ROWS
 
         def is_due_here(row: Row, name: Name) -> bool:
             is_late = abs(started - first_seen[row.key]) >= POLL_S
@@ -110,7 +115,7 @@ class EntityPoller:
 
         outbox = [row for row in outbox if is_due_here(row, Name(*Submitted.of(row.value).sender))]
         has_work = bool(outbox)
-        for entity_type, rows in zip(types, rest, strict=False):
+        for entity_type, rows in zip(types, other_rows, strict=False):
             self._continue_at.pop(entity_type, None)
             if len(rows) == _ROWS:
                 self._continue_at[entity_type] = _key_behind(entity_type, rows[-1])
@@ -118,13 +123,16 @@ class EntityPoller:
             due = [row for row in rows if is_due_here(row, Name(entity_type, unpack(row.value)[0]))]
             has_work |= await self._take_timers(entity_type, due)
         await self._start_jobs(outbox)
+
         if not (takes_all or has_work or self._due):
             paced = min(max(self._paced_until, started), started + _BURST_S)
-            self._paced_until = paced + min(hosts / 100, POLL_S)
+            self._paced_until = paced + min(host_count / 100, POLL_S)
             self.paused_until = self._paced_until - _BURST_S
+
         if orphan_rows:
             host.leases.expect_orphans()
         await self._delete_empty_heads(orphan_rows)
+
         if self._due is not None and self._due < snapshot.now:
             self._due = None
         soon_s = POLL_S if self._due is None else max(self._due - connection.now(), 0) + 1e-3
@@ -164,6 +172,9 @@ class EntityPoller:
         return bool(to_activate) or len(absent) < len(by_name)
 
     def _is_for_this_host(self, name: Name, row: Row | None) -> bool:
+        """Return whether this host owns an entity or, if no host does, is the preferred one. `row`
+        is the entity's head, or None if it has none or it was not read.
+        """
         host = self._host
         head = EntityHead(*name) if row is None else EntityHead.of(row.value)
         if row is not None and host.unreadable.get(name) == row.stamp:
@@ -206,6 +217,8 @@ class EntityPoller:
         job.put(row.key, None)
         if await self._host.create_job(job):
             return
+
+        # The job was not created, so look at the job that has its id.
         ranges = [keys.only(keys.head(job.head.id)), keys.only(keys.outcome(job.head.id))]
         snapshot = await connection.read(ranges)
         heads, outcomes = snapshot.rows
@@ -214,6 +227,7 @@ class EntityPoller:
         other = Head.of(heads[0].value)
         if other.nonce == job.head.nonce:  # This very outbox row has already become the job.
             return
+
         name = Name(*submitted.sender)
         error = _conflict(job, other)
         puts = []
@@ -255,6 +269,7 @@ class EntityPoller:
                     )
                 )
                 lease_keys.append(keys.lease(head.owner))
+        # Delete only the heads whose owner has no lease.
         leases = await connection.get(lease_keys)
         orphans = (write for write, lease in zip(writes, leases, strict=True) if lease is None)
         await asyncio.gather(*(connection.write(write) for write in orphans))

@@ -2,14 +2,15 @@
 
 A *turn* is an entity's handling of one message, which is committed as a whole or not at all.
 
-Each turn and each hook runs in its own copy of the context, as an entity serves many callers. A
-failed turn is rolled back by loading the last state again into a new instance.
+The *hooks* are the methods `started` and `stopped`. Each turn and each hook runs in its own copy of
+the context, as an entity serves many callers. A failed turn is rolled back by loading the last
+state again into a new instance of the entity's class.
 
 A change of the state outside a turn, for example by a task that a handler has left running, is
 undone with a warning. Finding such a change costs a serialization. So before a turn the state is
 checked only if code of the instance may have run since the last turn: after an async turn, or while
-a task or a callback has a copy of the context of a turn or a hook (see `_Marker`). It is always
-checked before `stopped`.
+a task or a callback has a copy of the context of a turn or a hook (see `_Marker`). The state is
+always checked before `stopped`.
 """
 
 from __future__ import annotations
@@ -48,7 +49,9 @@ from holon_actors.flows.clock import store_clock
 from holon_actors.runtime.workload import CommonResources
 from holon_actors.util.loops.eager_tasks import steps_in
 
+# A turn that takes longer is logged.
 _SLOW_TURN_S = 30.0
+# The time limit of the `stopped` hook.
 _STOPPED_S = 10.0
 # Replies of these classes are common, and skip the slower `isawaitable`.
 _NOT_AWAITABLE = frozenset({int, str, bool, float, list, dict, tuple, type(None)})
@@ -132,6 +135,7 @@ class _LastCheck:
 
 
 def _differs(kind: EntityType, instance: Entity[Any], unknown: Fields, expected: bytes) -> bool:
+    """Return whether the state of an instance has other bytes than `expected`."""
     try:
         return kind.dump(instance.state, unknown, max_bytes=inf) != expected
     except Exception:  # noqa: BLE001
@@ -172,7 +176,9 @@ class Turns:
         self._name = name
         self._function = RunningFunction(kind.name)
         self._durable = durable
+        # A state that no instance has used yet. Without one, the next instance loads `state`.
         self._loaded: Loaded | None = loaded
+        # The stored fields that the state's class does not have. They are written back as they are.
         self._unknown = loaded.unknown
         self._instance: Entity[Any] | None = None
         # An instance that takes no more turns, and whose `stopped` is still to be called.
@@ -182,6 +188,8 @@ class Turns:
         self._expected = self.state
         # The attributes of that state that are not fields.
         self._attributes: AttributeValues = {}
+        # A weak reference to the `_Marker` of the instance. Calling it returns None if there is
+        # none.
         self._marker: Callable[[], _Marker | None] = _no_marker
         # Whether the state may have been changed since the last turn.
         self._needs_check = False
@@ -254,6 +262,7 @@ class Turns:
             )
 
     async def _hook(self, instance: Entity[Any], hook: str, resources: dict[str, Any]) -> None:
+        """Call `started` or `stopped` if the class overrides it. Undo any change of the state."""
         if getattr(type(instance), hook) is getattr(Entity, hook):
             return
         effects = self._start_turn(None)
@@ -297,7 +306,8 @@ class Turns:
         outcome = context.run(self._handle, load, sender, has_caller)
         if type(outcome) is not Handled:
             return outcome if isinstance(outcome, TurnOutcome) else steps_in(context, outcome)
-        # Afterwards only copies of the context, in tasks or callbacks, refer to the effects.
+        # Once `context` is deleted, only its copies in tasks or callbacks add references to the
+        # effects.
         del context
         if _references(outcome) > _WITHOUT_CONTEXT:
             self._mark(outcome.effects)
@@ -313,6 +323,7 @@ class Turns:
     def _handle(
         self, load: Callable[[], Any], sender: Any, has_caller: bool
     ) -> TurnOutcome | Coroutine[Any, Any, TurnOutcome]:
+        """Do the work of `handle`, in the context of the turn."""
         instance = self._instance
         assert instance is not None
         effects = self._start_turn(instance)
@@ -345,6 +356,7 @@ class Turns:
         return calls.call(self._function, operator.call, method)
 
     def _start_turn(self, instance: Entity[Any] | None) -> Effects:
+        """Set the context variables for a turn, or for a hook if `instance` is None."""
         host = self._host
         effects = _Effects(self._name, host.connection.rng, host.name_of_flow, self._version_of)
         current_turn.set(effects)
@@ -367,6 +379,7 @@ class Turns:
         message_class: type,
         has_caller: bool,
     ) -> TurnOutcome:
+        """Await the result of an async handler, and then finish the turn or roll it back."""
         warning = self._host.connection.loop.call_later(
             _SLOW_TURN_S, self._warn_of_slow_turn, message_class
         )
@@ -394,6 +407,7 @@ class Turns:
         message_class: type,
         has_caller: bool,
     ) -> Handled:
+        """End a turn whose handler has returned, and serialize its reply and the state."""
         is_generator = isgenerator(reply) or isasyncgen(reply)
         if is_generator and reply.__name__ != "<genexpr>":
             raise TypeError(f"{self._name}: {reply.__name__}() has not run, as it has a `yield`")
@@ -401,13 +415,14 @@ class Turns:
         effects.is_open = False
         if self._host.on_turn is not None:
             self._host.on_turn(self._name, message_class)
-        data = values.dump(reply if has_caller else None, any_class=True)
+        reply_data = values.dump(reply if has_caller else None, any_class=True)
         if effects.is_deleted:
             self._loaded = self._kind.new_state()
             self._unknown = {}
             self.state = self._kind.dump(*self._loaded, max_bytes=inf)
             self._retire(instance)
-            return Handled(data, None, effects)
+            return Handled(reply_data, None, effects)
+
         # A state can exceed the limit when newer code has loaded it. It then must not grow.
         limit = max(len(self._expected), STATE_BYTES_MAX)
         before = self.state
@@ -418,9 +433,10 @@ class Turns:
             self._host.after_turn(self._kind, instance.state, partial(self._state_in, after))
         self.state = self._expected = after
         changed_state = None if after == before else after
-        return Handled(data, changed_state, effects)
+        return Handled(reply_data, changed_state, effects)
 
     def _check_attributes(self, state: Any, data: bytes) -> None:
+        """Raise `CodecError` if the turn has assigned an attribute that a load would lose."""
         attributes = self._kind.attributes
         current = attributes.values_in(state)
         attributes.check_assigned(self._attributes, current, partial(self._state_in, data))
@@ -429,6 +445,7 @@ class Turns:
     def _roll_back(
         self, instance: Entity[Any], effects: Effects, error: BaseException
     ) -> Exception:
+        """End a turn that has failed, and retire its instance. Returns the error for the caller."""
         instance._effects = None
         effects.is_open = False
         self._mark(effects)

@@ -1,5 +1,8 @@
 """Remembers the message ids that an activation has just used.
 
+A caller may give a message an id, so that it is applied only once. An *activation* is one period in
+which an entity is in memory, and a *turn* is its handling of one message.
+
 An ask reads the row of its id when it arrives. That read misses an id that an earlier turn has used
 but not yet committed, so such ids are also kept in memory.
 """

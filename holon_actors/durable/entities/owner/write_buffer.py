@@ -7,6 +7,11 @@ if another activation has written since. Two kinds of *index rows* follow from t
 at the time when the entity next has work, and a row that lists an owned entity without state, so
 that it can be deleted if its owner dies.
 
+An *activation* is one period in which an engine, the *owner*, has the entity in memory. A *marker*
+is a row that announces a message in the entity's inbox; the hosts poll for markers. The *outbox*
+has the jobs that turns have submitted and that are still to be created. `head.failure` is `[key,
+attempts, retry_at, error]` for the message or reminder that waits for a retry.
+
 The module does no I/O and reads no clock.
 """
 
@@ -60,17 +65,21 @@ class WriteBuffer:
         # A heap of (time, sequence number, reminder). The entries of replaced or cancelled
         # reminders stay until they reach the top.
         self._times: list[tuple[float, int, Reminder]] = []
-        self._time_count = 0
+        self._time_count = 0  # the next sequence number
         self._index_times()
-        self.is_changed = False
+        self.is_changed = False  # whether there is anything for the next write
         # Whether a turn has sent messages or submitted jobs, which the hosts should poll for.
         self.has_work_for_hosts = False
         self.submitted: list[bytes] = []  # the outbox rows of the last turn that had effects
         self._key = self.name.head
         self._new_row_version = new_row_version
+        # The rows for the next write, by key. None deletes a row.
         self._rows: dict[bytes, bytes | None] = {}
+        # Whether the next write deletes all events.
         self._clears_history = False
+        # The number of the last event of a deleted history, or 0.
         self._last_deleted_event = last_deleted_event
+        # The index rows that the store has after the last write.
         self._indexed = {} if row_version == ABSENT else self._index_rows()
 
     def put(self, key: bytes, value: bytes | None) -> None:
@@ -138,6 +147,7 @@ class WriteBuffer:
             self._plan_wake()
 
     def _delete(self) -> None:
+        """Remove the state, the history and the reminders."""
         self.set_state(b"", 0)
         if self.head.events:
             self._delete_history()
@@ -154,6 +164,8 @@ class WriteBuffer:
         self._rows = {
             key: value for key, value in self._rows.items() if not key.startswith(name.history)
         }
+        # A long history is only marked as deleted here. `histories.py` removes it in the
+        # background.
         if last - self._last_deleted_event > entity_layouts.CLEARED_EVENTS_MAX:
             self.put(name.deleted_history, pack(*name, last))
         else:
@@ -192,6 +204,9 @@ class WriteBuffer:
         return self._earliest()
 
     def _earliest(self) -> Reminder | None:
+        """Return the reminder that is due first, and drop outdated entries from the top of the
+        heap.
+        """
         while self._times:
             _, _, reminder = self._times[0]
             if self.reminders.get(reminder.name) is reminder:
@@ -200,6 +215,7 @@ class WriteBuffer:
         return None
 
     def _index_times(self) -> None:
+        """Build the heap anew, without the entries of replaced or cancelled reminders."""
         self._times = [
             (reminder.due, number, reminder)
             for number, reminder in enumerate(self.reminders.values())
@@ -208,6 +224,7 @@ class WriteBuffer:
         heapify(self._times)
 
     def _set_reminder(self, name: str, reminder: Reminder | None) -> None:
+        """Add or replace a reminder, or cancel it if `reminder` is None."""
         key = self.key_of(name)
         if reminder is not None:
             if len(self._times) > 2 * len(self.reminders) + 16:
@@ -220,7 +237,7 @@ class WriteBuffer:
         self.put(key, None if reminder is None else reminder.packed())
         if self.head.failure is not None and self.head.failure[0] == key:
             self.head.failure = None
-            # The messages that have waited behind it need an inbox marker again.
+            # The messages that have waited behind the failed reminder need a marker again.
             self.put_inbox_marker()
 
     def consume(self, key: bytes, reminder: Reminder | None, now: float) -> None:
@@ -239,8 +256,8 @@ class WriteBuffer:
             due = reminder.due + max(intervals, 1) * step_s
             later = Reminder(reminder.name, reminder.data, due, reminder.every_s, reminder.trace)
             self._set_reminder(reminder.name, later)
-        # The markers of the waiting messages are gone, and those messages may not all be handled
-        # now.
+        # The markers of the messages that waited behind the failed one were deleted. This
+        # activation may not get to handle all of these messages, so they need a new marker.
         if had_failed:
             self.put_inbox_marker()
         if had_failed or reminder is not None:
@@ -288,6 +305,7 @@ class WriteBuffer:
     # --- writing ---
 
     def _index_rows(self) -> dict[bytes, bytes]:
+        """Return the index rows that the store should have for the current head."""
         head = self.head
         rows = {}
         if head.wake_at is not None:

@@ -6,8 +6,9 @@ Only the fields of a state are stored, and a load derives all other attributes a
 that assigns a public one, as in `self.state.visits += 1`, gets a `CodecError` unless a load gives
 the same value. The same holds for the objects in the state.
 
-An assignment shows in the identity of the attribute's value. That value is a cache: nothing here
-looks into it before it is assigned. Private attributes and cached properties are caches too.
+An assignment is detected by comparing the identity of the attribute's value before and after the
+turn. A change within the same value is not detected: such a value is taken for a cache. Private
+attributes and cached properties are taken for caches too.
 """
 
 from __future__ import annotations

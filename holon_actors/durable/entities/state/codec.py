@@ -2,18 +2,24 @@
 
 A stored state is a row (see `layouts.pack`) with three items for each field: its name, a checksum
 of its type hint, and its value. A number, a string, a bool and None stand for themselves, and any
-other value is the bytes of `values.dump`. The name of the state's class is not stored. The checksum
-of a field that the class hides is a float, which 0.3.0 takes for the same checksum. A negative one
-is read as hidden too.
+other value is the bytes of `values.dump`. The name of the state's class is not stored.
 
-If the state refers to an object more than once, three further items come first: the name of the
-first field, "shared/1", and the paths of such objects. Earlier releases drop them, as the field's
-own items follow under the same name. After these, "unset/1" is followed in the same way by the
-names of the fields that a model has not set, with spaces between them.
+A field is *hidden* if its class keeps it out of `repr` or of dumps, or serializes it in its own
+way. `plain_state` masks such a field. To mark it, its checksum is stored as a float, which version
+0.3.0 takes for the equal integer. A negative checksum is read as hidden too.
+
+Up to two *notes* come before the fields. A note has three items too: the name of the first field, a
+label, and a value. Earlier releases drop a note, as the field's own items follow under the same
+name. The note "shared/1" has the paths of the objects that the state refers to more than once. The
+note "unset/1" comes second, and has the names of the fields that a pydantic model has not set, with
+spaces between them.
 
 A field is validated only if its hint or an upgrade has changed it, so the code that wrote a
 state can read it. A stored field is never dropped: an unknown one at the top is written back as it
 is, and one further down makes the state unreadable.
+
+An *upgrade* is the user's `Entity.upgrade`. It works on *plain* values, which have dicts in place
+of the user's classes. A *leaf* is a value without parts, such as a string or a number.
 
 How the result of an upgrade is matched with the stored values is frozen: see `upgraded_dicts.py`.
 """
@@ -129,6 +135,7 @@ class _Load:
     entity: Name
     # The fields as they are stored, before any upgrade.
     old: Fields
+    # Whether a doubtful result is an error; see `exact` in `EntityType.load`.
     is_exact: bool
     is_upgraded: bool
     # The fields that the upgrade has returned.
@@ -169,6 +176,7 @@ class EntityType:
         upgrade = getattr(cls.upgrade, "__func__", None)
         if self.version > 1 and upgrade is vars(Entity)["upgrade"].__func__:
             raise ConfigError(f"{where} has version={self.version}, but no classmethod `upgrade`")
+
         self._state_class = get_origin(cls._state_class) or cls._state_class
         self._hints = _hints_of_state(where, cls._state_class)
         # A state of the model `Page[Item]` may be replaced by a `Page`.
@@ -180,16 +188,20 @@ class EntityType:
             hidden_names = {*hidden.excluded, *hidden.not_in_repr, *hidden.serialized}
             for name in hidden_names & self._hints.keys():
                 self._checksums[name] = float(self._checksums[name])
-        # The checksums of the values that need no validation: a hint may have become optional.
+        # By field: the checksums with which a stored value needs no validation. Each member of a
+        # union counts, as a hint may have changed from `int` to `int | None`.
         self._valid_for = {
             name: {_checksum(choice) for choice in (hint, *choices_of(hint))}
             for name, hint in self._hints.items()
         }
+        # By field: the classes that its hint names.
         self._classes = {name: hinted_classes([hint]) for name, hint in self._hints.items()}
+        # By field: its validator, which is built on first use.
         self._checks: dict[str, Callable[[Any], Any]] = {}
         self._warnings: set[str] = set()
         self.attributes = Attributes(self.name, self._hints)
         self.attributes.note_constructed(self.new_state().state)
+
         for hook in ("started", "receive", "stopped"):
             if generator_kind(getattr(cls, hook)) is not None:
                 raise ConfigError(f"{where}: {hook} must not have a `yield`, or it would not run")
@@ -248,6 +260,7 @@ class EntityType:
         return self._with_shared_paths(data, items, fields) if fields else data
 
     def _with_shared_paths(self, data: bytes, items: list[Any], fields: dict[str, Any]) -> bytes:
+        """Return `data` with the note "shared/1" in front, if it needs one and there is room."""
         contents = shared_objects.contents_of(list(fields.values()))
         self.attributes.note_contents(contents)
         shared = shared_objects.shared_paths(fields, contents)
@@ -331,6 +344,7 @@ class EntityType:
         return value
 
     def _state_with(self, entity: Name, loaded: dict[str, Any], unset: set[str]) -> Any:
+        """Build the state from the values of its fields."""
         extra = {name: loaded.pop(name) for name in [*loaded] if name not in self._hints}
         try:
             state = record_of(self._state_class).with_fields(loaded)
@@ -385,6 +399,7 @@ class EntityType:
             with suppress(CodecError):  # a class is unknown here, or has changed
                 typed = loaded_form(stored, values.load_exact)
                 origins.add(arguments[name], loaded_form(stored, values.load_untyped), typed)
+
         for version in range(first, self.version):
             try:
                 state = self.cls.upgrade(state, version)
@@ -394,13 +409,18 @@ class EntityType:
             if not (isinstance(state, dict) and all(type(name) is str for name in state)):
                 reason = f"its upgrade from version {version} returned {state!r:.40}, not a dict"
                 raise StateUnreadable(*entity, None, f"{reason} of fields")
+
         upgraded: Fields = {}
         origins.note_result(state)
         for name, value in state.items():
             new = stored_form(value, any_class=True)
-            old = _stored_name_of(name, arguments, state)
-            if old in before and type(new) is type(before[old]) and new == before[old]:
-                upgraded[name] = fields[old]
+            old_name = _stored_name_of(name, arguments, state)
+            if (
+                old_name in before
+                and type(new) is type(before[old_name])
+                and new == before[old_name]
+            ):
+                upgraded[name] = fields[old_name]
             else:
                 place = origins.origin_of(arguments.get(name))
                 typed = origins.with_classes(value, tuple(self._classes.get(name, ())), place)
@@ -430,6 +450,8 @@ class EntityType:
                     return with_dict_classes(validated, typed)
         except CodecError as error:  # a class is unknown here, or has changed
             failure = error
+
+        # The stored classes are of no use, so validation builds the value from its plain form.
         try:
             plain = loaded_form(stored, values.load_untyped)
             validated = self._validated(name, loaded_form(stored, values.load_untyped))
@@ -473,8 +495,10 @@ def _is_hidden(checksum: float) -> bool:
 
 
 def _contents_of(data: bytes) -> tuple[Fields, dict[str, Any]]:
-    """Return the fields of a stored state, and the notes before them, such as "shared/1", by their
-    names. An entry for an ordinary field may be among the notes, and is ignored.
+    """Return the fields of a stored state, and the notes before them by their labels.
+
+    The first two triples are taken for notes without a check. If one is an ordinary field, its
+    entry has a checksum for its label, and is never looked up.
     """
     try:
         items = unpack(data)
@@ -628,6 +652,7 @@ def _alike_classes(hint: Any) -> Iterator[tuple[type, type]]:
 
 
 def _reason_of(error: Exception) -> str:
+    """Describe an error in one line. Of a pydantic error, only the first problem is given."""
     details = getattr(error, "errors", None)
     if not callable(details):
         return f"{type(error).__name__}: {error}"

@@ -1,6 +1,7 @@
 """Keeps a validator from changing a stored value again, as one that hashes a password would.
 
-When an upgrade changes a field, the whole field is validated, including the parts that were valid
+An *upgrade* is the user's `Entity.upgrade`, which converts an entity's stored state to a newer
+version. When it changes a field, the whole field is validated, including the parts that were valid
 before. This module puts the stored values of those parts back.
 
 A *leaf* is a value without parts, such as a string or a number. Wherever an upgrade has moved a
@@ -29,6 +30,7 @@ from holon_actors.durable.entities.state.attributes import attributes_of
 
 Path = tuple[Any, ...]  # the name of a field, and the keys and positions within it
 
+# The classes whose values the row of a state has as they are, without `values.dump`.
 INLINE = frozenset({str, float, bool, type(None)})
 _NUMBERS_AND_TEXTS = (str, bytes, int, float, Decimal)
 _SETS = (set, frozenset)
@@ -157,6 +159,7 @@ class Restorer:
         return value
 
     def _stays(self, leaf: Any, path: Path, named: tuple[int, ...]) -> bool:
+        """Return whether a leaf was stored under the same hint, so that it keeps its value."""
         if isinstance(leaf, _SETS):
             return all(self._stays(member, (*path, None), named) for member in leaf)
         paths = self.leaves.paths_of(leaf)
@@ -165,6 +168,7 @@ class Restorer:
         return any(self._has_same_hint(stored_at, path, named) for stored_at in paths)
 
     def _has_same_hint(self, stored_at: Path, path: Path, named: tuple[int, ...]) -> bool:
+        """Return whether the stored place `stored_at` had the hint that `path` has."""
         stored_field = stored_at[0]
         is_in_class = stored_field == self.field and bool(named)
         if stored_field not in self.alike and not is_in_class:
@@ -198,7 +202,9 @@ def _has_same_classes(stored: Any, validated: Any) -> bool:
 
 
 def _is_shared(leaf: Any) -> bool:
-    """Return whether Python may have one object for a value, whether it is stored or new."""
+    """Return whether Python may use one object for all equal values, as it does for small integers.
+    The identity of such a leaf does not show whether it is stored or new.
+    """
     if isinstance(leaf, int):
         return -5 <= leaf <= 1024
     return isinstance(leaf, str | bytes) and len(leaf) < 2

@@ -4,8 +4,9 @@ The codec stores a copy for each reference. So the paths of such a *shared* obje
 the fields, and a load joins the copies again. A *path* is the name of a field of the state,
 followed by keys, positions and names of attributes.
 
-Every turn walks the state for this. The walk takes all objects of one class and depth at once, so
-that a state without shared objects costs no Python call for each object.
+Every turn (an entity's handling of one message) walks the state to find shared objects. The walk
+takes all objects of one class and depth at once, so that a state without shared objects costs no
+Python call for each object.
 """
 
 from __future__ import annotations
@@ -111,6 +112,7 @@ def _declared_attributes(cls: Any) -> tuple[str, ...]:
 
 @cache
 def _layout_of(cls: Any) -> _Layout:
+    """Return the stored fields of a class, and whether its objects can be changed."""
     if adapter_for(cls) is None and not issubclass(cls, Enum | BaseException):
         if hasattr(cls, "model_fields"):
             fields = tuple(cls.model_fields)

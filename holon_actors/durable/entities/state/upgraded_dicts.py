@@ -1,8 +1,10 @@
 """Gives the dicts that an upgrade returns the classes and the attributes of the stored objects.
 
-An upgrade gets plain dicts and returns plain dicts, so which stored object a dict stands for has to
-be inferred from identities. That is a guess. It stays because the manual promises its results and
-stored states depend on them, and it runs only after a deploy.
+An *upgrade* is the user's `Entity.upgrade`, which converts an entity's stored state to a newer
+version. It gets and returns *plain* values, which have dicts in place of the user's classes; the
+*typed* form of a value has the classes. Which stored object a returned dict stands for has to be
+inferred from identities. That is a guess. The guessing is kept because the manual promises its
+results and stored states depend on them, and it runs only after a deploy.
 
 This module and `revalidation.py` are frozen: add no further rule. An upgrade for which the guess
 is wrong can return objects instead of dicts. What is merely suspect is reported by
@@ -51,6 +53,7 @@ class Origins:
         # By id: the value itself, so that no other object reuses its id; an unchanged plain copy of
         # it; and its form with the stored classes.
         self._by_id: dict[int, tuple[Any, Any, Any]] = {}
+        # By id: the strings that `_own_key` has made.
         self._by_key: dict[int, _Key] = {}
         self._remaining: set[int] = set()  # the ids of all that the upgrade has returned
 
@@ -70,6 +73,7 @@ class Origins:
             self._by_id[id(argument)] = argument, plain, typed
 
     def _own_key(self, key: Any, owner: Any) -> Any:
+        """Return an equal key that only the dict `owner` has, and remember whose it is."""
         # Python shares one object among all equal strings of a single character.
         if type(key) is str and len(key) > 1:
             # This makes an equal string that is a new object.
