@@ -1,9 +1,12 @@
 """Deletes finished jobs, in writes of a bounded size.
 
+A job's own row is its *head*, and its *records* are the rows of its steps, waits and children. Its
+*nonce* is a random value that tells it from an earlier or later job with the same id.
+
 A small job is deleted in one write. A large one, or one that takes its descendants with it, is
-first *marked*, which removes it from all lists and prevents `resume`. Its head is deleted last,
-because as long as that exists no new job with the same id can find the old records. The mark is an
-expiry at time 0, so after a crash any engine continues the deletion.
+first *marked*, which removes it from all lists and prevents `resume`. Its head is deleted last: as
+long as the head exists, no new job can take the id and find the old records. To mark a job is to
+set its time of expiry to 0, so after a crash any engine continues the deletion.
 """
 
 from __future__ import annotations
@@ -60,10 +63,12 @@ class Deletion:
         await self._forget_unique([job.head for job in jobs if job.head.is_unique])
         sizes = await self._small_jobs(jobs)
         await self._forget_events([job.head for job in jobs if job.head.deletes_descendants])
+
         applied: dict[JobRows, bool] = {}
         for group in _groups(sizes):
             deletions = [job.deletion(self._connection.new_row_version()) for job in group]
             applied.update(zip(group, await self._write(deletions), strict=True))
+
         large = [job for job in jobs if job not in sizes]
         unmarked = [job for job in large if not job.head.is_being_deleted]
         marks = [_mark(job, self._connection.new_row_version()) for job in unmarked]
@@ -86,6 +91,7 @@ class Deletion:
         return {job: size for job, size in sizes.items() if size <= _WRITE_ROWS}
 
     async def _delete_marked(self, job: JobRows) -> bool:
+        """Delete a marked job in several writes, its head last. Returns False after a conflict."""
         head = job.head
         if _has_descendants_to_delete(head):
             async for children in self._children_of(head):
@@ -133,6 +139,7 @@ class Deletion:
             }
 
     async def _delete_children(self, nonces: dict[str, bytes]) -> None:
+        """Delete the finished ones of these children, and retry those that had a conflict."""
         while nonces:
             rows = await self._get([keys.head(child_id) for child_id in nonces])
             stored = filter(None, map(self._unreadable.job_of, rows))
@@ -206,6 +213,7 @@ def _has_descendants_to_delete(head: Head) -> bool:
 
 
 def _groups(sizes: dict[JobRows, int]) -> Iterator[list[JobRows]]:
+    """Split small jobs into groups of at most `_COMMIT_ROWS` rows."""
     group: list[JobRows] = []
     rows = 0
     for job, size in sizes.items():

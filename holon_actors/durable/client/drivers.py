@@ -1,8 +1,8 @@
 """Lets the open `TestEngine` take over the other engines of the process.
 
 Application code under test often has its own `DurableEngine`, only to submit jobs. While a
-`TestEngine` is open, such engines use its store instead of their own. `Driver` is what they see of
-it, so that this package need not import the testing package.
+`TestEngine` is open, such engines use the test's store instead of their own. `Driver` is the part
+of the `TestEngine` that they call, so that this package need not import the testing package.
 """
 
 from __future__ import annotations

@@ -1,7 +1,11 @@
 """*Forks* a job: makes a new one from the records that it had when one of its steps started.
 
-The starts and the results of steps are numbered in one sequence. So the results with a lower number
-than a start are a state that the code has really been in. The new job replays them, as after a
+A job's own row is its *head*, and its *records* are the rows of its steps, waits and children. Its
+*nonce* is a random value that tells it from an earlier or later job with the same id.
+
+The starts of steps (`JobRecord.seq`) and the arrivals of their results (`JobRecord.order`) are
+numbered in one sequence. So the results that are numbered lower than a start are exactly those that
+the code had when that step started. The new job takes these results from its records, as after a
 crash, and runs the rest anew.
 """
 
@@ -38,6 +42,7 @@ async def fork_job(
     if new_id is None:
         new_id = connection.rng.randbytes(16).hex()
     check_id("fork(new_id)", new_id)
+
     history = await read_history(connection, job_id)
     original = history.head
     rows = history.rows
@@ -51,6 +56,7 @@ async def fork_job(
         if stored is not None and not stored.is_being_deleted:
             job.check_same_as(stored)
             return stored
+
         prefix = keys.records(job_id)
         records = [JobRecord.of(value) for key, value in rows.items() if key.startswith(prefix)]
         start = _start_of(job_id, records, before)
@@ -58,6 +64,7 @@ async def fork_job(
         risk = "" if force else await _risk_in(connection, original, repeated)
         if risk:
             raise only_with_force(f"job {job_id!r}: {risk}; fork it with force to run that again")
+
         inherited = _with_new_keys(
             [record for record in records if _is_kept(record, start)], head.nonce
         )
@@ -163,7 +170,9 @@ def _with_new_keys(inherited: Sequence[JobRecord], nonce: bytes) -> list[JobReco
 async def _receipts(
     connection: StoreConnection, original: Head, head: Head, inherited: Sequence[JobRecord]
 ) -> dict[bytes, bytes]:
-    """Return copies of the receipts by which a `retry` finds what a step has committed."""
+    """Return copies of the *receipts*, by their new keys. A receipt is the row by which a `retry`
+    finds what an earlier attempt of a step has committed.
+    """
     new_keys = {}
     for record in inherited:
         if record.has_receipt or is_submission(record):

@@ -1,8 +1,11 @@
 """The JSON text of a job's saved history, in format 1.
 
-Each `stored` member has a row of the store in Base64, so a file is exact, and stays readable for as
-long as a store does. Only these members are read. The others describe them for a reader, and may
-change in any version.
+A *history* is a copy of a job's rows: its own row (the *head*), its input, the *records* of its
+steps, and its outcome. `holon jobs export` writes one, so that new code can be tested against it.
+
+Each `stored` member of the JSON has one such row in Base64. So a file is exact, and stays readable
+for as long as a store does. Only these members are read back. The other members describe the rows
+for a person, and may change in any version.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 `JobClient` checks the arguments and sets the time limits. The work is done by a `JobStore`, of
 which each event loop has its own. `DirectSubmits` is a shortcut for the blocking API.
+
+A job's own row is its *head*. A call with `connection=` is *staged*: it is written as a row within
+the application's transaction, and applied after the commit; see `transactions.py`.
 """
 
 from __future__ import annotations
@@ -67,6 +70,7 @@ _CLOCK_VALID_S = 60.0
 
 T = TypeVar("T")
 
+# How long `cancel` waits for the job to finish.
 CANCEL_WAIT_S = 3.0
 
 
@@ -82,7 +86,7 @@ class DirectSubmits:
         self._store = store
         self._local_time = time.monotonic
         self._clock = StoreClock()
-        self._read_at = -math.inf
+        self._read_at = -math.inf  # the local time at which a commit last returned the store's time
         self._times = IncreasingTimes()
         self._throttle = topics.Throttle()
 
@@ -123,7 +127,8 @@ class DirectSubmits:
         local = self._local_time()
         has_timer = options.delay_s or options.start_at is not None or options.timeout_s
         if head.key is None and not has_timer and local - self._read_at < _CLOCK_VALID_S:
-            # `latest` is no use here, because it is far ahead after a slow commit.
+            # The clock gives a range for the store's time. Its upper end, `latest`, is no use here,
+            # because it is far ahead after a slow commit.
             return self._clock.earliest(local)
         ranges = [] if head.key is None else [last_in_queue(head)]
         snapshot = connection.read(ranges, ())
@@ -198,6 +203,7 @@ class DurableJob(Generic[T]):
         return update.outputs
 
     def _allow_classes(self, head: Head) -> None:
+        """Let the job's values be decoded with the classes of its flow, if that is imported."""
         if self._client._registry.is_unknown(head.flow):
             allow_imported(head.flow, len(sys.modules))
 
@@ -237,6 +243,7 @@ class JobClient:
         # The `JobStore` of the event loop on which the engine runs.
         self._own_jobs: JobStore | None = None
         self._pid = os.getpid()
+        # The `JobStore` of each other event loop.
         self._of_loop: LoopStates[JobStore] = LoopStates()
         self._background: set[asyncio.Task[Any]] = set()
 

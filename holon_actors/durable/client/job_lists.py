@@ -1,7 +1,9 @@
 """Lists and counts the jobs that match a filter.
 
-The store has a list for each status and flow, in the order of submission: of all jobs, of those
-with each key, and of those with each tag. A filter reads only the lists that it selects.
+The store has a *list* for each status and flow, in the order of submission. There are three sets of
+such lists: one of all jobs, one for each key, and one for each tag. A list is the rows under one
+*prefix*, and a job's *position* is the rest of its key there. A filter reads only the lists that it
+selects, and then the own row (the *head*) of each job.
 """
 
 from __future__ import annotations

@@ -2,6 +2,10 @@
 
 It ties the other modules of this package together. If an engine runs jobs on the same loop, its
 *runner* is told of each change, so that it need not wait for its next poll.
+
+A job's own row is its *head*, and its *records* are the rows of its steps, waits and children. A
+*slot* is one of the limited number of steps or flows that an engine runs at once. *Staged* calls
+were written within an application's transaction, and to *catch up* is to apply them.
 """
 
 from __future__ import annotations
@@ -207,15 +211,18 @@ class JobStore:
         """
         connection = self.connection
         head = job.head
-        name = schedule_of(head.id)
+        schedule_name = schedule_of(head.id)
         row_keys = [keys.head(head.id)]
-        if name is not None:
-            row_keys += [schedule_key(name), schedule_rows.stored_key(name)]
+        if schedule_name is not None:
+            row_keys += [schedule_key(schedule_name), schedule_rows.stored_key(schedule_name)]
         row: Row | None = None
+        # If the id is one that a schedule could use: the rows of the declared and of the stored
+        # schedule with that name.
         schedule: list[Row | None] = []
-        if self.runner is None or name is not None:
+        if self.runner is None or schedule_name is not None:
             # This also reads the store's time.
             row, *schedule = await connection.get(row_keys)
+
         while row is None or await self._complete_deletion(row):
             attempt = job.attempt()
             if head.key is None:
@@ -225,6 +232,7 @@ class JobStore:
             else:
                 (now,) = await self._keyed.next_times([(attempt, options)])
             attempt.schedule_as(options, now, connection)
+
             guard = None
             if schedule:
                 declared_row, stored_row = schedule
@@ -240,6 +248,7 @@ class JobStore:
             if is_created:
                 return attempt.head
             row, *schedule = await connection.get(row_keys)
+
         stored = Head.of(row.value)
         job.check_same_as(stored)
         return stored
@@ -335,6 +344,7 @@ class JobStore:
             ranges.append(keys.only(keys.outcome(job_id)))
         snapshot = await connection.read(ranges)
         invalid, unread, leases, origin, *outcome = snapshot.rows
+
         (head,) = await outcomes.with_paused_children(connection, [head])
         info = reports.info_of(head)
         reason = head.pause_reason
@@ -344,6 +354,7 @@ class JobStore:
             no_engine = "" if held == "suspend" else Peers.of(leases, snapshot.now).why_queued(head)
             reason = no_engine or held or None
             info = replace(info, error=reason or "")
+
         failures = [Outcome.of(row.value) for rows in outcome for row in rows]
         events = (Event.of(row.value) for row in invalid)
         return reports.DurableJobDetails(

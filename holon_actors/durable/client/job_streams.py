@@ -1,6 +1,10 @@
 """Reads the output and the progress of jobs, and follows them, on one event loop.
 
-Each reader fetches its next page only when it asks for it, so nothing is queued for a slow one.
+The *output* of a job is the values that it passes to `flows.emit`. They are stored in *chunks*,
+rows of one or more values, and read a *page* of chunks at a time. A job's `Version` changes
+whenever there is something new to read; see `output_pages.py`.
+
+Each reader fetches its next page only when it asks for it, so nothing is queued for a slow reader.
 """
 
 from __future__ import annotations
@@ -58,11 +62,11 @@ class StreamPosition:
     """How far a reader has got. It can continue on another event loop."""
 
     job_id: str
-    after: int = 0
+    after: int = 0  # the id of the last value that was read
     # The job's row, as it was last seen.
     head: Head | None = None
     is_finished: bool = False
-    progress: bytes | None = None
+    progress: bytes | None = None  # as it was last seen, encoded
     # There is nothing to read while the job has this version.
     idle_at: Version | None = None
     # The number of chunks that the reader asks for in its next read.

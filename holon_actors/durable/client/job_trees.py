@@ -5,8 +5,12 @@ children. To *terminate* it is to write its end directly, without cleanup. To *r
 queue a failed or paused job again. A resume is first planned for the whole tree, so that nothing is
 written if any job in it needs `force`.
 
-A *place* is one of the `key_concurrency` of a flow and key. A descendant shares the places of the
-ancestors that wait for it, or it would wait for them in turn.
+A *place* is the right to be one of the `key_concurrency` jobs of a flow and key that run at once. A
+descendant shares the places of the ancestors that wait for it. Otherwise it could wait for a place
+that such an ancestor holds, and neither would continue.
+
+A job's own row is its *head*, and its *records* are the rows of its steps, waits and children. Its
+*nonce* is a random value that tells it from an earlier or later job with the same id.
 """
 
 from __future__ import annotations
@@ -83,6 +87,7 @@ async def cancel_job(
         if head.status in FINISHED or head.stopping:
             return head, False
         if head.owner is not None and not life_cycle.has_no_effects(head):
+            # An engine is running the job, so leave it a request instead of writing the job's row.
             request = keys.messages(head.id, head.nonce)
             return head, await connection.write(request_to(head, request, row_version))
         records = None
@@ -206,6 +211,7 @@ async def _prepare_resume(
     ]
     if not _has_stopped(job.head):
         return [] if job.head.needs_place else following
+
     resumption = Resumption(job, records, force=force)
     failed = resumption.failed_children
     children = await children_of(connection, job.head, [*failed])

@@ -1,11 +1,14 @@
 """Stores jobs that have a key: in the order of their submits, and with `if_queued`.
 
 The jobs of one flow and key form a *queue*, which is ordered by time. So a new job gets a time
-behind the last one in its queue. Jobs that are delayed until the same datetime get a *rank* to keep
-their order.
+behind the last job in its queue. Jobs that are delayed until the same datetime also get a *rank*, a
+number that counts up from 0 and keeps them in the order of their submits.
 
 For `if_queued="skip"` and `"replace"`, one row for each queue and caller names the last job that
 was submitted in this way. Writes are conditional on that row, so concurrent submits create one job.
+
+A job's own row is its *head*. Its *nonce* is a random value that tells it from an earlier or later
+job with the same id.
 """
 
 from __future__ import annotations
@@ -38,6 +41,7 @@ class _Burst:
 
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     waiting: dict[NewJob, SubmitOptions] = field(default_factory=dict)
+    # For each waiting submit that a write has covered: the job that it returns.
     stored: dict[NewJob, Head] = field(default_factory=dict)
 
 
@@ -89,6 +93,7 @@ class KeyedSubmits:
             burst.stored.pop(job, None)
 
     async def _store_first(self, key: bytes, burst: _Burst, first: NewJob) -> None:
+        """Store the submit `first` together with the others that wait. Retry after conflicts."""
         # A submit with a `writer` needs a write of its own.
         shared = dict(takewhile(lambda submit: submit[0].writer is None, burst.waiting.items()))
         batch = shared if first in shared else {first: burst.waiting[first]}
@@ -118,9 +123,9 @@ class KeyedSubmits:
             queued.head.is_unique = True
             queued.schedule_as(options, times[0], connection)
             del timed[0]
-        for (new, how), now in timed:
-            if how.if_queued == "replace":
-                _replace(queued, new, now, how)
+        for (new, new_options), now in timed:
+            if new_options.if_queued == "replace":
+                _replace(queued, new, now, new_options)
         if not queued.is_changed:
             return queued.head
         version = connection.new_row_version()
@@ -136,8 +141,11 @@ class KeyedSubmits:
         return None if head_row is None else Head.of(head_row.value)
 
     async def _last_job(self, key: bytes, new: Head) -> tuple[Row | None, JobRows | None]:
-        """Return the row that names a caller's last job, and that job. Versions before 0.4.0 name
-        the jobs of all callers in one row, and their "replace" changes the job's caller.
+        """Return the row that names a caller's last job, and that job.
+
+        Versions before 0.4.0 have one such row for all callers. It is consulted if the caller has
+        no row of its own. The job's caller is compared in any case, because "replace" in those
+        versions changes the caller of a job.
         """
         get = self._connection.get
         old_key = keys.unique_job(new.flow, new.key or "")

@@ -1,8 +1,8 @@
 """Stores the jobs of a `submit_many` in their order, in few commits.
 
 The jobs are split into *batches*, one for each commit. While one commit is in flight, the writes of
-the next are prepared. A job whose id a schedule could use, or whose write has failed, is submitted
-on its own.
+the next are prepared. A job is submitted on its own if its write was rejected, or if its id is
+*reserved*: it has the form `NAME@TIME`, which a schedule could use too.
 """
 
 from __future__ import annotations
@@ -18,13 +18,15 @@ from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.rows import Head, keys, schedule_of
 from holon_actors.storage.store import Write
 
-# A commit has at most this many jobs, and at least the minimum if there are enough.
+# The most jobs in one commit.
 _COMMIT_JOBS = 1_000
+# The jobs are not spread so thinly that a batch, other than the last, is smaller than this.
 _COMMIT_JOBS_MIN = 250
 # The number of commits over which the jobs are spread, within those limits.
 _COMMITS = 16
 # The batches that get their times from one read of the store.
 _PREPARED_TOGETHER = 4
+# A batch ends once its inputs have this size.
 _COMMIT_BYTES = 4 << 20
 
 
@@ -76,6 +78,7 @@ class ManySubmits:
         return stored
 
     async def _store(self, batches: Sequence[Sequence[NewJob]]) -> dict[str, Head]:
+        """Commit batches one after the other, and return the rows of their jobs by id."""
         connection = self._connection
         jobs = [*chain(*batches)]
         async with connection.time_limit():

@@ -4,8 +4,12 @@
 its input, and `NewJob.schedule` sets its times once the store's time is known. The last section
 checks the keyword arguments of `submit_many` and of the methods that take filters.
 
-Jobs of one queue that are delayed until the same datetime each get a *rank*, a number that keeps
-them in the order of their submits (see `keyed_jobs`).
+The jobs of one flow and key form a *queue*. Jobs of one queue that are delayed until the same
+datetime each get a *rank*, a number that keeps them in the order of their submits (see
+`keyed_jobs`).
+
+A job's own row is its *head*. Its *nonce* is a random value that tells it from an earlier or later
+job with the same id.
 """
 
 from __future__ import annotations
@@ -64,7 +68,8 @@ _TAG_MAX = 128
 # Longer durations are cut to this, so that the sum of a job's times stays finite.
 _SECONDS_MAX = 1e300
 _FLOW_NAME_MAX = 1_024
-# The prefix of an *origin tag*: a tag of the job that has called `flows.submit`.
+# The prefix of an *origin tag*. If a job with the tag "eu" calls `flows.submit`, the new job gets
+# the origin tag "holon.from:eu".
 _ORIGIN = "holon.from:"
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
@@ -221,6 +226,7 @@ class NewJob(JobRows):
 
     def __init__(self, head: Head, given: JobInput, rank: int | None = None) -> None:
         super().__init__(head)
+        # The input, with the context and the trace of the submit.
         self.given = given
         # The job's position among those of its queue that are delayed until the same datetime.
         self.rank = rank
@@ -547,6 +553,7 @@ async def jobs_for(
 def _options_of(
     data: Any, options: SubmitOptions, functions: Mapping[str, Callable[[Any], Any]]
 ) -> tuple[str | None, SubmitOptions]:
+    """Return the id and the options of one job, by calling the functions with its input."""
     job_id = None
     if "id" in functions:
         job_id = functions["id"](data)

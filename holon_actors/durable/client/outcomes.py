@@ -3,6 +3,9 @@
 One task polls the rows of all jobs that callers wait for. A job that runs on this loop reports its
 end directly, and is polled only rarely. A job is *final* for its callers when it has finished, or
 when it or a descendant is paused.
+
+A job's own row is its *head*, and its *outcome* is the row with its result or error. A *tree* is a
+top-level job with all its descendants. An engine *claims* a queued job in order to run it.
 """
 
 from __future__ import annotations
@@ -68,6 +71,7 @@ async def _first_below(connection: StoreConnection, ancestor: Head) -> Head | No
     async for rows in connection.scan(keys.under(keys.paused_in(ancestor.tree)), _PAGE):
         for row in rows:
             child = await _settled_job(connection, *unpack(row.value))
+            # Walk up from the paused job, until the ancestor or the top of the tree is reached.
             job = child if child is not None and child.status == "paused" else None
             while job is not None and job.nonce != ancestor.nonce:
                 job = await _settled_job(connection, *job.parent) if job.parent else None
@@ -77,7 +81,9 @@ async def _first_below(connection: StoreConnection, ancestor: Head) -> Head | No
 
 
 async def _settled_job(connection: StoreConnection, job_id: str, nonce: bytes) -> Head | None:
-    """Return a job, unless it is about to pass on a cancellation, which would end the pause."""
+    """Return a job, or None if it is gone or is about to cancel its children. Such a cancellation
+    would end the pause of a descendant, so that pause is not reported.
+    """
     row, request = await connection.get([keys.head(job_id), keys.messages(job_id, nonce)])
     if row is None:
         return None
@@ -150,6 +156,7 @@ class Outcomes:
         self._waiters.close_if_idle()
 
     async def _poll(self, delay_s: float) -> None:
+        """Check the awaited jobs until no caller waits. `delay_s` doubles up to `POLL_S`."""
         connection = self._connection
         waiting = self._waiters.futures
         took_s = math.inf

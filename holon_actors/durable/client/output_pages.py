@@ -1,8 +1,12 @@
 """Reads the output of jobs, and waits for more. The readers of an event loop share their reads.
 
 The values that a job emits are stored in rows of one or more values, the *chunks*. `OutputPages`
-reads a *page* of chunks for each reader that is behind. `OutputPolls` serves the readers that have
-everything: it polls the `Version` of their jobs, and wakes them when that changes.
+reads a *page* of chunks for each reader that has values left to read. `OutputPolls` serves the
+readers that have read everything: it polls the `Version` of their jobs, and wakes them when that
+changes.
+
+A job's own row is its *head*. Its *nonce* is a random value that tells it from an earlier or later
+job with the same id.
 """
 
 from __future__ import annotations
@@ -180,6 +184,7 @@ class OutputPages:
                     resolve(readers, error)
 
     def _take_batch(self) -> dict[_PageRequest, Iterable[asyncio.Future[Page | None]]]:
+        """Remove the oldest requests that fit into one read, and return them with their readers."""
         taken = []
         chunks = 0
         for request in self._waiters.futures:
@@ -193,22 +198,25 @@ class OutputPages:
 def _page_of(
     request: _PageRequest, job: Sequence[Row], progress: Sequence[Row], chunks: Sequence[Row]
 ) -> Page | None:
+    """Build a page from the rows of the request's three ranges. Returns None without a job."""
     head = Head.of(job[0].value) if job else None
     if head is None or head.is_being_deleted:
         return None
     _, *state_rows = job
     count = output_rows.OutputState.of(state_rows[0].value).count if state_rows else 0
     outputs: list[output_rows.StoredOutput] = []
-    size = used = 0
-    while used < len(chunks) and size < _PAGE_BYTES and len(outputs) < _PAGE_VALUES:
+    size = used_chunks = 0
+    while used_chunks < len(chunks) and size < _PAGE_BYTES and len(outputs) < _PAGE_VALUES:
         outputs += [
-            output for output in output_rows.outputs_in(chunks[used]) if output.id > request.after
+            output
+            for output in output_rows.outputs_in(chunks[used_chunks])
+            if output.id > request.after
         ]
-        size += len(chunks[used].value)
-        used += 1
+        size += len(chunks[used_chunks].value)
+        used_chunks += 1
     if request.after < count and not outputs:
         raise ConfigError(f"the store lacks output of job {head.id!r}: restore it from a backup")
-    used_all = used == request.chunks
-    next_chunks = min(2 * used, _CHUNKS_MAX) if used_all else max(used, CHUNKS_MIN)
+    used_all = used_chunks == request.chunks
+    next_chunks = min(2 * used_chunks, _CHUNKS_MAX) if used_all else max(used_chunks, CHUNKS_MIN)
     data = unpack(progress[0].value)[0] if progress else None
     return Page(head, Version.of(head, job), count, data, outputs, next_chunks)

@@ -1,6 +1,8 @@
 """Reads the *records* of a job: one row for each of its steps, waits and children.
 
-A replay needs them to continue the job, and a client to describe, resume or stop it.
+A *replay* runs a job's code again and takes the results of its steps from the records, in order to
+continue the job. A client needs the records to describe, resume or stop a job. A job's own row is
+its *head*, and `Peers` are the running engines.
 """
 
 from __future__ import annotations

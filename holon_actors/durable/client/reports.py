@@ -1,5 +1,8 @@
 """The reports about jobs that callers get, such as `DurableJobDetails`, and how they are made from
 the stored rows.
+
+A job's own row is its *head*, and its *records* are the rows of its steps, waits and children. Each
+attempt of a `retry` has a record of its own.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Saves the history of a job to a file, and loads it.
 
-A history has the job's row, input, records and outcome. Child jobs are not part of it, apart from
-their outcomes: a job may have any number of them, and each replays on code of its own.
+A *history* has the job's own row (its *head*), its input, the *records* of its steps, and its
+outcome. A large result of a step has a row of its own. Child jobs are not part of a history, apart
+from their outcomes: a job may have any number of them, and each replays on code of its own.
 """
 
 from __future__ import annotations
@@ -127,7 +128,7 @@ class _Reader:
 
 
 def _pages(records: Iterable[Row]) -> Iterator[list[Row]]:
-    """Yield the records that have large results."""
+    """Yield the records that have large results, in groups whose results fit into one read."""
     page: list[Row] = []
     size = 0
     for row in records:

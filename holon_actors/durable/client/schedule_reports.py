@@ -59,16 +59,17 @@ async def read_schedules(
     """Return the schedules of a store by name: those whose name has a prefix, and follows `after`.
     Raises `StoreUnavailable`.
     """
-    shared = keys.text(prefix)[:-1][:_PREFIX_BYTES]
-    start = shared if after is None else max(shared, keys.text(after) + b"\x00")
+    key_prefix = keys.text(prefix)[:-1][:_PREFIX_BYTES]
+    start = key_prefix if after is None else max(key_prefix, keys.text(after) + b"\x00")
     schedules: list[ScheduleInfo] = []
     while limit is None or len(schedules) < limit:
         page = _PAGE if limit is None else min(limit + 1, _PAGE)
         kinds = (keys.SCHEDULES, schedule_rows.STORED)
-        ranges = [Range(kind + start, keys.after(kind + shared), page) for kind in kinds]
+        ranges = [Range(kind + start, keys.after(kind + key_prefix), page) for kind in kinds]
         async with connection.time_limit():
             snapshot = await connection.read([*ranges, keys.under(keys.LEASES)])
-        # Behind the end of a full page, rows of its kind may be missing.
+        # If the page of one kind is full, more rows of that kind may follow. So the two kinds are
+        # merged only up to the earliest end of a full page.
         ends = [rows[-1].key[1:] for rows in snapshot.rows[:2] if len(rows) == page]
         infos = _infos_in(snapshot, min(ends, default=None))
         schedules += (info for info in infos if info.name.startswith(prefix))

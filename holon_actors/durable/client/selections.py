@@ -1,7 +1,12 @@
 """Cancels, resumes or deletes the jobs that match a filter.
 
-An operation first reads its selection, so it ends even if jobs keep arriving or failing. It leaves
-a descendant of a selected job to that job, as a parent would otherwise see its child stop.
+An operation first reads its *selection*, the jobs that match, so it ends even if jobs keep arriving
+or failing. If a job and its descendant are both selected, the operation is applied only to the
+upper job, which passes it on. Otherwise the parent would see its child stop first.
+
+A job's own row is its *head*. Its *nonce* is a random value that tells it from an earlier or later
+job with the same id. A *place* is one of the `key_concurrency` jobs of a flow and key that may run
+at once.
 """
 
 from __future__ import annotations
@@ -149,6 +154,7 @@ class Selections:
     async def _plan_resume(
         self, job: JobRows, selected: JobFilter, report: Report, *, force: bool
     ) -> list[list[JobRows]] | None:
+        """Return the jobs to write for one resume, by depth, or None if the job is skipped."""
         if job.head.status not in ("failed", "paused") or not selected.matches(job.head):
             return None
         try:
@@ -264,6 +270,8 @@ class Selections:
             parents = await self._parents_of(orphans)
             by_nonce.update(parents)
             generation = [*parents.values()]
+
+        # Count each selected job under its topmost selected ancestor, or else under itself.
         sizes: Counter[bytes] = Counter()
         for job in jobs.values():
             topmost = job
@@ -292,7 +300,9 @@ class Selections:
         *,
         with_marked: bool = False,
     ) -> AsyncIterator[list[JobRows]]:
-        """Yield the current rows of those jobs that still exist."""
+        """Yield the current rows of those jobs that still exist. A job that is being deleted is
+        included only `with_marked`.
+        """
         for start in range(0, len(targets), size):
             batch: Sequence[_Job | _JobId] = targets[start : start + size]
             async with self._connection.time_limit():

@@ -4,8 +4,11 @@ A submit, an event or a send with `connection=` cannot be applied within the app
 transaction. It is *staged* instead: written as a row that appears when the transaction commits (see
 `transactions.py`). This module turns such rows into jobs, events and messages.
 
-Engines do that, and so does a client that misses a job. Any number may work at once: each write
-requires that the rows of all calls in its commit still exist, and deletes those of its own call.
+Engines apply staged calls, and so does a client that does not find a job. Any number of processes
+may work at once: each write requires that the rows of all calls in its commit still exist, and
+deletes the rows of its own call.
+
+A job's own row is its *head*.
 """
 
 from __future__ import annotations
@@ -109,14 +112,16 @@ class StagedCalls:
         keyed: KeyedSubmits,
         create: Callable[[NewJob, SubmitOptions], Awaitable[Head]],
     ) -> None:
+        # The number of rejected calls, by kind.
         self.rejected: Counter[str] = Counter(submit=0, event=0, send=0)
         self._connection = connection
         self._keyed = keyed
         self._create = create
+        # The keys of the calls that could not be decoded. They stay in the store, and are skipped.
         self._unreadable: set[bytes] = set()
         self._lock = asyncio.Lock()
-        # Whether the row is still to be written which tells engines that the store gets staged
-        # calls.
+        # Whether this object still has to write the row `IN_USE`, which tells engines that the
+        # store gets staged calls.
         self._must_announce = is_shared(connection.store)
 
     async def catch_up(self) -> bool:
@@ -153,6 +158,7 @@ class StagedCalls:
                 await self._apply_until(keys.until(staged_rows.CALLS, now, 1).end)
 
     async def _apply_until(self, last: bytes) -> None:
+        """Apply all calls up to and including the one with the key `last`."""
         calls = self.next_range()._replace(end=last + b"\x00")
         async with self._lock:
             while await self.apply((await self._connection.read([calls])).rows[0]):
@@ -279,6 +285,9 @@ class StagedCalls:
         return entity_layouts.send_write(name, message, call.id, use, version, call.retention_s)
 
     async def _submit_alone(self, staged: _Staged, call: _Submit) -> bool:
+        """Apply a submit through `create`, in a commit of its own. Returns False if the call has to
+        be read again.
+        """
         connection = self._connection
         is_applied = False
 
@@ -299,6 +308,7 @@ class StagedCalls:
         return is_applied or await self._commit([staged], [None])
 
     async def _commit(self, batch: Sequence[_Staged], effects: Sequence[_Effect]) -> bool:
+        """Write the effects of calls and delete their rows. Returns whether all were applied."""
         connection = self._connection
         required = tuple(staged.row.key for staged in batch)
         writes = []

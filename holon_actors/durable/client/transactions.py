@@ -1,8 +1,8 @@
 """Makes submits, events and sends a part of the application's transaction.
 
-The call is written as rows into the store's table, through the application's own connection to
-PostgreSQL. So the rows appear if and when that transaction commits. `staged_calls.py` applies them
-afterwards.
+The call is *staged*: written as rows into the store's table, through the application's own
+connection to PostgreSQL. So the rows appear if and when that transaction commits. `staged_calls.py`
+then turns them into jobs, events and messages.
 """
 
 from __future__ import annotations
@@ -109,6 +109,7 @@ class Transactions:
 
 
 async def _ask_store(jobs: Callable[[], JobStore]) -> SharedTable:
+    """Return the store's table, as found through the store's own connection."""
     connection = jobs().connection
     async with connection.time_limit():
         # The read creates the store, or finds that its server has changed.
