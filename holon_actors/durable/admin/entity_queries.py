@@ -2,6 +2,10 @@
 
 Each function raises `StoreUnavailable`, and `ConfigError` if the store cannot be used. Values are
 JSON data, and times are seconds since 1970 by the store's clock.
+
+An entity's own row is its *head*, and its *inbox* has the messages that wait for it. A *host* is an
+engine that keeps entities in memory, which it announces in its *lease*, the row that shows that it
+is alive.
 """
 
 from __future__ import annotations
@@ -110,6 +114,7 @@ async def find_unreadable(
 
 
 def _error_of(stored: Stored, entity_class: type) -> str | None:
+    """Return why a stored message cannot be loaded completely, or None if it can."""
     try:
         message_of(stored, entity_class)
         try:
@@ -313,6 +318,7 @@ async def _types_under(connection: StoreConnection, prefix: bytes) -> dict[bytes
 
 
 def _text_of(part: bytes) -> str:
+    """Undo `keys.text`, as far as that is possible: a long string stays shortened."""
     raw = part[:-1].replace(b"\x01\x01", b"\x00").replace(b"\x01\x02", b"\x01")
     return raw.decode("utf-8", "replace")
 
@@ -350,6 +356,7 @@ async def list_entities(
     pass the last key as `after`. They are in the order of their keys, by the first 64 bytes.
     """
     of_type = HEADS + keys.text(entity_type)
+    # Encode the prefix as `keys.text` encodes the start of a key.
     raw = prefix.encode("utf-8", "surrogatepass")[:_SHORT]
     matching = keys.under(of_type + raw.replace(b"\x01", b"\x01\x02").replace(b"\x00", b"\x01\x01"))
     start = matching.start

@@ -1,8 +1,9 @@
 """Checks whether new code could continue existing jobs, before it is deployed.
 
-Each job is replayed from its records on the new code, and is a problem if it would pause. The jobs
-are the unfinished ones of a store (`check_jobs`), or saved histories (`check_histories`). The store
-is not changed.
+Each job is *replayed*: the new code runs, and takes the results of its steps from the job's stored
+records. A job is a problem if it would pause, for example because the code calls other steps than
+those recorded. The jobs are the unfinished ones of a store (`check_jobs`), or *histories*, which
+are jobs exported to files (`check_histories`). The store is not changed.
 """
 
 from __future__ import annotations
@@ -152,6 +153,7 @@ async def _unfinished(jobs: JobStore) -> AsyncGenerator[list[Head], None]:
 async def _check_page(
     connection: StoreConnection, engine: Engine, registry: Registry, heads: Sequence[Head]
 ) -> list[JobProblem]:
+    """Replay some jobs, several at a time, and return their problems in the order of `heads`."""
     problems: dict[str, JobProblem | None] = {}
     pending = iter(heads)
 

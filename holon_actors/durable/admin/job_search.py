@@ -1,9 +1,10 @@
 """Finds the jobs of a store, a page at a time. The rows that a page reads do not depend on how many
 jobs are stored.
 
-Without an id prefix, the store's lists give the newest jobs. With one, jobs come in the order of
-their ids. No index has both, so a search by a prefix and a filter reads the lists if they are
-short, and otherwise tests a limited number of ids for each page.
+Without an id prefix, the newest jobs come from the store's *lists*, its indexes by status, flow,
+key and tag. With a prefix, jobs come in the order of their ids. No index has both ids and filters.
+So a search by a prefix and a filter reads the lists if they are short, and otherwise tests a
+limited number of ids for each page.
 """
 
 from __future__ import annotations
@@ -68,7 +69,8 @@ async def find_jobs(jobs: JobStore, search: Search) -> Found:
     if search.filter != JobFilter():
         page = await _by_id_in_lists(jobs, search)
     page = page or await _by_id(jobs, search)
-    # A long id is shortened in its key, so its job could be on any page.
+    # The job whose id is exactly the prefix comes first. It is read by its id, because a long id is
+    # shortened in its key, and could otherwise turn up on any page.
     exact = [] if search.after else await _heads(jobs, [search.prefix], search)
     longer_ids = [head for head in page.heads if head.id != search.prefix]
     return Found(exact + longer_ids, page.next, page.is_partial)
@@ -99,6 +101,7 @@ async def _by_id(jobs: JobStore, search: Search) -> Found:
     """Return a page in the order of ids. Only the first row of each job, its `Head`, is read,
     because the others may be many and large.
     """
+    # Encode the prefix as `keys.text` encodes the start of an id.
     raw = search.prefix.encode("utf-8", "surrogatepass")[:_SHORT]
     escaped = raw.replace(b"\x01", b"\x01\x02").replace(b"\x00", b"\x01\x01")
     every_job = keys.job("")[:-1]

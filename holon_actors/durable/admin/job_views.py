@@ -2,6 +2,9 @@
 
 Most functions return the body of one of its requests. Stored values are shown without the user's
 classes. Where a function has `with_values`, it leaves out the values of jobs unless that is true.
+
+A job's own row is its *head*, and its *records* are the rows of its steps, waits and children. A
+*lease* is the row that an engine keeps renewing to show that it is alive.
 """
 
 from __future__ import annotations
@@ -49,6 +52,7 @@ _ERROR_MAX = 300
 # The store stops counting at this number.
 COUNT_MAX = 10_000
 _PAUSED_SHOWN = 5
+# The newest failed jobs among which `summary` looks for recent failures.
 _FAILED_READ = 20
 # For this long after its failure, a job is listed as needing attention.
 _RECENT_S = 900.0
@@ -56,8 +60,9 @@ _EVENTS_SHOWN = 20
 _SCHEDULES_SHOWN = 100
 # The characters of a value that are shown.
 _VALUE_MAX = 100_000
-# The emitted values in one page, and the characters that are shown of each.
+# The emitted values in one page.
 _OUTPUT_PAGE = 100
+# The characters that are shown of each emitted value.
 _OUTPUT_MAX = 2_000
 
 
@@ -133,16 +138,18 @@ async def _read_window(
             end = rows[-1].key
         else:
             start = rows[-1].key + b"\x00"
-    return sorted(records[: window.limit], key=lambda record: record.seq), len(
-        records
-    ) > window.limit
+    in_order = sorted(records[: window.limit], key=lambda record: record.seq)
+    return in_order, len(records) > window.limit
 
 
 async def _attempts(
     connection: StoreConnection, prefix: bytes, records: Sequence[JobRecord], *, is_whole: bool
 ) -> dict[int, int]:
-    """Return the number of each record's last attempt. The attempts of a `retry` are records with
-    one key, so the others are read only if a record repeats a call.
+    """Return the number of each record's last attempt, by its `seq`.
+
+    Each attempt of a `retry` is a record, and these records share one key. So if a record repeats a
+    call, the earlier records are read to count its attempts. With `is_whole`, `records` are all
+    that the job has, and nothing is read.
     """
     counted = Counter[str]()
     attempts = {record.seq: record.attempts for record in records}

@@ -1,7 +1,9 @@
 """Turns waiting messages and reminders into dead letters, without the user's classes.
 
-The entity's row guards the write, as it does that of a turn. So a message is either handled or
-dropped: if the drop comes first, the owner's next write fails, and it activates the entity again.
+A *dead letter* is a message that its entity has given up, kept for an operator. The write that
+drops a message is conditional on the entity's own row, as is the write that commits a handled
+message. So a message is either handled or dropped. If the drop comes first, the next write of the
+*owner*, the engine that has the entity in memory, fails, and the owner loads the entity again.
 """
 
 from __future__ import annotations
@@ -103,6 +105,7 @@ async def drop_messages(
 
 
 async def _select_first(connection: StoreConnection, name: Name) -> _Selection:
+    """Select the message or reminder that has failed, or else the first waiting message."""
     ranges = [keys.only(name.head), keys.under(name.reminders), keys.under(name.inbox, 1)]
     heads, reminders, inbox = (await connection.read(ranges)).rows
     failure = EntityHead.of(heads[0].value).failure if heads else None
@@ -165,10 +168,12 @@ def _key_of(name: Name, message_id: str) -> bytes:
 
 
 async def _create_row(connection: StoreConnection, name: Name) -> None:
-    """Give an entity a row, unless it has one by now. A missing row guards nothing: it is missing
-    again after a host has handled the message without a change, and released the entity.
+    """Give an entity a row, unless it has one by now.
 
-    The second write gives it a row version that no late copy of the first one can restore.
+    A write that expects no row would not notice a host that has meanwhile handled the message: if
+    the message changes nothing, the host deletes the row again when it releases the entity.
+
+    The second write gives the row a version that no late copy of the first write can restore.
     """
     value = EntityHead(*name).packed()
     first = connection.new_row_version()
@@ -178,6 +183,7 @@ async def _create_row(connection: StoreConnection, name: Name) -> None:
 
 
 def _find(buffer: WriteBuffer, selection: _Selection, rows: dict[bytes, bytes]) -> list[_Waiting]:
+    """Return the selected messages and reminders. Raises `MessageNotFound` if one is missing."""
     name = buffer.name
     waiting = []
     for message_id in selection.ids:
@@ -202,6 +208,7 @@ def _find(buffer: WriteBuffer, selection: _Selection, rows: dict[bytes, bytes]) 
 
 
 def _drop(buffer: WriteBuffer, waiting: _Waiting, now: float) -> None:
+    """Replace a message or a reminder by its dead letter, in the write buffer."""
     head = buffer.head
     failure = head.failure
     wake_at = head.wake_at

@@ -1,8 +1,8 @@
 """Shows stored values as JSON data, for tools that do not have the user's classes.
 
-A job that is submitted by name is stored as it was given, so its secrets are plain strings that no
-tool could recognize. Engines therefore record which flows take secrets, and tools mask such input
-of those flows.
+If a job is submitted by the name of its flow, its input is stored without validation. So its
+secrets are plain strings that no tool could recognize. Engines therefore record which flows take
+secrets, and tools mask the unvalidated input of those flows.
 """
 
 from __future__ import annotations

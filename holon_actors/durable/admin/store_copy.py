@@ -1,7 +1,8 @@
 """Copies a whole store into an empty one, and verifies the copy.
 
-Until the copy is verified, the target has a format number that every release of Holon rejects. Rows
-keep their stamps, so the totals of both stores at the end show any write that came in between.
+Until the copy is verified, the target has a *mark*: a format number that every release of Holon
+rejects. Each row keeps its *stamp*, the version number that changes with each write of the row. So
+comparing the `Totals` of both stores at the end reveals any write that came in between.
 """
 
 from __future__ import annotations
@@ -146,11 +147,13 @@ class StoreCopy:
         await self._check_no_engine()
         if await target.query(lambda queries: queries.identity()) == identity:
             raise ConfigError(f"the source and the target are the same store, {source.name}")
+
         source_format = await source.query(lambda queries: queries.read_format())
         totals = await source.totals()
         await self._reserve_target()
         copied_bytes = await self._copy(totals.rows)
         is_equal = await self._verify(totals.rows)
+
         if await source.totals() != totals:
             raise CopyFailed(
                 f"the source {source.name} was written during the copy:"
@@ -190,6 +193,7 @@ class StoreCopy:
         not_empty = ConfigError(f"the target {target.name} is not empty: copy into a new store")
         if not is_copy and await target.has_rows():
             raise not_empty
+
         self.is_incomplete = True
         try:
             is_marked = await target.swap_format(target_format, self._mark)
