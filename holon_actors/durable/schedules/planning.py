@@ -1,8 +1,9 @@
 """Decides which of a schedule's due times get a job, and which are *missed* and never get one.
 
-A schedule's row says up to which time it is *decided*. After an outage several later times are due,
-and `catchup` chooses among them: "all" gives each a job, "skip" gives none to a time that is late,
-and otherwise the latest gets one.
+A schedule's row says up to which time it is *decided*: each earlier time has got a job or is
+missed. After an outage several later times are due, and `catchup` chooses among them. With "all",
+each gets a job. With "latest", only the latest does. With "skip", the latest gets a job only if it
+is not late.
 
 Times are integers, in units of which `SECOND` make a second. The module does no I/O and reads no
 clock.
@@ -22,6 +23,7 @@ BATCH = 100
 _COUNTED = 10_000
 # An engine that is only this late has missed nothing.
 _ON_TIME = SECOND
+# With "skip", a time is late after this long at most; see `_is_late`.
 _SKIP_AFTER = 60 * SECOND
 # The longest time between two checks of a stored schedule that waits for its last job.
 _CHECK_MAX = 3_600 * SECOND
@@ -34,8 +36,8 @@ class FiringPlan:
     """What becomes of the times up to `until`. Later ones are left for another plan."""
 
     until: int
-    jobs: tuple[int, ...] = ()
-    missed: int = 0
+    jobs: tuple[int, ...] = ()  # the times that get a job
+    missed: int = 0  # the number of times that get none
 
 
 def plan(
@@ -57,14 +59,14 @@ def plan(
     if catchup == "all":
         jobs = _first(times, decided, now, max_jobs)
         return FiringPlan(max(jobs, default=decided), jobs)
-    due, latest = times.between(decided, now, _COUNTED)
-    if not due:
+    due_count, latest = times.between(decided, now, _COUNTED)
+    if not due_count:
         return FiringPlan(decided)
     seen_at = now if working_since is None else working_since
     if catchup == "skip":
         is_missed = not max_jobs or latest <= since or _is_late(times, latest, seen_at)
         if is_missed:
-            return FiringPlan(latest, (), due)
+            return FiringPlan(latest, (), due_count)
     # The times after `before` get jobs: the latest one, and those that are still on time.
     on_time = max(decided, since, now - _ON_TIME) if max_jobs > 1 else latest
     before = min(on_time, latest - 1)

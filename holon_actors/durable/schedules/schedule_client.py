@@ -1,8 +1,11 @@
 """The methods of a `DurableEngine` that declare, store, delete and list schedules.
 
-A stored schedule has one row, which guards all writes for its name. A *reservation* is such a row
-without a schedule. It is written before a new schedule, and after a deletion it remembers the last
-job if that is unfinished, so that a later schedule with the same name waits for it.
+A schedule is *declared* in the code of an engine, or *stored* by `put_schedule`.
+
+A stored schedule has one row, and all writes for its name are conditional on that row. A
+*reservation* is such a row without a schedule. One is written before a new schedule is stored. One
+also replaces a deleted schedule whose last job is unfinished: it remembers that job, so that a
+later schedule with the same name waits for the job.
 """
 
 from __future__ import annotations
@@ -171,6 +174,7 @@ def _definition_of(schedule: Schedule, registry: Registry) -> _Definition:
 
 
 async def _find(connection: StoreConnection, name: str) -> _RowsOfName:
+    """Return the rows with a name. Raises `ConfigError` if a running engine declares it."""
     ranges = [keys.only(schedule_rows.stored_key(name)), keys.only(schedule_key(name))]
     snapshot = await connection.read([*ranges, keys.under(keys.LEASES)])
     stored, declared, leases = snapshot.rows

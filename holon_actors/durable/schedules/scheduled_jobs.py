@@ -1,7 +1,9 @@
 """Creates the jobs of schedules, whether an engine declares them or a client has stored them.
 
-A `Firing` describes what to do for one schedule. `fire` turns it into one write, which advances the
-schedule's row and stores its jobs together. So no time gets two jobs, and a crash loses none.
+A schedule *fires* when it creates the jobs for its due times. A *plan* says which of these times
+get a job; see `planning.py`. A `Firing` is the plan of one schedule with all that is needed to
+write it. `fire` turns it into one write, which advances the schedule's row and stores its jobs
+together. So no time gets two jobs, and a crash loses none.
 """
 
 from __future__ import annotations
@@ -69,6 +71,7 @@ class Firing(NamedTuple):
     # Returns the write that advances the schedule, given the plan, a row version and the jobs'
     # rows.
     write_of: Callable[[FiringPlan, int, list[tuple[bytes, bytes]]], Write]
+    # The key of the row with the input of a stored schedule, if it has an input.
     input_key: bytes | None = None
 
     def head_key(self, time: int) -> bytes:

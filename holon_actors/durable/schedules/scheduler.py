@@ -1,9 +1,14 @@
 """Fires the schedules that an engine declares (`Scheduler`), and those that clients have stored
 (`StoredScheduler`).
 
-Many engines may have the same schedule. The newest one fires it, and each older one waits a little
-longer, so it steps in only if the newer ones are late. One write advances the schedule's row and
-stores the jobs, so only one engine succeeds, and a crash loses nothing.
+A schedule *fires* when it creates the jobs for its due times. Its row says up to which time it is
+*decided*: each earlier time has got its job, or is *missed* and never gets one. A *plan* decides
+further times; see `planning.py`. Times of schedules are integers, of which `SECOND` make a second.
+
+Many engines may have the same schedule. They know of each other through their *leases*, the rows
+that show that they are alive. The engine that started last fires the schedule. Each older engine
+waits a little longer, so it steps in only if the newer ones are late. One write advances the
+schedule's row and stores the jobs, so only one engine succeeds, and a crash loses nothing.
 """
 
 from __future__ import annotations
@@ -62,7 +67,7 @@ _PAGE = 1_000
 # The most schedules that are woken by the end of their last job. Any others find out at their next
 # check.
 _WOKEN_MAX = 10_000
-# After a longer gap between two batches, the engine does not count as having kept working.
+# If more time than this passes between two batches, `_working_since` starts anew.
 _STALL = 5 * SECOND
 # After this long, an engine looks again at schedules that it could not read.
 _SKIPPED_S = 60.0
@@ -77,7 +82,7 @@ _log = logging.getLogger("holon_actors.durable")
 
 
 def _delay_s(newer: int) -> float:
-    """Return for how long an engine leaves a due time to the others, if `newer` are newer."""
+    """Return how long an engine waits after a due time, given the number of `newer` engines."""
     return min(newer * 0.2, 1.0)
 
 
@@ -133,10 +138,12 @@ class StoredScheduler:
         self._flows = FlowRanges(schedule_rows.DUE)
         # By prefix: how long this engine leaves a due schedule to newer ones.
         self._delays: dict[bytes, float] = {}
-        # The number of gaps among the ranges of the current poll.
+        # How many of the ranges of the current poll are *gaps*: the ranges between the prefixes of
+        # the flows that are known to have schedules. A row in a gap reveals a further flow.
         self._gaps = 0
         # Whether the store has had a schedule, of any flow.
         self._has_any = False
+        # Whether a poll or the last round has found schedules that are due, or soon will be.
         self._is_due = False
         # The names of the schedules whose last job has just stopped.
         self._woken: dict[str, None] = {}
@@ -145,6 +152,7 @@ class StoredScheduler:
         # By prefix: the key up to which schedules are skipped, and the time until which they are.
         self._skipped: dict[bytes, tuple[bytes, float]] = {}
         self._firsts: dict[bytes, Row] = {}  # by prefix: the first due row of the last round
+        # When the current run of batches began. Lateness is measured at that time; see `plan`.
         self._working_since = 0
         self._last_batch_at = 0
 
@@ -201,6 +209,7 @@ class StoredScheduler:
         return ranges
 
     async def _work(self) -> float | Idle:
+        """Run one round of the periodic task. Returns the time until the next round."""
         woken = list(self._woken)
         self._woken = {}
         self._woken.update(dict.fromkeys(await self._fire_all(woken)))
@@ -257,6 +266,7 @@ class StoredScheduler:
         return changed
 
     async def _fire_batch(self, names: Sequence[str]) -> list[str]:
+        """Read, plan and fire some schedules. Returns those that another writer has changed."""
         ranges = [keys.only(schedule_rows.stored_key(name)) for name in names]
         snapshot = await self._connection.read(ranges)
         now = time_of(snapshot.now)
@@ -274,6 +284,7 @@ class StoredScheduler:
     def _due_among(
         self, names: Sequence[str], rows_by_name: Sequence[Sequence[Row]], now: int
     ) -> list[_Due]:
+        """Return the schedules that are due and whose flow this engine has. Log unreadable ones."""
         batch = []
         errors: dict[str, Exception] = {}
         for name, rows in zip(names, rows_by_name, strict=True):
@@ -297,10 +308,10 @@ class StoredScheduler:
 
     async def _find_waiting(self, batch: Sequence[_Due]) -> None:
         """Note the schedules that have to wait for their last job."""
-        asking = [due for due in batch if due.schedule.last and not due.schedule.overlap]
-        heads = [keys.head(due.schedule.last_job or "") for due in asking]
+        may_wait = [due for due in batch if due.schedule.last and not due.schedule.overlap]
+        heads = [keys.head(due.schedule.last_job or "") for due in may_wait]
         rows = await self._connection.get(heads)
-        for due, row in zip(asking, rows, strict=True):
+        for due, row in zip(may_wait, rows, strict=True):
             try:
                 head = None if row is None else Head.of(row.value)
             except ConfigError:
@@ -310,6 +321,7 @@ class StoredScheduler:
                 due.waits_since = time_of(head.created_at)
 
     def _plan(self, batch: Sequence[_Due], peers: Peers, now: int) -> None:
+        """Set the `plan` of each schedule."""
         declared: set[str] = set()
         for lease in peers.leases:
             declared.update(lease.capabilities.get(SCHEDULING, ()))
@@ -317,6 +329,7 @@ class StoredScheduler:
         for due in batch:
             schedule = due.schedule
             if schedule.name in declared:
+                # A running engine declares a schedule with this name, which takes precedence.
                 due.plan = FiringPlan(max(now, schedule.decided))
                 continue
             max_jobs = 1 if due.waits_since is None else 0
@@ -524,8 +537,9 @@ class _Declared:
         self._leases = leases
         # While the schedule is left to newer engines: the time from which polls read its row.
         self._watch_at: float | None = None
-        # The engines as of the last `_declared_in`, and how many newer ones declare the schedule.
+        # The running engines, as of the last call of `_declared_in`.
         self._peers: Peers | None = None
+        # How many of those are newer than this engine, and declare the schedule too.
         self._newer = 0
 
     def is_watched(self, now: float) -> bool:
@@ -576,6 +590,7 @@ class _Declared:
             if left_s > 0:
                 return Idle(min(left_s + 1e-3, _POLL_INTERVAL_S), left_s)
             self._watch_at = None  # No poll has read the row in time, so check it here.
+
         ranges = [keys.only(key(self.name)) for key in (schedule_key, schedule_rows.stored_key)]
         snapshot = await connection.read(ranges)
         now = time_of(snapshot.now)
@@ -583,6 +598,7 @@ class _Declared:
         declared_row = declared_rows[0] if declared_rows else None
         if self._since is None:
             self._since = now
+
         row = None if declared_row is None else ScheduleRow.of(declared_row.value)
         is_changed = row is None or (row.times, row.flow) != (self.times, self._flow.name)
         # Before a definition is written, `math.inf` forces a fresh read of the leases.
@@ -594,6 +610,7 @@ class _Declared:
         if declared_row is None or row is None or is_changed:
             await connection.write(self._definition(declared_row, now))
             return 0.0
+
         stored_row = stored_rows[0] if stored_rows else None
         last = schedule_rows.last_in(stored_row) or 0
         if last > (row.last or 0):  # A stored schedule with this name has created a later job.
@@ -605,6 +622,7 @@ class _Declared:
         if due is None or due_at > now / SECOND or is_start:
             due_s = max(due_at - snapshot.now, 1e-3)
             return Idle(min(due_s, _POLL_INTERVAL_S), due_s)
+
         if len(declared) > 1 and now - SECOND < due <= self._since:
             return POLL_S  # an engine that was running at that time is about to create the job
         if stored_row is not None and not await self._overrule(stored_row, now):
@@ -635,6 +653,7 @@ class _Declared:
         )
 
     async def _fire(self, row: ScheduleRow, row_version: int, now: int, since: int) -> float | Idle:
+        """Plan the due times and store their jobs. Returns the time until the next check."""
         schedule = self._schedule
         previous = row.last_job
         self.is_waiting = not schedule.overlap
@@ -664,6 +683,8 @@ class _Declared:
             self._report.missed_times(self.name, planned.missed, reason)
         if max_jobs:
             return 0.0
+
+        # The previous job is unfinished. Log each time that has to wait for it, but only once.
         waiting = self.times.next_after(max(planned.until, self._logged))
         if waiting is not None and waiting <= now:
             self._logged = now
