@@ -1,7 +1,9 @@
 """Runs the steps of a test: in this process, in a repeatable order, and with fakes and faults.
 
-An `Attempt` stops before its function, and in a crash test also after it. The driver lets it
-continue when the engine has nothing else to do. Its *phase* says where it is.
+An `Attempt` is one call of a step. It stops before its function, and in a crash test also after it,
+so that a fault can be injected there. The *driver* (`driver.py`), which runs the jobs of a test,
+lets it continue when the engine has nothing else to do. The attempt's *phase* says where it is. A
+*fake* is a function that the test has put in place of a step's own.
 """
 
 from __future__ import annotations
@@ -143,6 +145,7 @@ class Attempt:
         self.phase: Phase = "before"
         # Whether the faults of the current phase have been looked up.
         self.is_checked = False
+        # True once the attempt's engine has crashed or closed, or the attempt was cancelled.
         self.is_lost = False
         # The position among the attempts of steps with this name.
         self.number = 0
@@ -153,6 +156,7 @@ class Attempt:
         # The start by the test's clock, and by `time.monotonic`.
         self.started_at = (0.0, 0.0)
         self.is_async = self.step.flow.is_async if fake is None else FunctionBody(fake).is_async
+        # The results of the steps with `transaction=` that have committed, by idempotency key.
         self._committed = committed
         self._fake = fake
         self._apply_step: Callable[[Any], Any] = self.step.flow.apply
@@ -259,12 +263,15 @@ class Attempt:
         return self.call.key.text in self._committed
 
     def _note_result(self, result: Any) -> Any:
-        """Keep the result of a step with `transaction=`, as its receipt would."""
+        """Keep the result of a step with `transaction=`, so that a later attempt returns it and
+        does not run again. A real engine stores such a result in the step's transaction.
+        """
         if self.step.has_transaction:
             self._committed[self.call.key.text] = result
         return result
 
     def _stop_after(self) -> bool:
+        """Enter the phase "after" if the attempt has to stop there. Returns whether it has."""
         if not self._stops_after or self.is_lost:
             return False
         self.phase = "after"

@@ -1,7 +1,8 @@
 """The engine for one run of a case of `holon test`, which may crash at a commit.
 
-A crash comes as late as possible after a commit: in place of the next one. The steps in flight have
-then had their effects, and the store does not know.
+A *case* is one input of a flow with its expected result. A crash after a commit comes as late as
+possible: in place of the next commit. The steps in flight have then had their effects, but the
+store has no record of that.
 """
 
 from __future__ import annotations
@@ -69,6 +70,7 @@ class CaseEngine(DrivenEngine):
             return ""
 
     def _crashes_at(self, writes: Sequence[Write]) -> bool:
+        """Count a commit, or crash in its place and return True. Writes of leases do not count."""
         if self.crash is not None or all(write.key.startswith(keys.LEASES) for write in writes):
             return False
         if self._commits != self._crash_after:

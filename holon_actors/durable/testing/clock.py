@@ -1,6 +1,7 @@
 """A clock that moves only when it is told to, and the connections that follow it.
 
-Its times are whole milliseconds, plus some microseconds that keep simultaneous events in order.
+It is the clock of a `TestEngine`. Its times are whole milliseconds, plus some microseconds that
+keep simultaneous events in order.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ _ORDER_US = 200
 
 @dataclass(slots=True, eq=False)
 class _Timer:
-    timers: dict[_Timer, None]
+    timers: dict[_Timer, None]  # all pending timers of the clock, as an ordered set
     due: float
     callback: Callable[[], None]
     context: Context

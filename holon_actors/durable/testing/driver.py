@@ -3,6 +3,9 @@
 Each caller adds a `_Wait`. One task serves them all: it does the work that is due, ends the waits
 that are over, and only then moves the clock to the next timer, which is a *skip*. If there is no
 timer left, or too many skips have not helped, the caller gets `JobStuck`.
+
+A *round* runs each of the engine's periodic tasks once. A *turn* is an entity's handling of one
+message. A job's own row is its *head*. A wait is *nested* if its caller is itself a step or a turn.
 """
 
 from __future__ import annotations
@@ -55,15 +58,18 @@ _QUIET_ITERATIONS = 16
 
 T = TypeVar("T")
 
-# The limit of skips for one wait. Skips that only bring closer a timer for which the caller waits
-# do not count for the first limit, but do for the second.
+# The limit of skips for one wait. A skip does not count if the awaited jobs have a timer that is
+# still further ahead, because the skip brings that timer closer.
 _SKIPS_MAX = 1_000
+# The limit of all skips for one wait.
 _ALL_SKIPS_MAX = 100_000
 # A timer this far behind the end of `advance` is in the same millisecond, and still fires.
 _TOLERANCE_S = 5e-4
 # The real time for which a caller whose job has finished still waits for other jobs.
 _OTHER_WORK_S = 1.0
+# The real time between two checks of code in flight, if that includes a turn.
 _TURN_POLL_S = 0.002
+# The same, if only steps are in flight.
 _STEP_POLL_S = 0.1
 # An event loop that does not respond for this long is reported as blocked.
 _BLOCKED_S = 10.0
@@ -211,11 +217,12 @@ class _Wait:
     # Wait until `is_over` returns True for this job.
     job_id: str | None = None
     is_over: Callable[[], bool] | None = None
+    # If this is False, a wait for a job ends with `TimeoutError` instead of moving the clock.
     skips_time: bool = True
     # Whether the caller is a step or a turn. The test cannot continue before such a wait has ended.
     is_nested: bool = False
-    skips: int = 0
-    all_skips: int = 0
+    skips: int = 0  # limited by `_SKIPS_MAX`
+    all_skips: int = 0  # limited by `_ALL_SKIPS_MAX`
     # The next timer of the awaited jobs. Skips to earlier times do not count among `skips`.
     own_timer: float = 0.0
     # Since when `is_over` has been true, by `time.monotonic`.
@@ -285,7 +292,8 @@ class RunningDriver:
         self._loop = jobs.connection.loop
         self._work = Work(runner, entities.host, store, clock, steps, self._note_change)
         self._waits: dict[_Wait, None] = {}
-        # The waits of steps during which the test continues. They do not keep the driver running.
+        # The waits of steps for other jobs, during which the test can continue. Unlike `_waits`,
+        # they do not keep the driver running.
         self._passive: dict[_Wait, None] = {}
         # The number of asks in flight.
         self._asks = 0
@@ -366,6 +374,7 @@ class RunningDriver:
         return not _is_inside() and self._steps.faults.is_repeated(name)
 
     async def _on_loop(self, work: Coroutine[Any, Any, T]) -> T:
+        """Run a coroutine on the engine's event loop. Raises `ConfigError` if that is blocked."""
         if self._is_closed:
             work.close()
             raise ConfigError("the TestEngine has closed, and runs no more jobs")
@@ -443,6 +452,7 @@ class RunningDriver:
             self._task = self._runner.tasks.spawn(self._serve())
 
     async def _serve(self) -> None:
+        """Drive the engine while a caller waits. Time is skipped only if nothing else is left."""
         try:
             while self._waits or self._asks:
                 self._has_changed.clear()
@@ -468,7 +478,9 @@ class RunningDriver:
         return bool(self._asks or self._steps.in_flight or self._work.has_turns_in_flight)
 
     async def _wait_for_code(self) -> None:
-        """Wait for steps and turns. They take no time, unless a step outlasts the next timer."""
+        """Wait a while for steps and turns. The test's clock stands still meanwhile, unless a step
+        runs for longer, in real time, than was left until the next timer when it started.
+        """
         due = self._work.next_timer()
         left_s = math.inf
         for attempt in self._steps.in_flight:
@@ -486,6 +498,7 @@ class RunningDriver:
             timer.cancel()
 
     def _end_waits_of_steps(self) -> bool:
+        """End the passive waits that are over. Returns whether there were any."""
         over = [
             wait
             for wait in self._passive
@@ -527,6 +540,7 @@ class RunningDriver:
         return any(wait not in self._waits for wait in served)
 
     async def _check_job(self, wait: _Wait, job_id: str, due: float) -> None:
+        """End a wait if its job has stopped or cannot go on. `due` is the next timer."""
         assert wait.is_over is not None
         if wait.is_over():
             self._end(wait)

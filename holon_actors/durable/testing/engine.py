@@ -39,8 +39,8 @@ from holon_actors.util.libraries import django_app, package_of_task
 # This is so long that no skip of the clock ends a lease or the retention of a job.
 _FOREVER_S = 1e11
 
-# A clock this little behind a millisecond counts as being at that millisecond. More than that is
-# the time that many submits have taken, and is kept.
+# `advance` counts from the last whole millisecond if the clock is less than this past it. Each
+# submit adds some microseconds, and if many have added more than this, that time is kept.
 _ORDER_S = 4e-4
 
 _opening = threading.Lock()  # held while an engine is open
@@ -211,6 +211,7 @@ class DrivenEngine(DurableEngine):
     # --- faults ---
 
     def _drop_jobs(self) -> bool:
+        """Forget the jobs in memory. Returns whether a step in flight has `idempotent=False`."""
         assert self._runner is not None
         has_unknown_outcome = self._steps.lose_all()
         for run in tuple(self._runner.runs.values()):

@@ -1,8 +1,12 @@
 """Injects the faults that are planned for a run of a crash test.
 
-A *point* is a place at which a run can have a fault, written as in "crash after charge#1". `Points`
-records each point that a run passes, so that later runs can plan faults there. `Faults` is called
-at steps, waits, turns and calls, and injects what is planned.
+A crash test runs a scenario many times, each time with other faults. A *point* is a place at which
+a run can have a fault. For example, "crash after charge#1" is a crash after the first call of the
+step `charge`. `Points` records each point that a run passes, so that later runs can plan faults
+there. `Faults` is called at steps, waits, turns and calls, and injects what is planned.
+
+A *turn* is an entity's handling of one message. A *lane* is the job or entity under which the
+test's timeline shows an entry.
 """
 
 from __future__ import annotations
@@ -34,8 +38,8 @@ class Reached(NamedTuple):
     fault: Fault
     # The name of the step, wait, turn or call.
     name: str
-    is_cleanup: bool
-    follows_fault: bool
+    is_cleanup: bool  # whether it belongs to the cleanup of a job
+    follows_fault: bool  # whether the run had a fault before
 
 
 class Points:
@@ -48,6 +52,7 @@ class Points:
         self.injected: list[Fault] = []
         # Whether a fault may have changed the outcome of a job.
         self.may_raise = False
+        # While this is False, no point is recorded and no fault is injected.
         self.is_on = True
         self._counts: Counter[tuple[str, str]] = Counter()
 
@@ -153,6 +158,7 @@ class Faults:
         lane: str,
         is_cleanup: bool,
     ) -> Fault | None:
+        """Return the fault that is planned at a location, and add it to the timeline."""
         assert self._points is not None
         planned = self._points.reach(faults, where, name, number, is_cleanup=is_cleanup)
         if planned is None:

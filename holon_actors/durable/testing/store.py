@@ -1,6 +1,8 @@
 """The store of a test. It follows the jobs and their waits through the rows that are written.
 
-So the timeline, and the points of faults at waits, need no hooks in the engine.
+It looks at two kinds of rows: a job's own row (its *head*), and its *records*, the rows of its
+steps and waits. From these it fills the test's timeline, and tells a crash test where a wait
+starts. So neither needs hooks in the engine.
 """
 
 from __future__ import annotations
@@ -42,6 +44,7 @@ class ObservedStore:
         self.operations = 0
         self.on_commit: Callable[[], None] = lambda: None
         self.on_wait: Callable[[Head, JobRecord], Awaitable[None]] | None = None
+        # If this returns True for a commit, none of its writes is applied.
         self.rejects: Callable[[Sequence[Write]], bool] = lambda writes: False
         self._clock = clock
         self._timeline = timeline
@@ -99,6 +102,7 @@ class ObservedStore:
         started = []
         rows = {write.key: write.value, **dict(write.puts)}
         for key, value in rows.items():
+            # Skip all rows but the heads of jobs.
             if not key.startswith(_JOBS) or key != keys.with_next_text(key, _JOBS) + b"h":
                 continue
             if value is None:
