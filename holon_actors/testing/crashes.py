@@ -1,8 +1,9 @@
 """`crash_test`: runs a scenario once for each point at which something can go wrong.
 
-The *usual run* has no faults, and collects the *points*, such as "crash after charge#1". Each point
-then gets a run of its own. An error or a cancel may lead to compensating steps that the usual run
-never reaches, so those get further runs, with a crash in addition to the first fault.
+A *point* is a fault at one place. For example, "crash after charge#1" is a crash after the first
+call of the step `charge`. The *usual run* has no faults, and collects the points. Each point then
+gets a run of its own. An error or a cancel may lead to compensating steps that the usual run never
+reaches. These steps get further runs, with a crash in addition to the first fault.
 """
 
 from __future__ import annotations
@@ -193,7 +194,9 @@ class _Trial:
 
 
 class _Outcome:
-    """Catches what a block of the test raises, which includes `pytest.fail`."""
+    """Catches what a block of the test raises, which includes `pytest.fail`. An `Exception` is
+    discarded if `is_ignored` then returns True. Its default, `bool`, returns False.
+    """
 
     def __init__(self, is_ignored: Callable[[], bool] = bool) -> None:
         self.error: BaseException | None = None

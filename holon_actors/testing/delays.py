@@ -1,7 +1,7 @@
 """Distributions of delays in a simulation. Their arguments are in seconds of virtual time.
 
-Every delay is drawn as a single integer, so that a tape can store it. The smallest number is
-the shortest delay.
+Every delay is drawn as a single integer, so that a *tape*, the record of a run's random choices,
+can store it. The integer 0 gives the shortest delay.
 """
 
 from __future__ import annotations
@@ -17,7 +17,8 @@ from holon_actors.util.wire_names import wire_named
 
 __all__ = ["Constant", "Delay", "Exponential", "Uniform"]
 
-# The number of values that an exponential delay is drawn from. It limits the delay to 11 means.
+# The number of values that an exponential delay is drawn from. The largest of them gives about 11
+# times the mean.
 _STEPS = 1 << 16
 
 

@@ -6,7 +6,8 @@
     explore(scenario, faults=FaultPlan.swarm())            # a different mix of faults for each seed
 
 To shrink a failing run, it is repeated with fewer faults and simpler choices, as long as it fails
-in the same way.
+in the same way. A *draw* is one random choice, and a *tape* records all draws of a run. A
+*schedule* is one order of callbacks.
 """
 
 from __future__ import annotations
@@ -294,6 +295,7 @@ class _Explorer:
         return SimulationFailure(seed, failed_run, line, shrunk, runs, again)
 
     def _shrunk(self, failed_run: Run, options: dict[str, Any]) -> Run | None:
+        """Return a simpler run that fails in the same way, or None if none is found in time."""
         end = time.perf_counter() + self._shrink_s
         error_kind = _kind(failed_run.error)
         # A simpler run rarely needs more steps. The limit ends runs that get stuck.

@@ -1,5 +1,9 @@
 """`SimulationFailure`, the error of `explore`: a failing run, its simplest form, and how to repeat
 it.
+
+A run's *trace* has its events, and its *tape* its random choices, the *draws*. To *shrink* a run is
+to find one that fails in the same way with fewer faults and with more draws of 0, the simplest
+choice.
 """
 
 from __future__ import annotations
@@ -14,9 +18,11 @@ from holon_actors.testing._choices.tape import Tape
 from holon_actors.testing.trace import Trace
 from holon_actors.util.wire_names import wire_named
 
-# The message of a failure has so many events as text, events in its diagram, and choices.
+# The events that the message of a failure lists as text.
 _SHOWN = 40
+# The events in its diagram.
 _DRAWN = 25
+# The nonzero choices of a shrunk run are listed only if there are at most this many.
 _CHOICES_SHOWN = 12
 
 

@@ -314,7 +314,8 @@ class Swarm:
         """
         return self._draw_for_store(self._draw_for_nodes(stream), stream)
 
-    # A run draws the faults of the store when it first uses one, so other runs do not list them.
+    # A run draws the faults of the store only when it first uses the store. So the plan of a run
+    # without a store does not list them.
 
     def _draw_for_nodes(self, stream: Stream) -> FaultPlan:
         plan = replace(self.worst, **{name: _DEFAULTS[name] for name in _OF_STORE})
@@ -327,6 +328,7 @@ class Swarm:
         return self._draw(plan, [name for name in self.worst.active if name in _OF_STORE], stream)
 
     def _draw(self, plan: FaultPlan, faults: Sequence[str], stream: Stream) -> FaultPlan:
+        """Turn each of `faults` off, or on at a random strength, and return the changed plan."""
         for fault in faults:
             if chance(stream, f"swarm {fault}", 0.5):
                 switch = _FAULTS[fault][0]

@@ -286,7 +286,10 @@ class SimNetwork:
             transport.busy_until_ns = math.inf if busy else min(transport.busy_until_ns, now_ns)
 
     def _quiet_s(self, channel: SimChannel) -> float:
-        """See `WatchedChannel.quiet_s`. Only busy nodes show signs of life other than frames."""
+        """Return the seconds since the other end has last shown a sign of life apart from frames;
+        see `WatchedChannel.quiet_s`. Only a busy node shows such signs, as its connections stay
+        alive. For a node that has never been busy, the result is infinite.
+        """
         other = self._other_end(channel)
         if other is None or other.busy_until_ns < 0 or channel.closed:
             return math.inf

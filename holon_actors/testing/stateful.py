@@ -42,6 +42,7 @@ __all__ = ["SimulationMachine", "initialize", "invariant", "rule"]
 
 Function: TypeAlias = Callable[..., Any]
 
+# An order is the seed for the order of callbacks during one function.
 _ORDERS = st.integers(0, 2**16)
 # A place chooses one of the nodes that qualify, by its index modulo their number.
 _PLACES = st.integers(0, 7)
@@ -133,6 +134,7 @@ class SimulationMachine(stateful.RuleBasedStateMachine):
         self._inside(self.sim.network.heal)
 
     def _may(self, fault: str, state: str) -> bool:
+        """Return whether a fault is turned on, and a restartable node is in `state`."""
         return fault in self.faults and bool(self._nodes(state))
 
     def _nodes(self, state: str) -> list[str]:
@@ -187,6 +189,8 @@ class SimulationMachine(stateful.RuleBasedStateMachine):
 
 
 def _stepping(function: Callable[..., Any]) -> Callable[..., Any]:
+    """Wrap a function of a machine, so that it runs in the simulation and takes an `order`."""
+
     @functools.wraps(function)
     def step(self: SimulationMachine, order: int = 0, **arguments: Any) -> Any:
         return self.run_step(function, order, **arguments)

@@ -2,6 +2,9 @@
 
 An operation is a request from the calling node to the node "store", and a response. Both are timers
 that belong to no node, so a commit that is on its way is applied also if its caller has crashed.
+
+The link between the two nodes may be *cut*, which loses what is sent, or *held*, which delays it
+until the link is released. A `Life` is one node from a start to its crash.
 """
 
 from __future__ import annotations
@@ -23,6 +26,7 @@ from holon_actors.testing.network import SimNetwork
 from holon_actors.testing.profiles import StoreProfile
 
 _TIMEOUT_NS = 10 * S  # A real store has the same time limit.
+# The time between two checks of whether a held link is released.
 _HELD_RETRY_NS = S // 10
 _HELD_MAX_NS = 60 * S  # A request or a response on a link that is held for longer is lost.
 _NOTICED = Exponential(0.5)  # the time until a caller sees that its connection is broken
@@ -146,6 +150,7 @@ class SimStore:
         )
 
     async def _call(self, kind: str, run: Callable[[], Any]) -> Any:
+        """Send a request, with the faults of the profile, and wait for its response."""
         node = _name_of(NODE.get())
         call = _StoreCall(node, kind, run, self._loop.create_future(), self._timing.now_ns)
         if self._is_cut(node, self.name):
@@ -172,6 +177,7 @@ class SimStore:
                 self._after(self._delay_ns(self.name, call.node), self._respond, call, result)
 
     def _apply(self, call: _StoreCall) -> None:
+        """Apply a late commit, whose caller has already got a failure."""
         call.run()
         self._network._report("applied", call.node, self.name, "a late commit")
 

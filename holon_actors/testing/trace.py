@@ -1,7 +1,8 @@
 """The events of a simulated run: messages, failures and faults with their virtual times.
 
-A trace can be printed as text or as a Mermaid sequence diagram. Events are recorded by
-`_kernel.recording` while the program runs.
+A trace can be printed as text or as a Mermaid sequence diagram. While the program runs,
+`_kernel.recording` records each event as a *note*, a plain tuple. A note becomes an `Event` when it
+is read.
 """
 
 from __future__ import annotations
@@ -121,6 +122,7 @@ def _is_inner(event: Event) -> bool:
 
 
 def _drawn(event: Event, ids: dict[str, str]) -> Iterator[str]:
+    """Yield the Mermaid line for an event, if it has one. `ids` are the participants' aliases."""
     if event.kind == "handled":
         return  # the arrow of the message has been drawn
     who = ids.get(event.who)

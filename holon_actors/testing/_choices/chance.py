@@ -1,7 +1,10 @@
 """Turns draws, which are integers, into probabilities, times and picks.
 
-A draw of 0 is always the simplest outcome, as everywhere on the tape: it is never a fault, adds no
-time, and picks the first of several items.
+A *draw* is one random choice of a run: an integer below a bound. It comes from a *stream*, which
+records it so that the run can be repeated.
+
+A draw of 0 is always the simplest outcome: it is never a fault, adds no time, and picks the first
+of several items.
 """
 
 from __future__ import annotations

@@ -1,10 +1,13 @@
 """Generates all orders in which callbacks can run, starting with those closest to the plain order.
 
-A schedule is a list of picks among ready callbacks; 0 is the oldest callback, and all picks after
-the end of the list are 0. A pick other than 0 is a departure. A run shows how many callbacks were
-ready at each pick. New schedules are made by adding a departure after the last one, so that each
-schedule is generated exactly once, and schedules with fewer departures come first (as in
-delay-bounded scheduling: Emmi, Qadeer and Rakamaric, 2011).
+A *schedule* is a list of picks among ready callbacks. The pick 0 is the oldest callback, and all
+picks after the end of the list are 0. So the empty schedule is the *plain order*, that of asyncio.
+A pick other than 0 is a *departure*.
+
+A run shows how many callbacks were ready at each pick. New schedules are made by adding a departure
+after the last one: (1,) leads to (1, 1), (1, 0, 1) and so on. So each schedule is generated exactly
+once, and schedules with fewer departures come first (as in delay-bounded scheduling: Emmi, Qadeer
+and Rakamaric, 2011).
 """
 
 from __future__ import annotations

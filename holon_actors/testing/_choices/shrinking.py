@@ -1,8 +1,8 @@
 """Simplifies a failing run, as long as it fails in the same way.
 
 First faults are turned off one by one. Then draws are set to 0, the simplest choice, in smaller and
-smaller groups: a form of delta debugging (Zeller and Hildebrandt, 2002) on the tape. A changed tape
-may no longer match its run. Where it does not, 0 is drawn.
+smaller groups: a form of delta debugging (Zeller and Hildebrandt, 2002) on the tape. After such a
+change the program may ask for other draws than the tape has. Each of those is 0.
 
 A *draw* is one random choice of a run: an integer below a bound. Each purpose, such as the network,
 has its own *stream* of draws, and a *tape* records all streams of a run.
@@ -61,13 +61,15 @@ class Shrinker:
     def _leave_out_faults(self) -> None:
         for name in tuple(getattr(self.best.faults, "active", ())):
             fewer = self.best.faults.without(name)
-            # The tape may not fail without this fault. Then one of a few seeds may.
+            # Without this fault, the run of the tape may pass. Then a few seeds are tried, in case
+            # one of them fails.
             sources: list[Tape | int] = [self.best.tape, *range(_SEEDS_TRIED)]
             for source in sources:
                 if self._try(fewer, source):
                     break
 
     def _zero_draws(self, stream: str) -> None:
+        """Set as many draws of a stream to 0 as possible, in ever smaller groups."""
         size = len(_nonzero(self.best.tape, stream))
         while size and not self._expired():
             progress = self._zero_pieces(stream, size)

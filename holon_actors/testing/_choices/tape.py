@@ -16,8 +16,13 @@ from typing import Any, NamedTuple, Protocol
 
 from holon_actors.testing.errors import TapeMalformed, TapeMismatch
 
-# The streams are for the order of callbacks, the network, disks and the store, faults of nodes,
-# the scenario's own draws, and the plan of faults that `FaultPlan.swarm` draws.
+# What each stream decides:
+# - "sched": the order of callbacks;
+# - "net": the network;
+# - "disk": the disks and the store;
+# - "clock": the faults of nodes, such as crashes and skewed clocks;
+# - "work": the scenario's own draws;
+# - "plan": the plan of faults that `FaultPlan.swarm` draws.
 STREAMS = ("sched", "net", "disk", "clock", "work", "plan")
 _VERSION = 1
 

@@ -1,4 +1,9 @@
-"""An open file of a simulated disk."""
+"""An open file of a simulated disk.
+
+`DiskState` has the content, and an `Inode` is one file in it. The `Device` decides on delays and
+failures. A file is *poisoned* once a sync of it has failed: every further sync then fails too,
+until a crash. A `Told` is a callback that gets the error of a sync, or None.
+"""
 
 from __future__ import annotations
 

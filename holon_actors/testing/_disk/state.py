@@ -48,10 +48,10 @@ Change: TypeAlias = Write | Truncate
 class Inode:
     """A file, independent of its names."""
 
-    serial: int
-    content: bytearray = field(default_factory=bytearray)
-    durable: bytearray = field(default_factory=bytearray)
-    pending: list[Change] = field(default_factory=list)
+    serial: int  # counts the files in the order of their creation
+    content: bytearray = field(default_factory=bytearray)  # what programs read
+    durable: bytearray = field(default_factory=bytearray)  # what is sure to survive a crash
+    pending: list[Change] = field(default_factory=list)  # the changes that are not synced
     poisoned: bool = False  # True after a failed sync
 
     def change(self, change: Change) -> None:

@@ -1,7 +1,9 @@
 """A history of calls, prepared for the search.
 
-The search does not use times. It sees the sequence of returns, and for each return the calls that
-are open at that moment. A call comes before a return at the same time.
+The search (`search.py`) looks for one order of the calls that explains all their results. It does
+not use times. It sees the sequence of *returns*, the moments at which calls end, and for each
+return the calls that are *open*: started, and not returned earlier. If one call starts at the time
+at which another returns, the start counts as first.
 """
 
 from __future__ import annotations
@@ -120,6 +122,7 @@ def _check_times(operation: Operation) -> None:
 
 
 def _previous(operations: Sequence[Operation]) -> list[int]:
+    """Return `OperationHistory.previous`. Raises `InvalidHistory` if a client's calls overlap."""
     latest: dict[Any, int] = {}
     previous = [-1] * len(operations)
     for i, operation in enumerate(operations):

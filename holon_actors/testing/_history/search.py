@@ -1,10 +1,14 @@
 """The search for an order of calls that explains a history.
 
+The search is depth-first: it adds one call at a time to the order, and applies it to a *model*,
+which says what the call should return. A *return* is the end of a call. Returns are numbered by
+time, and a call is *open* from its start to its return.
+
 The set of calls already in the order grows to the length of the history. To keep it small, the
-search stores only a number `front` and a bit mask: all operations that returned before return
-number `front` are in the set, and the mask marks the members among the calls open at that return.
-No further call can be in the set, as a call can only be added after all calls that returned before
-its start.
+search stores only a number `front` and a bit mask. All calls that returned before return number
+`front` are in the set, and the mask marks the members among the calls open at that return. No
+further call can be in the set, as a call can only be added after all calls that returned before its
+start.
 """
 
 from __future__ import annotations
@@ -93,6 +97,7 @@ class Search:
         memo = _Memo()
         furthest = 0
         order: list[int] = []
+        # For each call in `order`: the candidates left to try in its place, and the node before it.
         path: list[tuple[Iterator[int], _Node]] = []
         candidates = iter(open_at[0])
         while True:
@@ -101,6 +106,7 @@ class Search:
                 if after is not None and memo.add(after):
                     break
             else:
+                # No candidate can be next, so take back the last call of the order.
                 if not path:
                     return None, furthest
                 candidates, node = path.pop()
@@ -129,6 +135,7 @@ class Search:
         elif i not in history.awaited and after == state:
             return None  # a pending call without effect is never needed in the order
         mask |= bit
+        # Move the front past the returns whose calls are in the order, and clear their bits.
         returned = history.return_bits
         while front < goal and mask & returned[front]:
             mask ^= returned[front]

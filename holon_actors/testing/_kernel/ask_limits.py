@@ -1,8 +1,11 @@
 """The time limits of asks in a simulation.
 
-The kernel keeps the time limit of an ask with the actor that is asked. In a simulation the node of
-that actor may pause or crash while an actor of another node waits. So the limits of asks from other
-nodes are kept outside of all nodes.
+The actor kernel keeps the time limit of an ask with the actor that is asked. In a simulation the
+node of that actor may pause or crash, and its timers with it, while an actor of another node waits.
+So the limits of such *foreign* asks are kept outside of all nodes.
+
+A `Life` is one simulated node from a start to its crash, and `NODE` holds the life whose code is
+running. A `Cell` is the kernel's object for a local actor.
 """
 
 from __future__ import annotations

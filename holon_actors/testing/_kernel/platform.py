@@ -2,6 +2,9 @@
 
 The event loop of the simulation has the platform as an attribute. Every system that is created
 while the loop runs is therefore simulated, also outside of the nodes.
+
+A `Cell` is the kernel's object for a local actor. The *recorder* collects the events for the run's
+trace, and `Waits` follows the pending asks in order to find deadlocks.
 """
 
 from __future__ import annotations
@@ -70,6 +73,7 @@ class SimPlatform:
         self.network: SimNetwork
         self._loop = loop
         self._seed = seed
+        # By name: how many systems with that name have been created.
         self._starts: dict[str, int] = {}
 
     def rng(self, system: ActorSystem) -> random.Random:

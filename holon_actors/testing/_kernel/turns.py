@@ -2,6 +2,10 @@
 
 The scheduler of the event loop can therefore choose among actors and tasks alike, and run anything
 between two messages.
+
+Such a callback is a *turn* of the actor. A `Cell` is the kernel's object for a local actor, and an
+`Envelope` is a tuple that starts with a message and its sender. The *recorder* collects the events
+for the run's trace.
 """
 
 from __future__ import annotations

@@ -4,6 +4,10 @@ An actor waits in its handler if the task that runs the handler awaits an ask. T
 reply only when its own handler is done. If that handler waits for a third actor, and so on back to
 the first one, none of the actors ever continues. A deferred reply is not part of a cycle, as any
 other code may still send it.
+
+A `Life` is one simulated node from a start to its crash, and `NODE` holds the life whose code is
+running. A `Cell` is the kernel's object for a local actor. An `Envelope` is a tuple that starts
+with a message, its sender and the future for the reply.
 """
 
 from __future__ import annotations
@@ -73,6 +77,7 @@ class Waits:
         return wait
 
     def _find_cycle(self, first: Cell) -> None:
+        """Follow the asks from one actor, and report a cycle if they lead back to it."""
         steps: list[Wait] = []
         cell = first
         while True:

@@ -50,6 +50,7 @@ def is_dead(task: asyncio.Task[Any]) -> bool:
 
 
 def _wind_down_after(loop: SimLoop, error: BaseException) -> None:
+    """Call `_wind_down` for a failed run, and add its errors to `error` as notes."""
     try:
         _wind_down(loop)
     except errors.UnhandledErrors as more:
@@ -61,6 +62,7 @@ def _wind_down_after(loop: SimLoop, error: BaseException) -> None:
 
 
 def _wind_down(loop: SimLoop) -> None:
+    """Cancel the tasks and close the async generators. Raises `UnhandledErrors`."""
     for _ in range(_LAST_CANCELS):  # cancelled tasks may start new ones
         _cancel(loop, loop.living_tasks())
     loop.stop_tracing()  # async generators end in an order that the program does not determine

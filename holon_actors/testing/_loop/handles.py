@@ -1,5 +1,7 @@
 """Describes callbacks of the event loop: owner, name, and the object that a task waits for.
 
+A callback's *owner* is the task, actor or other object that it works for.
+
 Names are the same in every process, as they contain no memory address and no process-wide counter.
 """
 

@@ -5,9 +5,12 @@ with a deadlock, as nothing can ever happen again. Everything in asyncio that ne
 and timers works as usual; operations that need the world outside are rejected. Errors that nothing
 handles fail the run.
 
+A *step* is the run of one callback. A `Life` is one simulated node from a start to its crash, and
+`NODE` holds the life whose code is running. `Idlers` skip the polls of idle durable engines.
+
 The order of callbacks is the same on every version of Python, as long as its standard library
 schedules the same callbacks. For `asyncio.wait_for` this changed in 3.12. The callbacks that 3.14
-has added to `gather` and `shield` are no steps.
+has added to `gather` and `shield` do not count as steps.
 """
 
 from __future__ import annotations
@@ -90,11 +93,11 @@ class SimLoop(VirtualTimeLoop):
         self._sweep_at = _SWEEP_EVERY
         self._moved_at = 0  # the step at which time last moved
         self._tasks: list[asyncio.Task[Any]] = []
-        self._tasks_kept = _ENDED_KEPT
+        self._tasks_kept = _ENDED_KEPT  # the length at which `_tasks` is cleaned up next
         self._task_number = 0
         self._future_number = 0
         self._failures: list[dict[str, Any]] = []
-        self._must_fail = False
+        self._must_fail = False  # whether the run ends when the current callback returns
         self._time_max_ns = time_max * _NS
         self._abort: BaseException | None = None
         self._any_node_stopped = False  # True once a node has been crashed or paused

@@ -60,8 +60,9 @@ class Pct:
         if depth < 1 or steps < 1:
             raise ValueError(f"depth {depth} and steps {steps} must be at least 1")
         self._draw = stream.draw
+        # The steps at which the owner that would run gets the lowest priority.
         self._changes = sorted(stream.draw("change", steps) for _ in range(depth - 1))
-        self._lowest = 0
+        self._lowest = 0  # the priority that the last such change has given
         self._step = 0
         self._priorities: dict[int, int] = {}  # by id, as different owners may compare equal
         self._owners: dict[int, weakref.ref[object]] = {}

@@ -3,6 +3,9 @@
 Time stands still while callbacks run, and moves only from timer to timer. The order of callbacks is
 decided in `loop`. The clock of a node may be early, late, fast or slow. A timer follows the clock
 of the node in whose context it runs.
+
+*True* time is the simulation's own, which is the same for all nodes. A `Life` is one simulated node
+from a start to its crash, and `NODE` holds the life whose code is running.
 """
 
 from __future__ import annotations

@@ -1,6 +1,9 @@
 """The actions of a nemesis as values, and the planner that decides on their times. Pure code
 without a clock or an event loop.
 
+The *nemesis* injects the faults of a `FaultPlan` into a simulation. An *act* is one thing that it
+does, such as `Crash` or `Restart`. Random choices are *drawn* from streams, which record them.
+
 Each recurring fault has a separate schedule: it happens, may last for some time, and happens again
 after a drawn time. The next partition is planned only after the end of the last. The planner
 remembers the faults in effect, so that all can be ended at any time.
@@ -170,6 +173,7 @@ class FaultPlanner:
     # The schedules of the faults
 
     def _happen(self, fault: str, now_ns: int, view: NodesView) -> list[Act]:
+        """Return the acts of a fault that is due, and plan its next time."""
         if fault == "partition":
             return self._partition(now_ns, view)
         self._next(fault, now_ns)
@@ -267,6 +271,7 @@ class FaultPlanner:
         return a, pick(self._net, f"{fault} to", [node for node in nodes if node != a])
 
     def _victim(self, view: NodesView, fault: str) -> str | None:
+        """Draw a node to take down. Returns None if none is up, or too many are down."""
         limit = self._plan.down_max
         if limit is None:
             limit = max(1, (len(view.restartable) - 1) // 2)

@@ -75,6 +75,7 @@ class Nemesis:
         self._network.calm()
 
     def _arm(self) -> None:
+        """Set the timer for the planner's next action, if it has one."""
         due_ns = self._planner.next_ns
         if due_ns is not None:
             neutral = self._timing.neutral

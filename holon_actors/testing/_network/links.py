@@ -1,8 +1,9 @@
 """The link from one node to another: the frames on their way, and the times of their arrival. Pure
 code: time and random draws are arguments, and the link calls nothing.
 
-Most faults are decided when frames are sent. Cuts also affect frames on their way. Unless the
-profile says otherwise, frames arrive in order: none is due before earlier ones.
+The link's *profile* gives its delays, and the probabilities of its faults. Most faults are decided
+when frames are sent. A *cut* between the two nodes also drops the frames that are already on their
+way. Unless the profile says otherwise, frames arrive in order: none is due before earlier ones.
 """
 
 from __future__ import annotations
@@ -78,6 +79,7 @@ class SimLink(Generic[T]):
         return start_ns + delay_ns + self.extra_ns
 
     def _accept(self, due_ns: int, item: T) -> None:
+        """Queue an item. By chance it is delayed so that others may overtake it, or is copied."""
         profile = self.profile
         stream = self._stream
         if chance(stream, self._reorder_label, profile.reorder):

@@ -1,10 +1,13 @@
 """Connects a link to the event loop: a timer for the next arrival, and the delivery to the
 receiver.
 
-Each callback of the loop delivers the frames of one send, so that the scheduler can run any other
-callback between two deliveries. The timer runs in the context of the receiving node. A paused node
-therefore receives nothing until it is resumed, and a crashed node never does. The capacity of the
-link bounds the frames that wait for a node.
+A *link* (`links.py`) holds what one simulated node has sent to another, and knows when it arrives.
+A *packet* is the frames of one send.
+
+Each callback of the loop delivers one packet, so that the scheduler can run any other callback
+between two deliveries. The timer runs in the context of the receiving node. A paused node therefore
+receives nothing until it is resumed, and a crashed node never does. The capacity of the link bounds
+the frames that wait for a node.
 """
 
 from __future__ import annotations
@@ -79,6 +82,7 @@ class Route:
         return self._timing.neutral if transport is None else transport.context
 
     def _arrive(self, context: Context) -> None:
+        """Deliver or drop the next packet. `context` is the one in which the timer was set."""
         self._timer = None
         link = self.link
         if not link.arriving(self._timing.now_ns):
@@ -115,6 +119,7 @@ class Route:
             self._lost(reason)
 
     def _signal_capacity(self) -> None:
+        """Tell the channels that found the link full to send again, once it is half empty."""
         if self._refused and self.link.half_empty:
             rejected, self._refused = self._refused, {}
             for channel in rejected:

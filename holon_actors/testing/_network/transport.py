@@ -23,9 +23,9 @@ if TYPE_CHECKING:
 class SimConnection:
     """The data that both ends of a connection share."""
 
-    endpoint: str
-    dialled: SimChannel
-    accepting: SimChannel | None = None
+    endpoint: str  # the address that was dialled
+    dialled: SimChannel  # the dialling end, which `dial` has returned
+    accepting: SimChannel | None = None  # None until the first frames arrive
 
 
 class SimChannel:

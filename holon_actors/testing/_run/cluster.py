@@ -1,4 +1,9 @@
-"""The nodes of a simulation: actor systems that can crash, restart, pause and resume."""
+"""The nodes of a simulation: actor systems that can crash, restart, pause and resume.
+
+A `Life` is one simulated node from a start to its crash, and `NODE` holds the life whose code is
+running. A restart starts a new life. A *paused* node runs no code, as after SIGSTOP. A *busy* node
+runs none either, but keeps its connections.
+"""
 
 from __future__ import annotations
 
@@ -40,12 +45,12 @@ class SimNode:
     """A node, with its name, options and present life."""
 
     name: str
-    start: Start | None
-    options: dict[str, Any]
+    start: Start | None  # spawns the node's actors, at each start
+    options: dict[str, Any]  # for `ActorSystem`
     life: Life = field(init=False)
     system: ActorSystem = field(init=False)
     clock: Clock = field(default_factory=Clock)
-    lives: int = 0
+    lives: int = 0  # how often it has started
     busy: bool = False  # Its life is paused, but its connections stay alive.
     busy_timer: asyncio.TimerHandle | None = None
 
@@ -79,6 +84,7 @@ class SimNodes:
         return node.system
 
     def _begin(self, node: SimNode) -> None:
+        """Start a new life of a node, with a new actor system."""
         node.lives += 1
         # An empty context: a copy of the caller's would carry the variables of the caller.
         context = contextvars.Context()

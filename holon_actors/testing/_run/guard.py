@@ -52,8 +52,8 @@ class Guard:
     def __init__(self, now_ns: Callable[[], int], rng: random.Random) -> None:
         self.now_ns = now_ns
         self.rng = rng
-        # The state of the `random` module: inside the block that of the program outside, and
-        # between two blocks that of the simulation.
+        # The state of the `random` module that is not in use. Within the `with` block, it is the
+        # state of the program outside. Between two blocks, it is the state of the simulation.
         self._global_state: Any = None
         self._outer: Guard | None = None
 
@@ -81,8 +81,8 @@ class _Patches:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._saved: list[tuple[Any, str, Any]] = []
-        self._collecting = False
+        self._saved: list[tuple[Any, str, Any]] = []  # owner, name and original value
+        self._collecting = False  # whether automatic garbage collection was on before
         self._loggers: list[logging.Logger] = []
         self.active: dict[int, Guard] = {}  # by thread
 

@@ -1,9 +1,12 @@
 """Skips the polls and lease renewals of durable engines while nothing happens.
 
-Once a store has been quiet for a moment, repeated work is *parked*: it has no timer, and its lease
-is renewed here whenever time moves. A commit or a fault wakes all of it, each in its usual rhythm.
-Nothing is parked while the store has faults, or on a node that cannot reach it or whose clock
-drifts much.
+A durable engine polls its store, and renews its *lease*, the row that shows that it is alive.
+Simulating each of these calls would make long waits slow.
+
+Once a store has been quiet for a moment, such repeated work is *parked*: it does not run until
+something is due, and its lease is renewed here whenever time moves. A commit or a fault wakes all
+parked work, and each piece then continues at its usual interval. Nothing is parked while the store
+has faults, or on a node that cannot reach the store or whose clock drifts much.
 
 Simulated time moves in *jumps*, from one timer to the next. A `Life` is one node, from a start to
 its crash.
@@ -62,6 +65,7 @@ class Idlers:
         self._parked: dict[_Parked, None] = {}
         self._changed_at = clock()
         self._commit = table.commit
+        # Replace the method on this one table, in order to learn of each commit.
         vars(table)["commit"] = self._watched_commit
 
     def close(self) -> None:
@@ -111,6 +115,7 @@ class Idlers:
                 self.wake_all()  # the other work was parked on the promise of this renewal
 
     def _wake(self, parked: _Parked) -> None:
+        """Unpark work. It runs at the next time at which it would have run without parking."""
         self._parked.pop(parked, None)
         self.remove(parked)
         period_s = parked.idle.delay_s

@@ -2,10 +2,12 @@
 
 An outcome is an exception of `pytest.fail`, `skip` or `exit`, or a `RealWorldRefused`. Supervisors,
 retries and the user's own code catch exceptions in many places, so outcomes are noted where they
-are created. Their constructors stay wrapped, which has no effect outside of a test.
+are created: the constructors of their classes are wrapped. The wrappers are never removed, and have
+no effect outside of a test.
 
-A test may expect an outcome, as with `pytest.raises`. Only its bytecode shows that. This is a guess
-and is frozen: it runs only in tests, and gains no further rule.
+A test may expect an outcome, as with `pytest.raises`. That is inferred from the test's bytecode: an
+outcome counts as expected if it reaches a function that names its class. This is a guess and is
+frozen: it runs only in tests, and gains no further rule.
 """
 
 from __future__ import annotations
@@ -59,6 +61,7 @@ class Outcomes:
 
 @functools.cache
 def _wrap(kind: Any) -> None:
+    """Make the constructor of an exception class report each instance to those watching."""
     real = kind.__init__
 
     @functools.wraps(real)
@@ -73,8 +76,8 @@ def _wrap(kind: Any) -> None:
 
 def _is_expected(error: BaseException) -> bool:
     """Return True if an outcome has reached a function that names its class, as for
-    `pytest.raises`. So does one that was caught during an import, where libraries try what the
-    platform supports.
+    `pytest.raises`. An outcome that was caught during an import also counts as expected, because
+    libraries try there what the platform supports.
     """
     frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
     if not frames:  # it was never raised

@@ -2,6 +2,11 @@
 
 `Simulation` is the public interface. A run can execute several coroutines one after the other on
 the same loop, and ends with `finish`.
+
+The *platform* gives actor systems their simulated dispatcher, timers and transport. The *nemesis*
+injects the faults of the fault plan. All random choices come from named *streams*, which record
+them on a *tape*. An *outcome* is an exception such as that of `pytest.fail`, which has to end the
+test even if the program catches it.
 """
 
 from __future__ import annotations
@@ -40,7 +45,8 @@ T = TypeVar("T")
 
 # The virtual seconds that each actor system has to shut down at the end of a run.
 _SHUTDOWN_S = 10.0
-# A run that is shorter than this part of the mean time between two faults hardly ever has one.
+# A run that is shorter than this fraction of the mean time between two faults hardly ever has such
+# a fault, which `unusable_faults` reports.
 _LEAST_CHANCE = 0.01
 
 
@@ -144,6 +150,7 @@ class SimulationRun:
         return self.store
 
     def _idlers_of(self, store: object) -> Idlers | None:
+        """Return what skips the idle polls of a store's engines, or None for a real store."""
         from holon_actors.testing._run.idlers import Idlers  # noqa: PLC0415  # imports `durable`
 
         loop = self.loop

@@ -8,11 +8,11 @@ from html import escape
 from holon_actors.durable.testing import Entry
 
 # These sizes are in pixels.
-_ROW = 24
-_TOP = 84
+_ROW = 24  # The height of one entry.
+_TOP = 84  # The position of the first entry, below the title.
 _MARGIN = 20
-_CHARACTER = 7.9
-_LANE = 16  # A lane is the vertical line of one job.
+_CHARACTER = 7.9  # The width of one character.
+_LANE = 16  # The distance between two lanes. A lane is the vertical line of one job.
 
 _LANES_MAX = 12  # Further jobs share the last lane.
 _TEXT_MAX = 110  # Longer texts are cut to this number of characters.
