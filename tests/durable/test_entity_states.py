@@ -131,6 +131,7 @@ def test_classes_that_cannot_work_are_rejected_at_once():
         ([entity(plain), entity(plain)], "two entity classes"),
         ([entity(Line)], "'size' of Line needs a default"),
         ([entity(plain, version=2)], "upgrade"),
+        ([entity(plain, lambda cls, stored, version: stored)], "never called.*version=2"),
         ([entity(plain, lambda cls, stored: stored, version=2)], "upgrade must take"),
         ([entity(dict)], "dataclass or a pydantic model"),
         ([type("Bare", (Entity,), {})], r"Entity\[State\]"),

@@ -31,7 +31,9 @@ NAME = Name("Cart", "c")
 
 
 def kind(state_class, upgrade=None):
-    members = {"upgrade": classmethod(lambda cls, state, version: upgrade(state))}
+    members = {}
+    if upgrade:
+        members["upgrade"] = classmethod(lambda cls, state, version: upgrade(state))
     options = {"version": 2 if upgrade else 1}
     return EntityType(
         new_class("Cart", (Entity[state_class],), options, lambda b: b.update(members))

@@ -176,6 +176,11 @@ class EntityType:
         upgrade = getattr(cls.upgrade, "__func__", None)
         if self.version > 1 and upgrade is vars(Entity)["upgrade"].__func__:
             raise ConfigError(f"{where} has version={self.version}, but no classmethod `upgrade`")
+        if self.version == 1 and "upgrade" in vars(cls):
+            raise ConfigError(
+                f"{where} defines `upgrade`, which is never called while its version is 1:"
+                f" write class {cls.__name__}(..., version=2), or remove the method"
+            )
 
         self._state_class = get_origin(cls._state_class) or cls._state_class
         self._hints = _hints_of_state(where, cls._state_class)
