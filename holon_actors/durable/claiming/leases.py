@@ -389,7 +389,7 @@ class Leases:
             write = Write(row.key, row.stamp, self._connection.new_row_version(), None)
             if await self._connection.write(self._with_change(write)):
                 self.holders.remove(lease.engine)
-                _log.warning("engine %s is gone: its work is taken over", lease.engine)
+                _log.warning("engine %s is gone: its work is taken over", engine_in_words(lease))
         if dead or not {*previous_holders} <= {*self.holders}:
             self.expect_orphans()
         return bool(dead)
@@ -419,6 +419,15 @@ class Leases:
 def this_process() -> list[Any]:
     """Return the machine, the process id, and what distinguishes it from others with that id."""
     return [_machine(), os.getpid(), _token(os.getpid())]
+
+
+def engine_in_words(lease: Lease) -> str:
+    """Return the id of an engine with its process and host, by which an operator can find it."""
+    if not lease.process:
+        return lease.engine
+    machine, pid, _ = lease.process
+    host, _, _ = machine.partition(" ")
+    return f"{lease.engine} (process {pid} on {host})"
 
 
 def is_gone(process: list[Any]) -> bool:
