@@ -202,6 +202,17 @@ async def test_a_flow_that_may_run_once_only_is_not_tried_again_after_an_error_o
     assert "may have run" in reasons["1"]
 
 
+async def test_each_dead_letter_is_logged_once_with_its_cause(caplog) -> None:
+    broker = Broker(b"1", b"-1", b"{")
+    async with ScriptedConsumer(broker, double, max_attempts=1):
+        await until(lambda: len(broker.settled) == 3)
+
+    failed, unreadable = sorted(line for line in caplog.messages if "dead letter" in line)
+    assert failed == "source, 1 becomes a dead letter: ValueError: negative"
+    assert unreadable.startswith("source, 2 becomes a dead letter: ")
+    assert "not JSON" in unreadable
+
+
 async def test_a_result_that_cannot_be_written_is_a_dead_letter() -> None:
     broker = Broker(b"1")
     async with ScriptedConsumer(broker, flow(lambda x: object()), max_attempts=5):

@@ -634,6 +634,10 @@ class Session:
     def _settle(self, settled: Settled) -> None:
         if settled.reason is not None:
             settled.secrets = self._settings.secrets_in(settled.message)
+            place = settled.message.place
+            _logger.error(
+                "%s, %s becomes a dead letter: %s", self.source.name, place, settled.reason
+            )
         message = settled.message
         self._running.pop(message, None)
         self._calls.pop(message, None)
