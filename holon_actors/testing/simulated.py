@@ -54,11 +54,17 @@ def simulated(
         signature = signature_of(scenario)
         if "sim" not in signature.parameters:
             raise ConfigError(f"{scenario.__qualname__} needs a parameter named sim")
+        position = list(signature.parameters).index("sim")
+        is_positional = signature.parameters["sim"].kind is not inspect.Parameter.KEYWORD_ONLY
 
         @functools.wraps(scenario)
         def test(*args: Any, **kwargs: Any) -> None:
             async def run(sim: Simulation) -> None:
-                await scenario(*args, sim=sim, **kwargs)
+                # Hypothesis passes its values by position, as if there were no parameter `sim`.
+                if is_positional and len(args) > position:
+                    await scenario(*args[:position], sim, *args[position:], **kwargs)
+                else:
+                    await scenario(*args, sim=sim, **kwargs)
 
             # The line that repeats a run has to name a function that takes a simulation.
             run.__name__ = f"{scenario.__name__}.__wrapped__"

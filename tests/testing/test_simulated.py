@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from hypothesis import given, settings, strategies
 
 from holon_actors import ConfigError
 from holon_actors.testing import (
@@ -175,3 +176,18 @@ def test_the_printed_line_and_the_shrunk_tape_repeat_the_failure(strategy: Any) 
     options = {k: v for k, v in options.items() if k in ("strategy", "steps")}
     with pytest.raises(type(failure.error)):
         Simulation.replay(run.tape, faults=run.faults, **options).run(broken)
+
+
+def test_hypothesis_can_generate_the_other_arguments() -> None:
+    calls = []
+
+    @settings(max_examples=3, deadline=None, database=None, derandomize=True)
+    @given(amount=strategies.integers(1, 9))
+    @simulated(seeds=1)
+    async def scenario(sim, amount):
+        calls.append((type(sim), amount))
+
+    scenario()
+
+    assert len(set(calls)) == 3
+    assert all(kind is Simulation and 1 <= amount <= 9 for kind, amount in calls)
