@@ -37,7 +37,8 @@ class RedisStreamConsumer(Consumer):
     - `output_maxlen`, `dlq_maxlen`: the maximum number of entries in those streams. A new entry
       deletes the oldest one, even if no group has read it. By default there is no limit.
     - `format`: the format of inputs and results: "json", "msgpack" or "bytes".
-    - `concurrency`: the number of entries that are processed concurrently.
+    - `concurrency`: the number of entries that are processed concurrently. Entries have no key, so
+      they keep their order only with `concurrency=1`, in a group with one consumer.
     - `timeout`: the flow's time limit, such as 30 or "30s".
     - `engine`: runs the flow. By default the consumer creates one. `priority` applies to a shared
       engine.
