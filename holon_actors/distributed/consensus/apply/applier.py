@@ -3,6 +3,11 @@
 Pure: entries in, outcomes out. The client sessions, the group's time and the configuration are kept
 beside the state and are a part of every snapshot, as the same entries must have the same outcomes
 on every member.
+
+A client numbers its commands within a *session*, which keeps their outcomes so that a repeated
+command is not applied twice. An *outcome* is the result, failure or rejection of a command. The
+*group's time* is a clock that all members share, because the leader writes it into each entry of
+commands as a *stamp*. The *configuration* lists the members.
 """
 
 from __future__ import annotations
@@ -70,6 +75,7 @@ class Applier:
         self.changed_topics = machine.changed_topics
         self._sessions = Sessions()
         self._reader = EntryReader()
+        # The index of the last entry that was applied completely. `term` is the term of that entry.
         self.index = 0
         self.term = 0
         self.configuration = configuration  # as of `index`
@@ -145,13 +151,15 @@ class Applier:
         result_of = self._result
         now = self.now
         count = 0
-        # This session stands in for an expired one: all sequence numbers are too low for it.
+        # This empty session is used in place of an expired one. Every sequence number is less than
+        # its `below`, so none of its commands is applied.
         expired = session = ClientSession(2**63)
         last_number = -1
         below = session.below
         results = session.results
         for entry, read in zip(entries, readings, strict=False):
             (kind, number, lowest, stamp, left_out), commands = read
+            # Only an entry with exactly one ordinary command (kind 0) takes the fast path below.
             if kind or left_out or len(commands) != 1:
                 session.forget_below(below)
                 self.apply(entry, read, limit - count, late)
@@ -225,6 +233,7 @@ class Applier:
             raise UnreadableEntry(f"the committed entry {index} cannot be read: {error}") from error
 
     def _advance(self, stamp: float) -> None:
+        """Move the group's time forward to `stamp`. An earlier stamp is ignored."""
         if stamp <= self.now:
             return
         self.now = stamp
@@ -234,6 +243,11 @@ class Applier:
     def _commands(
         self, session_number: int, below: int, left_out: list[int], commands: Sequence[Command]
     ) -> Iterable[CommandOutcome]:
+        """Return the outcomes of a session's commands.
+
+        The client has received all results with a number less than `below`. It has given up the
+        commands in `left_out`, so those are not applied.
+        """
         session = self._sessions.touch(session_number)
         if session is None:
             return [Refusal(EXPIRED, "", unknown=False)] * len(commands)
@@ -316,6 +330,7 @@ def origin_of(first: Entry) -> int:
 
 
 def _head(head: Any) -> tuple[int, int, float, int, Sessions]:
+    """Return the index, term, group's time, log id and sessions in the head of a snapshot."""
     try:
         index, term, now, origin, sessions = checked_head(head)
         return index, term, float(now), int(origin), Sessions.from_state(sessions)

@@ -8,6 +8,9 @@ and it passes unchanged through the network and the log. The proposing member pa
     header: [kind, number, below, stamp, left out]    body: ([sequence, class id, payload] ...)
 
 Both are msgpack, as read by `holon_transports.codec`.
+
+A client numbers its commands with *sequence* numbers within a *session*, by which the group detects
+repeats. The *group's time* is a clock that all members share through the log.
 """
 
 from __future__ import annotations
@@ -186,6 +189,10 @@ def _header(*fields: Any) -> bytes:
 
 
 def _entries(decoder: Decoder, items: Iterable[list[Any]]) -> list[Reading]:
+    """Group the items of several concatenated entries into one `Reading` for each entry.
+
+    A header and a command are told apart by their number of fields.
+    """
     # When a member starts, this loop decodes up to a million entries. So it inlines the tests of
     # `_check_header` for the most common headers, and calls `_check_header` only for the others.
     if decoder.classes:

@@ -28,7 +28,7 @@ class ClientSession:
     __slots__ = ("below", "results")
 
     def __init__(self, below: int = 1) -> None:
-        self.below = below
+        self.below = below  # The client has received all results with a lower number.
         self.results: dict[int, CommandOutcome] = {}
 
     def forget_below(self, below: int) -> None:

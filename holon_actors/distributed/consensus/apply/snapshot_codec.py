@@ -142,8 +142,10 @@ class PartReader:
         self._read = read
         self._size = size
         self._offset = 0
+        # The offset at which the current part starts, for error messages.
         self._part_at = 0
         self._ahead = b""  # bytes that were read ahead, some of them used
+        # The offset of `_ahead` in the snapshot.
         self._ahead_at = 0
         self._next: bytes | None = None  # the next part, unpacked ahead
         self._zstandard = _zstandard()
@@ -220,6 +222,7 @@ class PartReader:
         return size
 
     def _take(self, size: int) -> bytes:
+        """Return the next `size` bytes of the snapshot, and move on behind them."""
         start = self._offset - self._ahead_at
         data = self._ahead[start : start + size]
         if len(data) < size <= self._size - self._offset:

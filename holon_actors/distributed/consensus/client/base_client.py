@@ -2,6 +2,10 @@
 
 A call never reports more than the client knows. It ends with a result, with `NoLeader` if the
 request certainly had no effect, or with `OutcomeUnknown` if the request may have had one.
+
+A *pipeline* collects calls of one kind into *batches*, and retries each batch until a member
+replies. An *outcome* is what the reply has for one call: a result, a `Failure` or a `Refusal`.
+Commands belong to a *session*, by which the group detects repeats.
 """
 
 from __future__ import annotations
@@ -128,6 +132,7 @@ class BaseClient:
         call.future.add_done_callback(on_done)
 
     def _unwrap(self, outcome: CommandOutcome) -> Any:
+        """Return the result in a command's outcome, or raise the error that it stands for."""
         if type(outcome) is Failure:
             raise CommandFailed(outcome.type_name, outcome.message)
         if type(outcome) is Refusal:
@@ -208,12 +213,14 @@ class BaseClient:
     # --- internals ---
 
     def _limit(self, timeout: float | None) -> float:
+        """Return the timeout of a call in seconds. None stands for the system's `ask_timeout`."""
         timeout_s = self._system.ask_timeout if timeout is None else timeout
         return timeout_s if timeout_s > 0.0 else checked_timeout(timeout_s)
 
     async def _outcome(
         self, call: ClientCall, deadlines: AskDeadlines, timeout_s: float
     ) -> CommandOutcome:
+        """Wait for the outcome of a call. If the caller is cancelled, the call is given up."""
         bucket = deadlines.bucket(timeout_s)
         if timeout_s != math.inf:
             call.ends_at = bucket.add(call.future, call, None)
@@ -256,6 +263,7 @@ class BaseClient:
     def _batch_error(
         self, batch: Batch, timeout_s: float, reason: str
     ) -> NoLeader | OutcomeUnknown:
+        """Return `OutcomeUnknown` if a member may have received the batch, else `NoLeader`."""
         kind = OutcomeUnknown if batch.maybe or batch.asking else NoLeader
         return self._no_reply(kind, timeout_s, reason)
 

@@ -1,9 +1,12 @@
 """The pipelines from a client to its group: one for commands, one for each kind of read.
 
-Calls made one after the other are sent at once; calls of the same turn of the event loop are sent
-together. While the maximum number of batches is in flight, new calls wait, and are sent together
-when a batch returns. So the busier the group is, the larger the batches are, and the cheaper each
-call is. A batch is retried, with the same numbers, until it gets a reply or no caller is waiting.
+A *batch* is the calls that are sent in one request. If a client makes one call at a time, each is
+sent immediately. Calls made in the same *turn* (iteration) of the event loop share a batch.
+
+While the maximum number of batches is in flight, new calls wait, and are sent together when a batch
+returns. So the busier the group is, the larger the batches are, and the cheaper each call is. A
+batch is retried, with the same numbers, until it gets a reply or no caller is waiting. The group
+detects a repeated command by its number and by the *session* of its client.
 """
 
 from __future__ import annotations
@@ -47,9 +50,9 @@ if TYPE_CHECKING:
 # because the list `left_out` is short, or its numbers are small.
 HEADER_BYTES = 1_024
 
-# The time for which a member keeps a waiting read before the client sends it again, and the most
-# waiting reads that a client has at the group at once.
+# How long a member keeps a waiting read before the client sends it again.
 _WAIT_S = 60.0
+# The most waiting reads that a client has at the group at once.
 _WAITS_MAX = 10_000
 
 # The most calls in one batch. Larger batches would add latency without lowering the cost of a call.
@@ -177,7 +180,8 @@ class Pipeline:
         if batch is not None and not self._full(batch):
             call = batch.add(number, value, future)
         if call is None:
-            # The batch takes the encoder over, so that an error drops it: it may have grown large.
+            # The pipeline lets go of the encoder here. If encoding fails, the encoder may have
+            # grown large, and is then freed with the batch instead of being reused.
             encoder = self._encoder
             self._encoder = None
             batch = Batch(CommandPacker(self._body_max, encoder))
@@ -193,6 +197,7 @@ class Pipeline:
 
     @property
     def _may_go_at_once(self) -> bool:
+        """Whether a new call is sent immediately, without waiting for others to join its batch."""
         # In a system that is shutting down a call fails at once. Its caller may retry in an endless
         # loop, and must leave the event loop its turns.
         if self._system._shutdown is not None:
@@ -221,6 +226,7 @@ class Pipeline:
             batch.fail(error_for(batch))
 
     async def _run(self) -> None:
+        """Send the oldest waiting batch, and retry it while any of its callers waits."""
         batch = self._waiting.popleft()
         self._encoder = batch.body.encoder
         self._sequential = len(batch.calls) == 1 and not self._running

@@ -37,8 +37,8 @@ if TYPE_CHECKING:
     from holon_actors.actors.system import ActorSystem
 
 
-# These reasons apply to every member. Trying the next, which may be dead, only delays the
-# client's other calls.
+# Every member would give the same rejection for these reasons. So the client stays with this
+# member: the next one may be dead, and trying it would only delay other calls.
 _SAME_EVERYWHERE = frozenset({NOT_YET, *ADVICE}) - {NO_LEADER}
 
 
@@ -230,6 +230,9 @@ class RequestSender:
     async def _attempt(
         self, name: str, request: Callable[[], Any], attempt_s: float | None
     ) -> requests.Answers | NoReply:
+        """Ask one member within a time limit. The attempt ends early if the member becomes busy,
+        or, without `attempt_s`, if another member becomes the leader.
+        """
         # Get the reference first: during the wait, another reply may remove the member's address.
         ref = self._ref(name)
         # A local member learns of a new leader by itself, so `moved` need not end this attempt.
@@ -268,6 +271,7 @@ class RequestSender:
     async def _asked(
         self, name: str, ref: ActorRef[Any], request: Callable[[], Any], limit_s: float = math.inf
     ) -> requests.Answers | NoReply:
+        """Connect to a member and send the request. Returns `NoReply` if that fails."""
         try:
             if name not in self._local:
                 await self._reach(name)
@@ -299,6 +303,7 @@ class RequestSender:
         return reply
 
     def _has_stopped(self, name: str, error: MemberStopped) -> NoReply:
+        """Record that a member has stopped. Raises its error if no member is worth waiting for."""
         self.stopped.add(name, error)
         if self.stopped.are_all(self.targets.addresses):
             raise error

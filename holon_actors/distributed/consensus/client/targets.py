@@ -33,6 +33,7 @@ class Targets:
         self.addresses = dict(addresses)
         self._home = home
         self._leader = ""
+        # The position in `addresses` of the member to ask while no leader is known.
         self._next = 0
         self._missed = 0  # failed attempts in a row
 

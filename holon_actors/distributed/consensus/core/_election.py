@@ -11,6 +11,10 @@ a configuration that it has not received yet. A candidate counts only votes of i
 configuration. Vote requests from unknown members are valid for the same reason: they may be newer
 members. They may also come from members that were removed and do not know it; the three rules keep
 those from disturbing the group.
+
+A *tick* is the core's unit of time. A *record* is the changes of one step of the core, which are
+stored on disk together. A *lease* lets a leader serve reads without asking the others, because they
+have promised not to elect another leader for a while (see `_reads.py`).
 """
 
 from __future__ import annotations
@@ -107,6 +111,7 @@ class Election:
         return state.role is CANDIDATE and message.term == state.term
 
     def _take_vote(self, member: str, granted: bool) -> None:
+        """Count a vote or a pre-vote, and change the role once the outcome is decided."""
         state = self._state
         state.votes.setdefault(member, granted)
         tally = quorum.count(state.log.configuration, state.votes)

@@ -3,6 +3,9 @@
 The shell expects exactly one reply to each request, but the leader's reply may never come. So a
 forwarded request is rejected here when the leader changes, or after a timeout. The leader may have
 appended a proposal all the same, so its rejection says that the outcome is unknown.
+
+The *shell* is the code around this pure core that has the clock, the disk and the network. A *tick*
+is the core's unit of time.
 """
 
 from __future__ import annotations

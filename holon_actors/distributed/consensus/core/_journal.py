@@ -4,6 +4,10 @@ Records are numbered and become durable in order. A truncation also lowers the i
 earlier records make the log durable, as the entries after that index are replaced.
 
 Invariant: durable <= written.
+
+A *record* is the changes of one step of the core, which are stored on disk together. It is
+*durable* once it would survive a crash. `RecordBuilder` only describes the records: the code around
+the core writes them, and reports back with `on_stored`.
 """
 
 from __future__ import annotations
@@ -42,9 +46,10 @@ class RecordBuilder:
         self.written = last_index
         self.durable = last_index
         self.changed = False
+        # The first index that the next record removes, or None.
         self._truncate_from: int | None = None
-        self._reset = False
-        self._compacted = False
+        self._reset = False  # A received snapshot has replaced the log since the last record.
+        self._compacted = False  # Old entries were dropped since the last record.
         # For each record that is not durable: its number, and the log's durable index after it.
         self._pending: deque[tuple[int, int]] = deque()
 
@@ -112,5 +117,6 @@ class RecordBuilder:
             self.waited += 1
 
     def _cap(self, last: int) -> None:
+        """Lower the durable index to at most `last`, also in the pending records."""
         self.durable = min(self.durable, last)
         self._pending = deque((number, min(end, last)) for number, end in self._pending)

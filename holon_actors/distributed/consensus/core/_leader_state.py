@@ -3,6 +3,10 @@ dropped when the member steps down, so nothing of one term is left over in anoth
 
 These are plain records. The modules that change them are `_replication`, `_reads`, `_proposals`,
 `_membership` and `_transfer`. Fields that end in `_at` hold a tick.
+
+A *tick* is the core's unit of time. A member's *match index* is the index up to which its log is
+known to equal the leader's. A *round* is one heartbeat to every other member. A *lease* lets the
+leader serve reads without a new round.
 """
 
 from __future__ import annotations

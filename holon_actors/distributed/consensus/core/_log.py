@@ -8,6 +8,9 @@ gaps; terms never fall; a configuration is in force from its entry on.
 
 An entry is *emitted* once the core has handed it to the shell to be applied. It is *compacted* once
 it has been dropped from memory, because a snapshot covers it.
+
+The *shell* is the code around this pure core that has the clock, the disk and the network. A
+*configuration* lists the members of the group.
 """
 
 from __future__ import annotations
@@ -62,9 +65,11 @@ class Log:
         self.configuration = self.snapshot.configuration
         self.last_index = recovered.compacted_index
         self.last_term = recovered.compacted_term
-        # The last results of `between` and `fit`, and the indexes for which they hold.
+        # The cached result of `between`, which has the entries `_slice_first` to `_slice_last`.
         self._slice: tuple[Entry, ...] = ()
         self._slice_first = self._slice_last = 0  # Index 0 marks an empty cache.
+        # The cached result of `fit`. It holds for `first == _fit_first` while the log ends at
+        # `_fit_last`.
         self._fit = (0, 0)
         self._fit_first = self._fit_last = 0
         self.append(recovered.entries)

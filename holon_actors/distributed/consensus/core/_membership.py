@@ -13,6 +13,11 @@ member that lacks committed entries, as its disk may hang.
 
 A leader that is no longer a voter leads on until that configuration is committed, without counting
 itself, and then steps down (thesis 4.2.2).
+
+A *voter* counts in elections and commits, and a *learner* only receives the log. A *joint*
+configuration has both the old and the new voters, and needs a majority of each. A member's *match
+index* is the index up to which its log is known to equal the leader's. A *round* of catching up
+ends when a new voter has all entries that existed at its start.
 """
 
 from __future__ import annotations
@@ -151,6 +156,7 @@ class Membership:
         return QuorumCheck(leader_state.round, index, ends_at, _behind(leader_state, index))
 
     def _live(self, leader_state: LeaderState, check: QuorumCheck) -> set[str]:
+        """Return the names of the members that count as alive in this check, with the leader."""
         return {self._state.node} | {
             name
             for name, progress in leader_state.progress.items()
@@ -200,6 +206,7 @@ class Membership:
             self._check_catch_ups(leader_state, change)
 
     def _check_catch_ups(self, leader_state: LeaderState, change: PendingChange) -> None:
+        """Reject the change if a new voter will not catch up. Otherwise take its next step."""
         for name, catch_up in change.waiting.items():
             if not catch_up.ready and self._is_hopeless(catch_up, leader_state.progress[name]):
                 self._reject(leader_state, change, NOT_CAUGHT_UP, name)

@@ -3,6 +3,10 @@
 A *promise* is a message that others rely on, such as a vote or an acknowledgement of entries. It
 may be sent only when the record with that vote or those entries is durable. Otherwise this member
 could crash, forget what it has said, and contradict itself.
+
+A *step* is the handling of one event by the core, and its *effects* are the work that it asks for.
+The *shell* is the code around this pure core that has the clock, the disk and the network. A
+*record* is the changes of one step that have to be stored.
 """
 
 from __future__ import annotations

@@ -1,10 +1,13 @@
 """A leader's view of one other member: how far its log matches, and how entries are sent to it.
 
+`match` is the index up to which the member's log is known to equal the leader's. A *probe* is a
+single append request that tests where the logs match. A *chunk* is a part of a snapshot.
+
 A member may be removed, and return under the same name with an empty log, all in one term. Late
-acknowledgements from this earlier *life* must not count for the new member. They cannot reach
-`proof_index`, which is first the entry that removed the member, and later the entry that added it
-again. Until that entry is acknowledged, `match` is only assumed: a rejection resets it, and no
-heartbeat refers to it.
+acknowledgements from its earlier *life* must not count for the new member. `proof_index` tells them
+apart. It is first the index of the entry that removed the member, and later that of the entry that
+added it again. Only the new member can acknowledge that entry. Until it has, `match` may stem from
+the earlier life, so a rejection resets `match`, and heartbeats do not rely on it.
 
 Invariants: match < next; the indexes in flight rise; a snapshot is being sent only in the state
 SNAPSHOT, and offset <= offered.

@@ -3,6 +3,9 @@
 A message with proposals is sent once but may arrive twice. The leader therefore remembers a bounded
 number of the messages of its term, and rejects messages of earlier terms. This makes duplicates
 rare; the client sessions, above the core, make them harmless.
+
+A *proposal* is a request number with the bytes of a command. It is *placed* once the leader has
+appended it to its log, which does not mean that it is committed.
 """
 
 from __future__ import annotations
@@ -137,6 +140,9 @@ class Proposals:
         return None
 
     def _is_new(self, leader_state: LeaderState, message: ProposalRequest) -> bool:
+        """Return True the first time that a message is seen, and remember it. A message is
+        identified by its sender and its first request number.
+        """
         if not message.proposals:
             return False
         first_request, _ = message.proposals[0]

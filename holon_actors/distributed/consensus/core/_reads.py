@@ -9,15 +9,18 @@ While a round is in progress, new reads gather for the next one. A round's reads
 With `lease_reads` the last confirmed round can serve instead. Let E be `election_ticks`, and n the
 number of ticks that this leader has counted since it sent that round, so that less than n + 1 of
 its ticks have passed. Each member that replied did so later, and takes part in no election until it
-has counted E ticks from then on (see `_election.py`). The first of them may be late and so be
-counted at once, and the second be due at once, so this takes more than E - 2 of that member's
-ticks. No tick is shorter than 1 - `lease_drift` of another member's. So no quorum can have elected
-another leader while n + 1 < (E - 2) * (1 - `lease_drift`).
+has counted E ticks from then on (see `_election.py`). That member may count two ticks almost
+immediately: one that was overdue, and the next one. So counting E ticks takes it longer than E - 2
+of its ticks. Clocks drift, but no tick is shorter than 1 - `lease_drift` of another member's. So no
+quorum can have elected another leader while n + 1 < (E - 2) * (1 - `lease_drift`).
 
 This relies on the shell (`member/request_handler.py`): it sends no tick early; it is at most one
 tick late at members that are not leaders; and it sends a leader all missed ticks before a read.
 No lease holds after this leader has sent TimeoutNow, until the end of its term. A change of members
 does not end a lease, as members that acknowledge its entry thereby renew their promise.
+
+A *round* is one heartbeat to every other member. A *tick* is the core's unit of time. The *shell*
+is the code around this pure core that has the clock, the disk and the network.
 """
 
 from __future__ import annotations
@@ -153,6 +156,7 @@ class ReadIndexes:
         self._start_waiting(leader_state)
 
     def _confirmed(self, leader_state: LeaderState) -> int:
+        """Return the number of the last round to which a quorum has replied."""
         rounds = {name: progress.round for name, progress in leader_state.progress.items()}
         rounds[self._state.node] = leader_state.round
         return quorum.reached_value(self._state.log.configuration, rounds.__getitem__)

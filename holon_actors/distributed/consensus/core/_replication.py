@@ -4,6 +4,10 @@ The leader sends entries without waiting for replies, up to the limits in the se
 sends them before they are durable on its own disk, but counts itself only once they are (thesis
 10.2.1). Only an entry of the leader's own term is committed by counting; earlier entries are
 committed with it (paper 5.4.2).
+
+A member's *match index* is the index up to which its log is known to equal the leader's. The leader
+keeps it in a `Progress` for each member. A *probe* is a single append request that tests where the
+logs match. To commit *by counting* is to commit an entry because a quorum has it.
 """
 
 from __future__ import annotations
@@ -79,6 +83,7 @@ class Follower:
         self._state.journal.truncated(index)
 
     def _reject(self, message: AppendRequest) -> None:
+        """Reply that the logs do not match, with a hint at the last index where they may."""
         state = self._state
         log = state.log
         hint = log.last_not_above(message.previous_index, message.previous_term)
@@ -268,6 +273,7 @@ class Replication:
             self.send(message.sender, progress)
 
     def _on_match(self, leader_state: LeaderState, progress: Progress, index: int) -> None:
+        """Record that a member's log matches up to `index`, and commit what a quorum has now."""
         has_advanced = progress.acknowledge(index)
         if self._may_replicate(progress, index):
             progress.become_replicate()

@@ -19,6 +19,10 @@ A snapshot is sent to its end even if there is a newer one by then: otherwise a 
 never get a complete one. After an election timeout without a reply, the leader sends again from the
 last confirmed offset. After another one it changes to the newest snapshot, as the file of the older
 one may be gone.
+
+A *chunk* is a range of the bytes of a snapshot, and is sent as one message. A *tick* is the core's
+unit of time. The *shell* is the code around this pure core that has the clock, the disk and the
+network.
 """
 
 from __future__ import annotations
@@ -218,7 +222,8 @@ class SnapshotSender:
         progress.adapt_chunk_bytes(
             self._state.ticks, settings.election_ticks // 4, settings.chunk_bytes
         )
-        # Each chunk behind a gap reports it, but only the first report rewinds: it ends pipelining.
+        # The member reports a gap for every chunk that follows a lost one. Only the first report
+        # should rewind. Rewinding clears `pipelining`, by which the later reports are recognized.
         is_first_report = progress.pipelining or message.offset < progress.offset
         if message.gap and is_first_report:
             progress.rewind_snapshot(message.offset)

@@ -2,6 +2,10 @@
 
 The role changes only in `_become`, as `roles.TRANSITIONS` allows. The term only grows; a vote is
 for one term. `leader_state` is None unless the member is the leader.
+
+A *tick* is the core's unit of time. A *record* is the changes of one step of the core, which are
+stored on disk together. The `journal` tracks which records are durable, and the `outbox` collects
+what the step sends.
 """
 
 from __future__ import annotations
@@ -200,6 +204,9 @@ class CoreState:
         self.votes.clear()
 
     def _follow(self, leader: str | None) -> None:
+        """Record who leads. If that changes, forwarded requests are rejected, and a known leader
+        decides the outcome of a pending transfer.
+        """
         if leader == self.leader:
             return
         self.leader = leader
@@ -211,6 +218,10 @@ class CoreState:
     # --- requests that are open when leadership ends ---
 
     def _end_leadership(self, leader_state: LeaderState) -> None:
+        """Drop the leader's state, and reject its open reads and its change of members.
+
+        A leadership transfer stays open, because its outcome depends on who leads next.
+        """
         self.leader_state = None
         reads_in_rounds = chain.from_iterable(round_.reads for round_ in leader_state.rounds)
         for read in (*reads_in_rounds, *leader_state.waiting):

@@ -2,6 +2,9 @@
 
 Proposals are rejected meanwhile, so that the target can catch up. If the target has not taken over
 within an election timeout, this leader goes on.
+
+The leader sends the target a `TimeoutNow` message, which makes the target start an election at
+once. A member's *match index* is the index up to which its log is known to equal the leader's.
 """
 
 from __future__ import annotations

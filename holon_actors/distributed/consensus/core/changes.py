@@ -2,6 +2,10 @@
 
 A change of voters goes through a joint configuration (thesis 4.3), after the new voters have caught
 up as learners (thesis 4.2.1). Each function takes a valid configuration and returns a valid one.
+
+A *voter* counts in elections and commits, and a *learner* only receives the log. A *joint*
+configuration has both the old and the new voters, and needs a majority of each. The steps of a
+change are `prepare`, `enter` and, if the result is joint, `leave`.
 """
 
 from __future__ import annotations
@@ -122,7 +126,11 @@ def _named_twice(change: ConfigurationChange) -> tuple[str, str] | None:
 def _already_there(
     configuration: Configuration, change: ConfigurationChange
 ) -> tuple[str, str] | None:
-    """An `add` of a learner makes it a voter, so an interrupted `add` can be repeated."""
+    """Reject a change that adds or promotes a member which is there already.
+
+    An `add` of an existing learner is allowed and makes it a voter, so that an interrupted `add`
+    can be repeated.
+    """
     addresses = dict(configuration.addresses)
     for name, address in change.add:
         if name in configuration.voters or addresses.get(name, address) != address:

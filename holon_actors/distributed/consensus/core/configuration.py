@@ -3,6 +3,9 @@
 
 While `outgoing` is not empty, the configuration is joint: elections and commits need a majority of
 `voters` and a majority of `outgoing` (Ongaro's thesis, section 4.3).
+
+A *voter* counts in elections and commits, and a *learner* only receives the log. `outgoing` are the
+voters from before a change that is in progress.
 """
 
 from __future__ import annotations

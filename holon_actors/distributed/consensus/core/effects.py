@@ -4,6 +4,9 @@ The shell may do the work in any order, with these rules. Records are stored in 
 numbers, and `RecordsStored` follows only when they would survive a crash. Messages can be sent at
 once: the core holds back those that depend on a record until it is durable. Committed entries are
 applied in order. A disk error stops the member.
+
+A *step* is the handling of one event by the core. The *shell* is the code around this pure core
+that has the clock, the disk and the network.
 """
 
 from __future__ import annotations

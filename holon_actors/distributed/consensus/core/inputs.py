@@ -3,6 +3,10 @@
 The shell chooses the `request` numbers and never uses a number twice, also after a restart. Each
 request gets exactly one reply, in the effects of the same step or a later one, unless the member
 stops before.
+
+The *shell* is the code around this pure core that has the clock, the disk and the network. A
+*voter* counts in elections and commits, and a *learner* only receives the log. A *record* is the
+changes of one step of the core, which are stored on disk together.
 """
 
 from __future__ import annotations

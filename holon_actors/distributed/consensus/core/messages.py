@@ -1,6 +1,10 @@
 """The messages between members. Plain values; `consensus/wire/` turns them into bytes.
 
 `term` is the sender's term; in a pre-vote request, the term that the candidate would start.
+
+A *pre-vote* asks whether a candidate could win, without starting a new term. A member's *match
+index* is the index up to which its log is known to equal the leader's. A *read index* is the index
+that has to be applied before a read is served.
 """
 
 from __future__ import annotations

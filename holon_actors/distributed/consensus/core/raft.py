@@ -11,6 +11,10 @@ Rules for all parts:
 - A member adopts a later term when it gets a message of that term, and replies to messages of
   earlier terms with its own. The exceptions are vote requests that would disturb a leader, and
   pre-votes.
+
+The *shell* is the code around this pure core that has the clock, the disk and the network.
+*Effects* are the work that the core asks of it, such as messages to send. A *tick* is the core's
+unit of time.
 """
 
 from __future__ import annotations
@@ -294,6 +298,7 @@ class Raft:
             handler(message)
 
     def _on_later_term(self, message: Message, handler: Callable[[Any], None]) -> None:
+        """Handle a message with a later term than this member's, and adopt that term if due."""
         state = self._state
         if isinstance(message, _REPLIES):
             handler(message)  # before the forwarded requests are rejected with the old term
@@ -411,6 +416,7 @@ class Raft:
         return NOTHING
 
     def _leadership(self) -> Leadership | None:
+        """Return the role, term and leader if they differ from the last report, else None."""
         state = self._state
         state.leadership_changed = False
         current = (state.role, state.term, state.leader)
@@ -420,6 +426,7 @@ class Raft:
         return Leadership(*current)
 
     def _configuration(self) -> Configuration | None:
+        """Return the configuration if it has changed since the last report, else None."""
         log = self._state.log
         if not log.reconfigured:
             return None

@@ -40,10 +40,13 @@ class CoreStatus:
     applied: int
     last_index: int
     last_term: int
+    # The index of the last entry that is on the disk.
     durable: int
+    # Entries up to this index were dropped, because a snapshot covers them.
     compacted_index: int
     snapshot: SnapshotMeta
     configuration: Configuration
+    # The index from which `configuration` is in force.
     configuration_index: int
     members: tuple[PeerStatus, ...] = ()
     ready: bool = False  # an entry of the leader's own term is committed

@@ -2,6 +2,9 @@
 
 The queue is applied in slices, so that a long backlog does not block the event loop. Such a
 backlog, as after a start, is also decoded *ahead*: many small entries at once, which is faster.
+
+A *slice* is a limited number of commands, which are applied without a pause. A *call* is a request
+of a client that waits at this member.
 """
 
 from __future__ import annotations
@@ -131,6 +134,9 @@ class ApplyQueue:
         return None if awaited_index is None else max(0, awaited_index - first)
 
     def _apply_next(self, limit: int, late: Callable[[], bool]) -> int:
+        """Apply the first pending entry, or a part of it. Returns how many outcomes it has so far,
+        at least 1.
+        """
         entry = self._pending[0]
         call = self._calls.at(entry.index, entry.term)
         reading = call.read if isinstance(call, LogCall) else None
@@ -140,6 +146,7 @@ class ApplyQueue:
         return len(outcomes) or 1
 
     def _finish(self, entry: Entry, outcomes: list[CommandOutcome]) -> None:
+        """Count an applied entry, and reply to the calls that waited for its index."""
         del self._readings[:1]
         self.entries += 1
         self.size += len(entry.data)

@@ -1,7 +1,8 @@
 """The parts of a member that outlive a restart of its actor.
 
-They hold effects of the core that are not finished yet, such as a sync or committed entries. The
-core does not return an effect twice, so they last as long as it does.
+The *core* is the pure Raft algorithm, and its *effects* are the work that it asks for, such as
+syncing the log or applying committed entries. These parts hold the effects that are not finished.
+The core survives a restart and never returns an effect twice, so the parts must survive too.
 """
 
 from __future__ import annotations

@@ -13,6 +13,10 @@ handshake checks both:
 
 Until member B has accepted member A, A does not vote for B and takes no entries from it. Replies
 are always taken. A restarted member repeats the handshake, as its directory may have changed.
+
+The directory id is a random number that a member draws when it first uses a data directory. The
+code calls it `folder_id`. `log.established` has the known ids of the other members, and a negative
+id there is *in doubt*: that member may have been replaced since.
 """
 
 from __future__ import annotations
@@ -52,6 +56,7 @@ class Handshake:
     _rejections: Rejections
     _me: ActorRef[Any]
     _ticks_to_repeat: int = 0  # ticks until the handshake is repeated
+    # Whether this member's log has a durable entry.
     _has_log: bool = False
     # The sender of each member's last handshake.
     _senders: dict[str, ActorRef[Any]] = field(default_factory=dict)
@@ -293,6 +298,7 @@ class Handshake:
         return self._member_state.log.established.get(name, 0) > 0
 
     def _ask_again(self, names: Iterable[str]) -> None:
+        """Have a later `tick` repeat the handshake with these members."""
         for name in names:
             if name in self._replied:
                 self._replied[name] = False
@@ -307,6 +313,10 @@ class Handshake:
     def _is_of_group(
         self, message: MemberHandshake | Greeted, sender: ActorRef[Any], origin: int = 0
     ) -> bool:
+        """Return whether a message has this group's id, and may come from the member that it names.
+
+        A sender at an unexpected address is believed if `origin` is this member's log id.
+        """
         if message.group_id != self._member_state.log.group_id or not can_be_name(message.node):
             return False
         if (

@@ -13,6 +13,8 @@ When members of two groups meet, each sends its group id to the other. A member 
 then stops with `GroupMismatch`: most likely it was started with the wrong `members=`. A member with
 log entries reports the mismatch and goes on. So does a member that gets the message from a node
 outside of its configuration, because an unknown node must not be able to stop a member.
+
+The *founders* are the initial members of a group, which `members=` lists.
 """
 
 from __future__ import annotations

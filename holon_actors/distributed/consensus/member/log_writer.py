@@ -2,6 +2,9 @@
 
 Records are written at once, and synced outside of the event loop. The records that are written
 while a sync runs share the next one.
+
+A *record* is the changes of one step of the Raft algorithm, which are stored on disk together. A
+*sync* makes all records written so far survive a crash.
 """
 
 from __future__ import annotations

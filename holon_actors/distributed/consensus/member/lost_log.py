@@ -1,9 +1,11 @@
-"""Detects that this member has lost log entries from its disk. The leader knows: in heartbeats to a
-member the commit index is never higher than the last entry acknowledged by the member.
+"""Detects that this member has lost log entries from its disk.
+
+The commit index in a heartbeat is never higher than the last entry that its receiver has
+acknowledged. So if that index is beyond the end of this member's log, entries are missing here.
 
 A member without its acknowledged entries has also forgotten its votes, and could help to elect a
-leader that lacks committed entries. A single heartbeat is no proof, as it may be forged. Heartbeats
-that go on for an election time-out are.
+leader that lacks committed entries. A single heartbeat is no proof, as it may be forged. The loss
+counts as certain once such heartbeats have kept coming for an election timeout.
 """
 
 from __future__ import annotations

@@ -8,6 +8,11 @@ After an error of the disk, the state machine or a step of the core, the memory 
 and the member acknowledges nothing more. It fails its open calls with `MemberStopped` and stops; a
 new `RaftGroup` recovers from the disk. Any other error restarts the actor. The core and its
 `LastingParts` continue, and clients retry their open calls.
+
+The *core* is the pure Raft algorithm (`core/`). One *step* of it handles one event and returns
+*effects*: messages to send, a record to write, committed entries to apply. It counts time in
+*ticks*, which this actor sends. A *turn* is one iteration of the event loop. A *call* is a request
+of a client that waits for its reply.
 """
 
 from __future__ import annotations
@@ -252,6 +257,7 @@ class RaftMember(Actor):
         self._call_or_stop(self._run_step, event)
 
     def _run_step(self, event: inputs.Event) -> None:
+        """Pass an event to the core, and carry out the effects that it returns."""
         effects = self._core.step(event)
         if effects.configuration is not None:
             self._peer_transport.prepare(effects, effects.configuration)
@@ -280,9 +286,10 @@ class RaftMember(Actor):
             self._apply_if_due(event)
 
     def _apply_if_due(self, event: inputs.Event) -> None:
-        """Apply committed entries. A follower first finishes the running sync of its log, unless
-        one of its own callers waits: the leader waits for the sync, which needs the processor as
-        well.
+        """Apply committed entries, or serve the due reads if there is nothing to apply now.
+
+        A follower puts off applying while its log is being synced, unless one of its own callers
+        waits. The leader is waiting for that sync, and applying would take CPU time from it.
         """
         if not self._apply_queue or self._applying:
             self._reads.serve()
@@ -331,6 +338,7 @@ class RaftMember(Actor):
     # --- applying ---
 
     def _apply(self) -> None:
+        """Apply one slice of the committed entries, and schedule the next slice if any are left."""
         self._applying = True
         applier = self._applier
         settings = self._member_state.settings

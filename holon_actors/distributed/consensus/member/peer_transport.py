@@ -3,6 +3,9 @@
 Before the core gets a message, the message has to come from the right group (`identity.py`) and
 from the sender's known address (`peers.py`). A request also waits until its sender has accepted
 this member's handshake (`handshake.py`).
+
+The *core* is the pure Raft algorithm (`core/`). A *datagram* is a message that may be dropped on
+its way.
 """
 
 from __future__ import annotations
@@ -134,7 +137,9 @@ class PeerTransport:
             self._check_links()
 
     def _check_links(self) -> None:
-        """Doubt each link that has reached another node than the one its member has sent from."""
+        """Have a link checked again if it leads to another node than the one from which its member
+        has sent its handshake.
+        """
         node = self._system._node
         if node is None:
             return

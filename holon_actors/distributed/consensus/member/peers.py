@@ -30,9 +30,13 @@ class Peers:
         self._group = group
         self._node = node
         self._path = member_path(group)
+        # The other members at their addresses in the configuration, by name.
         self._refs: dict[str, ActorRef[Any]] = {}
         self._outsiders: dict[str, ActorRef[Any]] = {}
+        # The members that have proved their identity from another address. These come before
+        # `_refs`.
         self._proved: dict[str, ActorRef[Any]] = {}
+        # The name of the member at each configured endpoint.
         self._by_endpoint: dict[str, str] = {}
         self._checked: dict[str, ActorRef[Any]] = {}  # senders that have passed the check
 

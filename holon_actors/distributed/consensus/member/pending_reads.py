@@ -3,6 +3,10 @@
 A kept read is repeated after its topic has changed. It needs no new read index: a later state
 contains everything that an earlier one had. A small change may concern many reads, so the member
 repeats only some per turn of the event loop, in the order in which they became due.
+
+A *read index* is the log index that has to be applied before a read is served. A *topic* is a
+string by which the state machine names what a read waits for, such as a key. A kept read is *due*
+once a changed topic starts with its own. A *turn* is one iteration of the event loop.
 """
 
 from __future__ import annotations

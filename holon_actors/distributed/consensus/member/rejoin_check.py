@@ -9,6 +9,9 @@ The objection of one member is no proof: it may have been away while this member
 added again. One reply without an objection therefore settles the matter. If there are objections
 only, for an election timeout, the member stops. The directory is not marked as lost, so if the
 member was removed after all, it can be started again once the group has a leader.
+
+A *directory id* is a random number that identifies one data directory of a member. The others
+record it during the handshake (`handshake.py`).
 """
 
 from __future__ import annotations

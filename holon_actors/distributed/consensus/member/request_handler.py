@@ -3,6 +3,10 @@
 A request to an idle member goes to the core at once. While other calls wait, the commands and reads
 of one turn of the event loop are collected, and `flush` passes them on at its end. Entries are
 decoded here before they are proposed, so that no unreadable entry gets into the log.
+
+The *core* is the pure Raft algorithm (`core/`). It counts time in *ticks*. A *turn* is one
+iteration of the event loop. A read by *lease* relies on the leader's recent heartbeats instead of
+sending new ones. The *group's time* is a clock that all members share through the log.
 """
 
 from __future__ import annotations
@@ -61,9 +65,11 @@ class RequestHandler:
         self._flush_soon = flush_soon
         self._request = request
         self._proposals: list[tuple[int, bytes]] = []
+        # The collected reads, by whether a lease is enough for them.
         self._reads: dict[bool, ReadCall] = {}
         self._flushing = False  # a call of `flush` is scheduled
         self._read_entry = entry_codec.EntryReader().read
+        # The last proposal of `tell_time`. No other is made until it is over.
         self._clock_call: _ClockCall | None = None
         self._ticks = TickCounter(member_state.settings.tick_s, clock())
         self._handlers: dict[type, Callable[[Any, DeferredReply], None]] = {

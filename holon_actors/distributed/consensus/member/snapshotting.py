@@ -4,6 +4,10 @@ Some steps block the event loop: fetching and packing the first part of the stat
 taken (or the whole state, if the state machine has only one part), each further part, and each step
 of restoring (a single one, if the state machine does not restore in steps). Compression, writing
 and reading run outside of the loop.
+
+The state machine gives its state as one or more *parts*. A *chunk* is a range of the bytes of a
+snapshot file, which is sent to another member as one message. A *slice* is the steps that run
+between two pauses for other tasks.
 """
 
 from __future__ import annotations

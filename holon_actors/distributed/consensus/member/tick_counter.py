@@ -7,6 +7,10 @@ the timer fires: after a pause, their leader has time to send a heartbeat.
 
 Invariant: the time up to which ticks are counted is never ahead of the clock. If it were, as after
 a late tick of a follower that becomes the leader, a lease would last longer than the core assumes.
+
+The *core* is the pure Raft algorithm (`core/`). A *tick* is its unit of time. A *lease* is the time
+after a confirmed heartbeat in which no other leader can be elected, so that the leader may serve
+reads alone.
 """
 
 from __future__ import annotations

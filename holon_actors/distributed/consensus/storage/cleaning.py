@@ -5,6 +5,10 @@ Without cleaning, a group that writes seldom would keep the whole log from its l
 the oldest segment is cleaned, and only while less than half of the log is live. That bounds both
 the size of the log and the amount of copying. Each append does a little of the work, so that no
 append waits for all of it.
+
+A *segment* is one file of the log, and a *record* is one write to it. An entry is *live* until it
+is truncated, or compacted into a snapshot. A *piece* is a range of entries that are still packed as
+bytes.
 """
 
 from __future__ import annotations
@@ -53,6 +57,7 @@ class Cleaning:
         return False
 
     def _work(self) -> Iterator[int]:
+        """Read the segment, then copy its live entries. Yields the size of each step in bytes."""
         pieces_by_group: dict[int, PackedEntries] = {}
         for header, payload in read_records(self._segment.file, self._segment.number):
             if header.kind in {RecordKind.RECORD, RecordKind.COPY}:
@@ -64,6 +69,9 @@ class Cleaning:
     def _note(
         self, pieces_by_group: dict[int, PackedEntries], kind: int, body: RecordPayload, blob: bytes
     ) -> None:
+        """Update a group's pieces with one record: drop the entries that the record removes, and
+        keep its own entries if any of them are live.
+        """
         pieces = pieces_by_group.setdefault(body.group, PackedEntries())
         if kind == RecordKind.RECORD:
             pieces.cut(body)

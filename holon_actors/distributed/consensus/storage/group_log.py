@@ -3,6 +3,9 @@
 `GroupLog` writes the records of the group's core to the shared `Journal`, and keeps the group's
 `GroupState` up to date. It also stores the ids that `member/handshake.py` checks: that of the
 group, that of this directory, and those of the other members' directories.
+
+A *record* is the changes of one step of the core, the pure Raft algorithm. A *host* is the part of
+a process that members of several groups share. A `folder_id` is a directory id.
 """
 
 from __future__ import annotations

@@ -3,6 +3,9 @@
 The state is updated in the same way when a record is written and when it is recovered. A *span* is
 a range of consecutive entries in one segment. The spans tell the store which segments it still
 needs.
+
+A *segment* is one file of the log, and a *record* is one write to it. An entry is *live* until it
+is truncated, or compacted into a snapshot.
 """
 
 from __future__ import annotations
@@ -40,10 +43,13 @@ class GroupState:
     of the entries must follow in the log.
     """
 
+    # The number by which records in this log refer to the group.
     number: int
     name: str
     group_id: int = 0  # 0: not known yet
+    # The random id of this member's data directory.
     folder_id: int = 0
+    # The directory ids of other members, by name. A negative id is in doubt.
     established: dict[str, int] = field(default_factory=dict)
     term: int = 0
     vote: str | None = None

@@ -4,8 +4,11 @@
 Records overwrite zeros that were written earlier. A sync then only has to write the records. For a
 growing file the file system would have to write its own journal as well.
 
-Callers that wait at the same time share a sync. They are notified by a plain call: a commit waits
-for two syncs, and a task for each would take longer than a good disk.
+Callers that wait at the same time share a sync. They are notified by a callback and not by a task,
+because a commit waits for two syncs, and a task would add more time to each than a fast disk needs.
+
+A *segment* is one file of the log, and a *record* is one write to it. The *opening* is the first
+record of a segment. A *sync* makes the records written so far survive a crash.
 """
 
 from __future__ import annotations
@@ -199,6 +202,9 @@ class Journal:
     def _all_synced(
         self, written: int, names: int, ended: Told, error: BaseException | None
     ) -> None:
+        """Finish a sync that began when there were `written` records and `names` new segments, and
+        call `ended` with None or a `StoreBroken`.
+        """
         try:
             self.check()
             if error is not None:
@@ -218,6 +224,7 @@ class Journal:
         )
 
     def _put(self, segment: Segment, data: bytes) -> None:
+        """Write the bytes of one record. If they go beyond the prepared zeros, add more zeros."""
         end = segment.end + len(data)
         fill = b""
         if end > segment.filled:
@@ -233,6 +240,7 @@ class Journal:
         self.written += 1
 
     def _now_synced(self, number: int) -> None:
+        """Record that the records up to `number` are durable, and run the actions that waited."""
         self.synced = number
         current = self.segments[-1]
         self._unsynced = [

@@ -19,6 +19,9 @@ After a crash only some sectors of a write may have reached the disk; the others
 old zeros. No header and no record ends in a zero, and `blanks` counts the sectors of a record that
 contain only zeros by nature. So damage can be distinguished from a torn write even in the last
 record.
+
+A *segment* is one file of the log. A write is *torn* if a crash has let only a part of it reach the
+disk.
 """
 
 from __future__ import annotations

@@ -3,6 +3,9 @@
 A record of a group's core has a `RecordPayload` followed by its packed entries. The first record of
 a segment has an `Opening`. Decoding a payload with a correct checksum but an invalid content raises
 one of the errors in `NONSENSE`.
+
+A *segment* is one file of the log, and a *record* is one write to it. The *core* is the pure Raft
+algorithm. A `Standing` is one group's state without its entries.
 """
 
 from __future__ import annotations
@@ -70,6 +73,7 @@ class Opening(NamedTuple):
     owner: str
     head: int  # the first segment with live entries
     head_number: int  # number of that segment's first record
+    # How many group numbers have been given out.
     groups_made: int
     groups: tuple[Standing, ...]
 

@@ -2,6 +2,10 @@
 
 `RecordReader` yields one record at a time. `read_run` is a fast path for a *run*: consecutive
 records of one group that only add entries.
+
+A *segment* is one file of the log, and a *record* is one write to it. A write is *torn* if a crash
+has let only a part of it reach the disk. Each record has a `number`, and its `synced` is the number
+of the last record that was durable when it was written.
 """
 
 from __future__ import annotations
@@ -166,6 +170,7 @@ class RecordReader:
         self.damage = Damage(self.offset, is_torn, reason)
 
     def _end(self) -> None:
+        """Set `damage` if anything but zeros follows the last good record, or if there is none."""
         data = self._data
         offset = self.offset
         if data.count(0, offset) < len(data) - offset:

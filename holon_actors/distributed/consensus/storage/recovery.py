@@ -5,8 +5,11 @@ undamaged. The first bad record marks either the end of the log, or the rest of 
 never synced and are ignored, or damage. It is damage if a later record knows the bad one to be
 durable, and also if the bad record does not look like a torn write.
 
-If the records after the end are ignored, so is a newest segment among them. The log then starts at
-the position in the newest valid segment, and is read again. That is rare.
+In rare cases the ignored records include the newest segment itself. The start that it records does
+not count then. The log is read again, from the start that the newest valid segment records.
+
+A *segment* is one file of the log, and a *record* is one write to it. A write is *torn* if a crash
+has let only a part of it reach the disk.
 """
 
 from __future__ import annotations

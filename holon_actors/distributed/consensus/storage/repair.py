@@ -2,6 +2,8 @@
 
 `recovery.py` only reads, and finds where the valid records end. The repair cuts off what follows
 them, makes them durable, and deletes the files that the log no longer needs.
+
+A *segment* is one file of the log, and a *record* is one write to it.
 """
 
 from __future__ import annotations
@@ -36,6 +38,7 @@ async def repair(disk: Disk, log: Found, leftovers: Sequence[str]) -> list[Segme
 
 
 async def _repaired(disk: Disk, extent: Extent, synced: int) -> Segment:
+    """Open a segment, cut off its invalid end, and rewrite the records after number `synced`."""
     file = disk.open(segment_name(extent.segment))
     offset = extent.end
     if extent.last > synced:

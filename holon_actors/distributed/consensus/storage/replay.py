@@ -3,6 +3,9 @@
 `Replay` takes the records in order and passes each to its `FoundGroup`. A later record may truncate
 or compact earlier entries, so entries stay packed, as *pieces*, until the whole log has been read.
 Only those that are still live then are unpacked.
+
+A *segment* is one file of the log, and a *record* is one write to it. An entry is *live* until it
+is truncated, or compacted into a snapshot. A *blob* is consecutive entries, packed as bytes.
 """
 
 from __future__ import annotations

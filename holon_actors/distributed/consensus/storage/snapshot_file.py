@@ -198,7 +198,9 @@ class ReadAhead:
         self._size = reader.meta.size
         self._ahead = self._size if at_once else _AHEAD_BYTES
         self._read_to = 0  # end of the last read
+        # The offset up to which fetches have finished.
         self._fetched = 0
+        # The offset up to which fetches were started.
         self._started = 0
         self._pieces: deque[asyncio.Future[bytes]] = deque()  # from `_fetched` to `_started`
 

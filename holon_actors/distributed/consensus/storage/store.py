@@ -8,6 +8,10 @@ end of the journal.
 `LogStore` opens a directory in two steps: `read` recovers and checks the log without changing it,
 and `begin` repairs it. After that the store hands out a `GroupLog` for each group, and gets rid of
 old segments as records are appended (`cleaning.py`).
+
+A *segment* is one file of the log, and a *record* is one write to it. An entry is *live* until it
+is truncated, or compacted into a snapshot. The *head* is the first segment with live entries, and
+the segments before it are *dead*.
 """
 
 from __future__ import annotations
@@ -159,6 +163,9 @@ class LogStore:
                 log.snapshots.close()
 
     async def _take(self, recovered_log: Found) -> None:
+        """Create a `GroupLog` for each recovered group. Raises `LogCorrupted` if entries are
+        missing.
+        """
         for group in recovered_log.replay.groups.values():
             state = group.state
             try:
@@ -226,6 +233,9 @@ class LogStore:
             journal.roll(journal.segment + 1)
 
     def _opening(self, segment: int, number: int) -> Opening:
+        """Return the first record of a new segment, given the numbers of the segment and the
+        record. Also starts a cleaning if one is due.
+        """
         head = self._head(segment)
         head_number = next(
             (old.first for old in self._journal.segments if old.number == head), number

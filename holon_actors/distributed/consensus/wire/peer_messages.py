@@ -12,6 +12,9 @@ sender speaks, and a member sends to another what the older protocol of the two 
 
 So a message may get new fields at its end, with defaults, if a member may do without them. What a
 member has to understand needs a new kind of message, and a new protocol.
+
+The *core* is the pure Raft algorithm. A *blob* is consecutive entries, packed as bytes. For the
+directory id and the log id in a *handshake*, see `member/handshake.py`.
 """
 
 from __future__ import annotations

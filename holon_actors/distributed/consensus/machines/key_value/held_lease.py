@@ -65,10 +65,12 @@ class HeldLease:
         self._in_use = False
         self._keeper: asyncio.Task[None] | None = None
         self._lost = asyncio.Event()
+        # The final revocation has found the lease, so it has lasted for the whole block.
         self._revoked = False
         self._gone = False  # the group has reported the end of the lease
         # When the last successful grant or renewal was sent: the group counts from no earlier time.
         self._renewed_at = -math.inf
+        # When the lease counts as lost unless it is renewed before.
         self._lost_at = math.inf
         self._timer: asyncio.TimerHandle | None = None  # only during the block
         self._on_lost: Callable[[], None] | None = None
@@ -124,7 +126,8 @@ class HeldLease:
     async def _end(self) -> None:
         assert self._keeper is not None
         assert self._timer is not None
-        # A group that does not respond must not keep the caller from acting on a loss in time.
+        # If the lease is lost, the caller must learn that quickly. So the revocation gets only a
+        # short time, in case the group does not respond.
         limit_s = self._ttl * _MARGIN / 2 if self.lost else None
         self._timer.cancel()
         self._timer = None

@@ -3,6 +3,9 @@
 `ChangeHistory` keeps the changes with their values. Its limits, a number of changes and of bytes,
 depend only on the order of the log, so all replicas delete the same changes. `ChangedKeys` is an
 index beside it, with which a watch skips the changes of other keys.
+
+A *revision* numbers a change of the store, and keys that change together share one. A *watch* reads
+the changes after some revision, for the keys with some prefix.
 """
 
 from __future__ import annotations
@@ -86,6 +89,7 @@ class ChangedKeys:
         return max(after, self._blocks[-1].last)
 
     def _close(self, block: _Block) -> None:
+        """Count a full block. When enough is new, drop the old blocks and move the checkpoint."""
         self._size += min(block.size, _COUNTED_MAX)
         if self._size >= _BYTES_MAX // 2:
             # Watches may still be at the last checkpoint, but not before it.
@@ -95,6 +99,7 @@ class ChangedKeys:
             self._size = 0
 
     def _place(self, after: int) -> int:
+        """Return the position of the first block that has a revision later than `after`."""
         return bisect_right(self._blocks, after, key=attrgetter("last"))
 
 
@@ -130,6 +135,7 @@ class ChangeHistory:
         self._events: list[Past] = []
         self._first = 0
         self._bytes = 0
+        # Changes up to this revision may have been deleted.
         self.forgotten = revision
         self.keys = ChangedKeys(revision)
 

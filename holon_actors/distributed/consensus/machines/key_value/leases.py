@@ -2,6 +2,9 @@
 
 A lease ends at its deadline unless it is extended. The deadlines are in a heap. Extending or ending
 a lease leaves its old deadline in the heap, where it is skipped later.
+
+A *lease* is a timer that a client has to renew within its *ttl* (time to live). When it ends, the
+store deletes the keys and releases the locks that belong to it.
 """
 
 from __future__ import annotations

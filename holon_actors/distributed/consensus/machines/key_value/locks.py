@@ -2,6 +2,9 @@
 
 A fencing token (Kleppmann, "How to do distributed locking", 2016) is larger than all earlier ones.
 So the resource guarded by a lock can reject a holder that has lost the lock without knowing it.
+
+A lock is held by a *lease*, a timer that its client keeps renewing, which is known here only by its
+number. The *line* of a lock is the leases that wait for it, in order.
 """
 
 from __future__ import annotations

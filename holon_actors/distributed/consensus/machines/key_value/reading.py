@@ -29,8 +29,9 @@ from holon_actors.distributed.consensus.machines.key_value.state import KeyValue
 # A page ends when its values have this many bytes, so that it fits into a message.
 _PAGE_BYTES = 1 << 20
 
-# A watch that is this many revisions behind gets the new revision instead of waiting. Its next
-# read may go to a member that knows less of the past.
+# A watch with no new events waits, unless it is this many revisions behind. Then it gets an empty
+# page with the current revision, because its next read may go to a member that remembers less of
+# the past.
 _REVISIONS_BEHIND_MAX = 100
 
 
@@ -120,6 +121,7 @@ def _events(state: KeyValueState, request: queries.GetEvents) -> queries.EventPa
         if past.key.startswith(prefix):
             events.append(_event(past))
             size += len(past.value or b"")
+    # A watch from before this revision is told to continue from a later one, and does not wait.
     recent = max(
         state.revision - _REVISIONS_BEHIND_MAX + 1, history.forgotten, history.keys.checkpoint
     )

@@ -29,7 +29,8 @@ _FORMAT = f"{_NAME}/{_VERSION}"
 _PART_MAX = 500
 _PART_BYTES = 1 << 20
 _TOPICS_MAX = 20_000  # with more changes at once, all waiting reads are repeated
-# A recovery skips this many numbers if its clock is behind that of an earlier recovery.
+# After a disaster recovery, numbers continue from a floor that comes from the clock. If that floor
+# is not above the numbers in use, this many numbers are skipped instead.
 _SKIPPED = 10**9
 KEY_TOPIC = "key "  # followed by the key
 
@@ -100,6 +101,7 @@ class KeyValueState:
             self._note(Past(revision, kind, key, None))
 
     def _detach(self, key: str, lease: int) -> None:
+        """Remove a key from the keys of its lease, if that lease still exists."""
         holder = self.leases.find(lease)
         if holder is not None:
             del holder.keys[key]
