@@ -6,6 +6,11 @@ that batch. A `start` and a `stop` are task numbers, and `stop` is exclusive. Th
 each new leader among the coordinators. An error is sent *described*, see `error_codec.describe`.
 
 Inputs and results are sent as `Packed`: coordinators do not read them.
+
+A *slot* of a worker runs one batch at a time. A *slice* is a range of the elements of the argument
+that `partition=` names. Each element counts as a task, but the flow is called once for a slice. A
+*label* names something that a worker has, such as "gpu". A *composition*, such as `a | b`, is sent
+as data, and the worker builds it from its own flows.
 """
 
 from __future__ import annotations
@@ -193,7 +198,7 @@ class BatchRefused:
 
 
 # --- between a coordinator and its clients ---
-# A client may leave at any time, so what does not reach it is no dead letter.
+# A client may leave at any time, so a message that does not reach it is not a dead letter.
 
 
 @plain_message(name="holon.work.OpenJob")
@@ -233,11 +238,12 @@ class OpenJob:
     ordered: bool = False  # After a task has failed, the tasks before it are still finished.
     each: bool = False  # The result is a list, with one value for each task.
     wait_for_workers_s: float | None = None
-    depth: int = 0  # how many jobs are above this one, each with a task that waits for the next
+    # How deeply the job is nested: 0 usually, 1 if a task of another job has started it, and so on.
+    depth: int = 0
     holds_slot: bool = False  # The client is a task that keeps its slot while it waits.
     # For a job whose id the caller has chosen: these show whether a repeat has the same input.
     input_digests: dict[str, str] | None = None
-    # The caller has passed no input. The job has one item all the same, for older workers.
+    # The caller has passed no input. The job still has one item, because older workers need one.
     no_input: bool = False
 
     @property

@@ -2,6 +2,9 @@
 
 Such a task gives up its slot while it waits, both in its engine and at the coordinator. Otherwise
 waiting tasks could fill all slots, and the jobs that they wait for would never run.
+
+A *slot* is the permission to run: a worker has a fixed number of them. A *batch* is the range of
+tasks that a worker has been sent in one message.
 """
 
 from __future__ import annotations
@@ -61,6 +64,8 @@ async def _until(over: Future[None]) -> None:
 
 
 async def _counted(nesting: Nesting, waiting: Awaitable[T]) -> T:
+    """Await `waiting` without a slot in the engine, and count that wait in `nesting`."""
+
     async def counting() -> T:
         nesting.waits += 1
         try:

@@ -25,8 +25,8 @@ PART_BYTES = 16 * 2**20
 FEW_BUFFERS = replace(VALUE_LIMITS, buffers_max=UNSPLIT_LIMITS.buffers_max - 100)
 _FEW_BUFFERS_BYTES = 128 * 2**20
 
-# Making an encoder or a decoder takes longer than a small value does. One that has seen no message
-# class is as good as new, and is kept here while no thread uses it.
+# Creating an encoder or a decoder takes longer than encoding a small value. So idle ones are kept
+# here for reuse, unless they have seen a message class, which they would remember.
 _encoders: list[Encoder] = []
 _decoders: list[Decoder] = []
 
@@ -87,6 +87,7 @@ def owned(packed: Packed) -> Packed:
 
 
 def _writable(buffer: Any) -> Any:
+    """Return a writable view of the same memory if there is one, or else the buffer itself."""
     if type(buffer) is not memoryview:
         return buffer
     underlying = memoryview(buffer.obj)

@@ -116,7 +116,9 @@ class PeerLink(Actor):
                 self.parent.tell(Linked(self._url, self._peer), self.ref)
             case Terminated(ref=ref, reason=reason) if ref == self._peer:
                 if reason != NOT_FOUND:
-                    self._failures = 0  # The actor was there, so the backoff starts anew.
+                    # The actor had been reachable, so the backoff starts again from its shortest
+                    # pause.
+                    self._failures = 0
                 else:
                     self.system._remote.address_checks.doubt(endpoint_text(self._url))
                 gone = "runs there" if reason == NOT_FOUND else f"runs there any more: {reason}"

@@ -3,6 +3,9 @@
 Each key has a *record* with the fingerprint of its call, the state, and the answer. While the call
 runs, the key also has a *held* entry with a lease, which only the server of that call renews. So a
 record that says "running" without a held entry shows that its server was lost.
+
+A *lease* is a timer in the key-value store: its entries are deleted unless it is renewed in time.
+The *revision* of an entry changes with each write, and is 0 if the entry does not exist.
 """
 
 from __future__ import annotations

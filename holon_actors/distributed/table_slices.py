@@ -1,6 +1,7 @@
 """Slices, measures and joins the tables of pandas, polars and pyarrow.
 
-A library is never imported here: if there is a value of it, it is loaded.
+These libraries are optional, and are never imported here. If a table exists, its library is already
+in `sys.modules`.
 """
 
 from __future__ import annotations
@@ -77,6 +78,7 @@ def _join_pandas(pd: Any, parts: Sequence[Any]) -> Any:
 
 
 def _with_same_categories(pd: Any, indexes: Sequence[Any]) -> Sequence[Any]:
+    """Give categorical indexes the same categories. Other indexes are returned as they are."""
     are_categorical = all(isinstance(index, pd.CategoricalIndex) for index in indexes)
     return _with_same_dtype(pd, indexes) if are_categorical else indexes
 

@@ -4,6 +4,9 @@
 `capacity`). It keeps one `ClusterWorker` for each share, which the coordinator takes for an
 ordinary worker. Each poll also tells the cluster's autoscaler how many slots are missing. After a
 failure the actor stops its workers, and the next poll connects again.
+
+A *batch* is a range of a job's tasks, and a *slot* runs one batch at a time. *Labels* name the
+resources of a slot, such as "gpu". A share is a group of slots with the same labels.
 """
 
 from __future__ import annotations
@@ -53,7 +56,9 @@ class BackendActor(Actor):
         self._coordinator = coordinator
         self._demand = demand
         self._submitter = Submitter(cluster)
+        # The `ClusterWorker` of each share, by the labels and the number of the share.
         self._workers: dict[tuple[Labels, int], ActorRef[Any]] = {}
+        # The number of slots with each set of labels, at the last poll.
         self._slots: Mapping[Labels, int] = {}
         self._waiting_at_last_poll: Mapping[Labels, int] = {}
         self._is_connected = True  # `Coordinator.start` has connected already.
@@ -82,6 +87,7 @@ class BackendActor(Actor):
                 self.unhandled(message)
 
     async def _poll(self) -> _Polled:
+        """Reconnect if necessary, fetch the cluster's workers, and request the missing slots."""
         if not self._is_connected:
             await self._cluster.connect()
             self._is_connected = True
@@ -109,6 +115,7 @@ class BackendActor(Actor):
         self._slots = {}
 
     def _on_polled(self, workers: Mapping[str, Capacity]) -> None:
+        """Start, resize or retire `ClusterWorker`s, so that each share has one."""
         self._submitter.workers = workers
         self._slots = slots_by_labels(workers.values())
         shares = shares_of(workers.values())

@@ -5,6 +5,9 @@ that it gets. So flows run there as they do on a `Worker`.
 
 A process has one version of a module at a time. For another version it closes its engine and
 unloads the modules. If other batches are still using them, the batch runs in a spare process.
+
+A *batch* is a range of a job's tasks. It comes with its *code*: the pickled flow and the source of
+the modules that the flow needs. A *spare process* is a child process, see `spare_processes`.
 """
 
 from __future__ import annotations
@@ -43,8 +46,11 @@ _CLOSE_S = 30.0
 _FLOWS_MAX = 64  # This many flows stay loaded.
 _ENGINES_MAX = 4  # Programs in different directories each need an engine.
 _LINES_MAX = 500  # A `Status` has at most this many lines of the log.
-_REPLACED_S = 30.0  # For this long, code that was unloaded may not unload its successor.
+# For this long after a flow was unloaded, its batches run in a spare process instead of unloading
+# the flows that replaced it.
+_REPLACED_S = 30.0
 
+# Keeps two threads from each creating a `_Host`.
 _starting = Lock()
 
 
@@ -121,7 +127,11 @@ class _Host:
             self._running.discard(token)
 
     def _load(self, name: str, code: Packed, *, is_alone: bool) -> _Served | None:
-        """Return the flow, or None if it needs other versions of modules that have to stay."""
+        """Return the flow, and load it first if necessary.
+
+        Returns None if the flow needs other versions of modules, and the loaded versions have to
+        stay. With `is_alone`, the loaded versions are always replaced.
+        """
         key = b"".join((code.content, *(code.buffers or ())))
         if key in self._flows and not self._modules.is_outdated():
             self._flows.move_to_end(key)
@@ -189,6 +199,7 @@ class _Run:
         self._done: Future[None] = Future()
         self._lines_lock = Lock()
         self._lines: deque[LogLine] = deque(maxlen=_LINES_MAX)
+        # The number of all lines so far, including those that `_lines` has dropped.
         self._logged = 0
         self._returned: TasksReturned | None = None
 
@@ -214,6 +225,7 @@ class _Run:
             self._done.set_exception(error)
 
     def _give_back(self) -> None:
+        """Give up the tasks that wait behind slow ones. The next `Status` reports them."""
         if not self._done.done():
             self._returned = self._runner.give_back() or self._returned
 

@@ -84,9 +84,8 @@ class Task:
 
     batch: RunBatch  # Its code and input are left out, and travel in `values`.
     values: list[Any]  # Arguments of `run_batch`: each is a `Packed` or a result of `Cluster.put`.
-    worker: str | None = (
-        None  # The only worker that may run the batch. None lets the cluster choose.
-    )
+    # The only worker that may run the batch. None lets the cluster choose.
+    worker: str | None = None
 
     @property
     def labels(self) -> Labels:

@@ -3,6 +3,9 @@
 It speaks the protocol of Holon's own workers, so the coordinator needs no special case. It passes
 each `RunBatch` to the `Submitter`, and turns the batch's statuses and outcome into a worker's
 replies. A *lease* is the number by which the coordinator identifies a batch that it has handed out.
+
+A *batch* is a range of a job's tasks, and a *slot* runs one batch at a time. The slots of a *share*
+all have the same *labels*, which name resources such as "gpu".
 """
 
 from __future__ import annotations
@@ -136,6 +139,7 @@ class ClusterWorker(Actor):
         return _Ended(lease, outcome)
 
     def _report(self, lease: int, status: Status) -> None:
+        """Pass on what is new in the status of a running batch."""
         running = self._running.get(lease)
         if running is not None:
             lines = running.new_lines(status)
@@ -145,11 +149,13 @@ class ClusterWorker(Actor):
             self._note_waiting(lease, is_waiting=status.is_waiting)
 
     def _note_returned(self, running: _InFlight, status: Status) -> None:
+        """Report the tasks that a batch has given back unstarted, unless that was done already."""
         if status.returned not in (None, running.returned):
             running.returned = status.returned
             self._tell(status.returned)
 
     def _note_waiting(self, lease: int, *, is_waiting: bool) -> None:
+        """Report the number of batches that wait without a slot, if that number changes."""
         if is_waiting == (lease in self._waiting):
             return
         if is_waiting:

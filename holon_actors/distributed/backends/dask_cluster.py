@@ -5,6 +5,9 @@ the coordinator decides about retries. The plugin's record of this client is the
 
 Each poll asks `dask_moves` about the tasks that make no progress. Such a task is first *recalled*,
 which ensures that it never starts, and then submitted again or handed back to the coordinator.
+
+A *batch* is a range of a job's tasks, and runs as one Dask task. A *placeholder* is a Dask task
+that never runs, and only shows an adaptive cluster that a slot is missing.
 """
 
 from __future__ import annotations
@@ -178,6 +181,8 @@ class DaskCluster:
 
 
 def _submit(client: Any, key: str, task: Task, worker: str | None) -> Any:
+    """Submit a batch to Dask and return its future. Raises `NotStarted` if its input is lost."""
+
     # A worker that cannot unpickle a task loses its connection. This function is pickled by value
     # and its argument is bytes, so a worker without Holon raises an ordinary error.
     def run(arguments: bytes, *shared: Any) -> Any:
@@ -200,8 +205,8 @@ def _submit(client: Any, key: str, task: Task, worker: str | None) -> Any:
 
 async def _settled(client: Any, key: str, future: Any, submitted: _Submitted) -> Outcome | Move:
     """Wait for the outcome of a task, or until it has been recalled to be moved."""
-    # Dask's client fetches several results in one request, which a cancellation would end for all.
-    # The wait ends when the future is released.
+    # Dask's client fetches several results in one request, and cancelling one fetch would cancel
+    # them all. So `fetching` is shielded. It ends when the caller releases `future`.
     fetching = asyncio.ensure_future(_result_of(future))
     fetching.add_done_callback(retrieve_exception)  # Nothing may be left to await it.
     result = quiet_shield(fetching)
@@ -229,11 +234,13 @@ async def _settled(client: Any, key: str, future: Any, submitted: _Submitted) ->
 
 
 async def _result_of(future: Awaitable[Outcome | None]) -> Outcome | GiveUp:
+    """Return the outcome of a Dask task, or `GiveUp` if Dask has lost the task or its worker."""
     from distributed.client import FutureCancelledError  # noqa: PLC0415  # Dask is slow to import.
     from distributed.comm import CommClosedError  # noqa: PLC0415
     from distributed.scheduler import KilledWorker, NoValidWorkerError  # noqa: PLC0415
 
     try:
+        # The result is None if the task could not claim its key, as when Dask has run it again.
         return await future or GiveUp("its worker was lost")
     except (CommClosedError, FutureCancelledError, KilledWorker, NoValidWorkerError) as error:
         return GiveUp(f"{type(error).__name__}: {error}")

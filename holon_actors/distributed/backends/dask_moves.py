@@ -3,6 +3,9 @@
 Dask assigns a task to a worker early. It often leaves the task there when that worker pauses, or is
 busy with a long task, although another worker is idle. `next_step` decides whether to wait, to
 move the task to another worker, or to give it up so that the coordinator schedules it again.
+
+Each Dask task runs one *batch*, which is a range of a job's tasks. Its *labels* are the resources
+that it needs, such as "gpu".
 """
 
 from __future__ import annotations

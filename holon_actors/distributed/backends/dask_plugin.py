@@ -3,6 +3,9 @@
 Dask runs a task again when its worker dies, and has no option against that. So a task has to claim
 its key here before it starts its batch, and only the first claim succeeds. A coordinator claims the
 key itself to make sure that a batch has not started, and never will.
+
+A *batch* is a range of a job's tasks, and runs as one Dask task. The *key* is Dask's id of that
+task. A *session* is what the plugin records about one connected coordinator.
 """
 
 from __future__ import annotations

@@ -26,7 +26,8 @@ from holon_actors.distributed.backends.own_modules import RECEIVED, Source, stam
 from holon_actors.flows.from_file.naming import places_of
 from holon_actors.interprocess.module_places import PLACES, Place
 
-_LINKS_MAX = 10_000  # The limit holds for each directory.
+# At most this many entries of one original directory are linked.
+_LINKS_MAX = 10_000
 
 _PackageKey = tuple[str, str]  # The name of a top-level package, and its root in the program.
 
@@ -37,9 +38,11 @@ class InstalledModules:
     """
 
     def __init__(self) -> None:
+        # The installed modules by name. `own_modules` reads the same dict.
         self._sources = RECEIVED
         self._roots: dict[_PackageKey, Path] = {}  # The root of each package on this machine.
         self._stamps: dict[Path, object] = {}  # Only files that were not copied have a stamp.
+        # The directory of the copied modules, or None if the modules are imported where they are.
         self._copies: TemporaryDirectory[str] | None = None
         self._path_entries: list[str] = []  # What this class has added to `sys.path`.
 
@@ -69,7 +72,7 @@ class InstalledModules:
     def _roots_of(
         self, packages: dict[_PackageKey, list[Source]]
     ) -> dict[_PackageKey, Path] | None:
-        """Return where packages will be imported from, or None if that takes a `clear`.
+        """Return where packages will be imported from, or None if `clear` must come first.
 
         A flow file finds its neighbours by their paths, so either all packages are copies or none.
         """
@@ -94,6 +97,9 @@ class InstalledModules:
         return None
 
     def _install(self, package: list[Source], root: Path) -> None:
+        """Make the modules of one top-level package importable from `root`. If this process uses
+        copies, the files are written there first.
+        """
         first = package[0]
         original = None  # The root of this machine's own version of the package, if it has one.
         if self._copies is not None:
@@ -179,7 +185,7 @@ def _has(root: Path, source: Source) -> bool:
 
 
 def _is_stale(source: Source, path: Path) -> bool:
-    """Return whether something else has imported the module, perhaps from other code."""
+    """Return whether the module is already imported, and may have other code than `path` has."""
     module = sys.modules.get(source.name)
     if module is None:
         return False
@@ -205,7 +211,11 @@ def _remove_older_bytecode(path: Path) -> None:
 
 
 def _make_directory(copies: Path, root: Path) -> None:
-    """Create a directory below `copies`. No link on the way may lead to the originals."""
+    """Create the directory `root` below `copies`.
+
+    A link on the way is replaced with a real directory that has a link to each entry, so that
+    writing below `root` cannot change the original files.
+    """
     for directory in (*reversed(root.parents), root):
         if directory.is_relative_to(copies):
             if directory.is_symlink():
@@ -239,6 +249,7 @@ def _write(source: Source, root: Path, original: Path | None) -> None:
 
 
 def _link_entries(original: Path, copy: Path) -> None:
+    """Put a link into `copy` for each entry of `original` that `copy` lacks."""
     with suppress(OSError):  # This machine may lack the directory.
         for entry in islice(original.iterdir(), _LINKS_MAX):
             if entry.name != "__pycache__":

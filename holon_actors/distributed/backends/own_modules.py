@@ -3,6 +3,9 @@
 A module is the program's own if it was loaded as a flow file or a neighbour of one, or if its file
 is outside the standard library and `site-packages`. The source of a loaded module is read once, so
 a file that is edited later counts only after the program has reloaded it.
+
+A *flow file* is a Python file that Holon has loaded by its path, and a *neighbour* is a module
+beside it. `PLACES` has the paths of such modules, by module name.
 """
 
 from __future__ import annotations
@@ -173,6 +176,7 @@ def _absolute(path: str) -> Path:
 
 @cache
 def _is_own(path: Path) -> bool:
+    """Return whether a path is outside the standard library and the installed packages."""
     standard = {sysconfig.get_path("stdlib"), sysconfig.get_path("platstdlib")}
     standard |= {os.path.realpath(directory) for directory in standard}
     is_standard = any(map(path.is_relative_to, standard))
@@ -180,6 +184,7 @@ def _is_own(path: Path) -> bool:
 
 
 def _scan_module(name: str, path: Path, spec: object, stamp: object) -> _Scan:
+    """Read the file of a module, and find what it imports. Raises `OSError`."""
     is_package = path.name == "__init__.py"
     depth = name.count(".") + int(is_package)
     root = path.parents[min(depth, len(path.parents) - 1)]
@@ -205,6 +210,7 @@ def _scan_module(name: str, path: Path, spec: object, stamp: object) -> _Scan:
 
 
 def _tree_of(source: Source, path: Path) -> ast.AST:
+    """Parse a module. A module with invalid syntax gives an empty tree."""
     text = source.text or b""
     try:
         tree = with_neighbours(text, path) if source.top in PLACES else None

@@ -5,6 +5,9 @@ coordinator decides that. Each CPU of a node counts as a worker, named NODE/NUMB
 `hash_key` and no labels runs in a Ray actor instead, so that a key stays with one process.
 
 Ray's functions block, so `RayCluster` calls them in threads, through `_Ray`.
+
+A *batch* is a range of a job's tasks. Its *labels* are the resources that it needs, such as "gpu".
+A *placeholder* is an empty Ray task, which shows the autoscaler that a slot is missing.
 """
 
 from __future__ import annotations
@@ -44,7 +47,9 @@ _KEYED_THREADS = 4  # An actor needs threads for a batch, for cancelled batches,
 class _Submitted:
     task: Task
     report: Callable[[Status], None]
+    # How many polls in a row have found no node with the labels of the task.
     orphan_polls: int = 0
+    # `poll` resolves this future when `orphan_polls` reaches `_ORPHAN_POLLS`.
     is_lost: asyncio.Future[None] = field(default_factory=asyncio.Future)
 
 
@@ -136,6 +141,7 @@ class RayCluster:
             del self._submitted[key]
 
     async def _outcome(self, key: str, submitted: _Submitted) -> Outcome:
+        """Submit a task and wait for its outcome. If the wait ends early, the task is cancelled."""
         submission = self._connected.submit(key, submitted.task)
         try:
             call = submission.result() if submission.done() else await _shielded(submission)
@@ -244,6 +250,7 @@ class _Ray:
         return _Call(result, cancel)
 
     def _actor_of(self, worker: str, strategy: object) -> Any:
+        """Return the `KeyedWorker` actor of a worker, which is started at first use."""
         if worker not in self.actors:
             self.actors[worker] = self._keyed.options(
                 num_cpus=0, max_concurrency=_KEYED_THREADS, scheduling_strategy=strategy

@@ -18,6 +18,7 @@ from holon_actors.distributed.backends.ray_private import client_address
 @dataclass(slots=True)
 class _Shared:
     lock: Lock = field(default_factory=Lock)
+    # The objects that have called `acquire`, and not yet `release`.
     users: set[object] = field(default_factory=set)
     opened: object = None  # The connection's `_identity`, if a coordinator has opened it.
 
@@ -72,6 +73,7 @@ def is_client() -> bool:
 
 
 def _forget_broken_client() -> None:
+    """Drop what Ray Client still keeps of a connection that was lost."""
     if ray_client.get_context().client_worker is not None:
         ray_client.disconnect()
 

@@ -21,6 +21,7 @@ from holon_actors.distributed.packed import Packed
 
 # Ray Client cannot stream from a task, so a status goes through the head's key-value store.
 _NAMESPACE = b"holon"
+# How long a batch that waits for a nested job blocks in one call of `ray.wait`.
 _BLOCK_S = 1.0
 
 # The references to the results of the batches that this process has submitted, by key.

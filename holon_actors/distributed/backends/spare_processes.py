@@ -26,6 +26,7 @@ _Watch = Callable[[Status], bool]
 _IDLE_S = 60.0  # A process that is idle for this long is stopped.
 _EXIT_S = 10.0  # A stopping process gets this long to close its resources.
 _POLL_S = 0.2
+# The program of a child. Its arguments are the socket's descriptor, and `sys.path` as JSON.
 _BOOT = (
     "import json, sys; sys.path[:] = json.loads(sys.argv[2]);"
     "from holon_actors.distributed.backends import batch_task, spare_processes;"
@@ -39,6 +40,7 @@ class SpareProcesses:
     def __init__(self) -> None:
         self._path = list(map(str, sys.path))  # This is the path before any module was installed.
         self._lock = Lock()
+        # Each idle process, with the timer that will stop it.
         self._idle: dict[_Process, Timer] = {}
 
     def run(self, batch: RunBatch, code: Packed, watch: _Watch) -> Outcome:

@@ -3,6 +3,8 @@
 A batch's code and input travel apart from the batch itself. A large value is put into the cluster
 once, and shared by all batches that need it. A batch with a `hash_key` goes to the worker for that
 key, and waits here until that worker has a free slot.
+
+A *batch* is a range of a job's tasks, and a *slot* runs one batch at a time.
 """
 
 from __future__ import annotations
@@ -38,6 +40,7 @@ _UNKNOWN_S = 0.5  # The assumed time of a batch, until the first has finished.
 class _Shared:
     value: Packed  # Holding the value keeps any other object from getting its `id`.
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)  # Only one batch puts the value.
+    # What `Cluster.put` has returned for the value, or None until then.
     reference: Any = None
 
 
@@ -47,6 +50,7 @@ class SharedValues:
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         self._recent: dict[int, _Shared] = {}  # The values used since the last `forget`, by `id`.
+        # The values used between the last two calls of `forget`. The next call drops them.
         self._older: dict[int, _Shared] = {}
 
     async def get(self, value: Packed) -> Any:
@@ -80,9 +84,9 @@ class Submitter:
         self.values = SharedValues(cluster)
         self.workers: Mapping[str, Capacity] = {}
         self.batch_s = _UNKNOWN_S  # The moving average of the time that a batch takes.
-        # For each worker that has batches with a `hash_key`: its slots, and how many such batches
-        # run or wait there.
+        # For each worker that has batches with a `hash_key`: a semaphore that counts its slots.
         self._turns: dict[str, asyncio.Semaphore] = {}
+        # How many batches with a `hash_key` run or wait at each worker.
         self._keyed_counts: Counter[str] = Counter()
 
     async def run(self, batch: RunBatch, report: Callable[[Status], None]) -> Outcome:
@@ -99,7 +103,11 @@ class Submitter:
 
     @asynccontextmanager
     async def _turn_at(self, worker: str, report: Callable[[Status], None]) -> AsyncIterator[None]:
-        """Wait for a slot of one worker. The cluster's other slots are free for other jobs."""
+        """Wait for a slot of one worker, and occupy it during the block.
+
+        Until then the batch is reported as waiting, so that the coordinator can send other batches
+        to the rest of the cluster.
+        """
         turns = self._turns.setdefault(worker, asyncio.Semaphore(self.workers[worker].slots))
         self._keyed_counts[worker] += 1
         try:

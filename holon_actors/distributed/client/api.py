@@ -3,6 +3,9 @@
 `execute`, `map` and `submit` each start one job. The job of `submit` is *durable*: it outlives its
 client. The other jobs end when their caller stops waiting. Every method reaches the leading
 coordinator through a `Contact`, so it works alike for a local and a remote coordinator.
+
+A *composition*, such as `a | b`, is sent as data, and a worker builds it from its *leaves*, the
+flows `a` and `b`. A *nested* job is one that a task of another job has started.
 """
 
 from __future__ import annotations
@@ -103,11 +106,15 @@ class Target:
 
     name: str
     version: str | None = None
+    # Whether a task may run twice.
     repeatable: bool = True
     check: InputCheck | None = None
+    # The labels that a worker must have.
     requires: list[str] | None = None
+    # MODULE:FINGERPRINT of each flow, joined by commas, to compare with the code of the workers.
     code: str = ""
     composition: Packed | None = None
+    # The name and version of each leaf of `composition`.
     leaves: list[tuple[str, str | None]] | None = None
 
 
@@ -117,6 +124,7 @@ def target_of(served: Any, *, sends_code: bool) -> Target:
     """
     if isinstance(served, str):
         return Target(served)
+    # An unhashable object cannot be a key of the cache.
     if type(served).__hash__ is None:
         return _target_of.__wrapped__(served, sends_code)
     return _target_of(served, sends_code)
@@ -219,7 +227,8 @@ class JobApi:
             served, *options, job_id=id, each=bool(each), durable=True, reduce=reduce_name
         )
         if id:
-            # Only workers validate all of a partition.
+            # The client validates only a sample of a partition, so a job with a partition gets no
+            # digest of its validated arguments.
             digest_check = check if partition is None else None
             digests = digests_of(data, digest_check, each=each)
             new_job.opened = replace(new_job.opened, input_digests=digests)

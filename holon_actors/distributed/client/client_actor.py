@@ -7,6 +7,9 @@ jobs with the input that has no result yet.
 
 `Contact` is the state that the actor shares with the user's tasks on the same event loop. Those
 tasks send and wait through it.
+
+A *durable* job is one from `submit`: the coordinators store it, and it outlives its client. Any
+other job exists only in the memory of the leader.
 """
 
 from __future__ import annotations
@@ -56,14 +59,17 @@ class Contact:
         self._rng = rng  # A function, because the random source exists only once the system runs.
         self.leader: ActorRef[Any] | None = None
         self.protocol = messages.PROTOCOL  # The leader's version of the protocol.
+        # The `ClientActor`, to which coordinators reply.
         self.actor: ActorRef[Any] | None = None
         self.leader_found = asyncio.Event()  # `stop` sets it too, to wake all waiters.
         self.is_stopped = False
         self.jobs: dict[str, OpenedJob] = {}  # The jobs that have not ended, by id.
+        # The jobs that have ended, by id, for as long as the caller refers to them.
         self._ended: WeakValueDictionary[str, OpenedJob] = WeakValueDictionary()
         self.unreachable: dict[str, str] = {}  # Why a coordinator has no link, by its address.
         self.busy: set[str] = set()  # The addresses of coordinators that run but do not respond.
-        # Each wait for the leader has a timeout here, which `change_leader` makes expire.
+        # One timeout for each wait in `_unless_leader_changes`. `change_leader` makes them expire,
+        # which interrupts those waits.
         self._leader_waits: dict[asyncio.Timeout, None] = {}
 
     def new_id(self) -> str:
@@ -185,8 +191,10 @@ class Contact:
             await asyncio.sleep(AGAIN_S)  # Meanwhile the client's actor learns of the change too.
 
     async def _unless_leader_changes(self, waiting: Awaitable[Any]) -> Any:
-        """Return the result of `waiting`, or `NotLeading` as soon as another coordinator leads. The
-        former leader may be busy, and then its link stays up.
+        """Return the result of `waiting`, or `NotLeading` as soon as another coordinator leads.
+
+        Waiting for the link to fail would not be enough: a former leader that is only busy keeps
+        its link, but does not reply.
         """
         limit = asyncio.timeout(None)
         try:
@@ -357,6 +365,7 @@ class ClientActor(Actor):
             _log.warning("%s", text)
 
     def _on_gone(self, coordinator: ActorRef[Any] | None) -> None:
+        """Forget the leader if it is this coordinator, which has stopped or stepped down."""
         if coordinator == self._contact.leader and not self._contact.is_stopped:
             self._contact.lose_leader()
 
@@ -399,6 +408,10 @@ class ClientActor(Actor):
             )
 
     def _on_opened(self, job: OpenedJob, message: messages.JobOpened) -> None:
+        """Record that the coordinator has accepted a job.
+
+        Only the reply to `FollowJob` has `message.opened`, which is the job as it was stored.
+        """
         if message.opened is not None:
             job.opened = message.opened
             job.total = message.total
@@ -413,7 +426,10 @@ class ClientActor(Actor):
         job.changed.set()
 
     def _follow(self, leader: ActorRef[Any], *, is_new: bool) -> None:
-        """Send a new leader what it does not know of the jobs here."""
+        """Make a coordinator the leader, and send it the unfinished jobs of this client.
+
+        `is_new` is False if this coordinator was the leader already, in the same epoch.
+        """
         contact = self._contact
         if leader != contact.leader:
             self.watch(leader)  # `_greet` has watched the dialled reference, not this one.
@@ -436,6 +452,7 @@ class ClientActor(Actor):
                 self._open_again(job)
 
     def _open_again(self, job: OpenedJob) -> None:
+        """Open a job at the current leader, and send the input that has no results yet."""
         contact = self._contact
         try:
             contact.open(job)

@@ -5,6 +5,9 @@ consecutive tasks. The functions here choose the size of pieces and encode them.
 
 The items of a map may be endless, and its caller may read slowly. So `Feeder` sends items only as
 fast as results are read, but far enough ahead to keep every slot of the workers busy.
+
+A *slot* of a worker runs one batch of tasks at a time. A *slice* is a range of the elements of the
+argument that `partition=` names.
 """
 
 from __future__ import annotations
@@ -64,6 +67,7 @@ def slice_size(data: Any, count: int, flow: str = "") -> tuple[int, int]:
 
 
 def _table_slice_size(table: Any, count: int) -> tuple[int, int]:
+    """Return how many rows make a piece, and the approximate size of a row in bytes."""
     check_table(table)
     sample_rows = min(count, _TABLE_SAMPLE_ROWS)
     one_row_table_bytes = size_of(pack(sliced(table, 0, 1)))
@@ -119,6 +123,7 @@ class Feeder:
         self._job = job
         self._source = source
         self._check = check
+        # Whether the coordinator has been told that no more input will come.
         self._is_complete = False
         self._input_error: Exception | None = None
         self._yielded_count = 0
@@ -227,7 +232,10 @@ class Feeder:
         return max(self._job.wanted, 2 * _PIECES_AHEAD, 2 * (self._job.slots or 0))
 
     def _sendable_count(self, *, reader_waits: bool) -> int:
-        """Return how many items may be sent."""
+        """Return how many more items may be sent now, which may be zero or less.
+
+        `reader_waits` means that the caller has read every result that can be yielded so far.
+        """
         job = self._job
         slots = job.slots or 0
         received = job.received.count
@@ -243,6 +251,7 @@ class Feeder:
         result_bytes = max(_RESULT_BYTES_MIN, job.result_bytes // received)
         unread_max = max(slots + 1, BYTES_AHEAD // result_bytes)
         unread = job.sent - self._yielded_count
-        # Results that wait behind a slow task of an ordered map count by their size only.
+        # If the reader waits, any unread results are stuck behind a slow task of an ordered map.
+        # They do not count as in flight then, and only `unread_max` limits them.
         in_flight = unfinished if reader_waits else unread
         return min(unread_max - unread, self._items_ahead() - in_flight)

@@ -2,6 +2,8 @@
 
 The caller then gets the error at once, and not from a worker or never. The `check_*` functions
 check the options of a job. `InputCheck` checks the input against the parameters of the flow.
+
+A *partition* is the argument that is cut into *slices*, one for each call of the flow.
 """
 
 from __future__ import annotations

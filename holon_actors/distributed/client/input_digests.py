@@ -1,7 +1,8 @@
 """Digests of a job's input, by which a client detects that an id is reused for another input.
 
-The client decides, not the coordinator. For a known id, a coordinator of any release returns the
-stored `OpenJob`, which has the digests unless an older release has handled the job.
+The client compares the digests, not the coordinator. If a job is submitted with a known id, the
+coordinator returns the `OpenJob` message that it has stored for that id. That message has the
+digests of the first input, unless an older release of Holon has handled the job.
 
 The one rule: equal inputs are never reported as different. So the digests ignore the order of keys,
 the kind of a sequence and the type of a number, and an input that they cannot describe has none.
@@ -37,6 +38,7 @@ _VALIDATED = "validated"  # Covers the validated arguments. A client needs the f
 
 # A larger input has no digests, because computing them would block the event loop.
 _VALUES_MAX = 100_000
+# A string or bytes object counts as one more value for each 100 of its length.
 _BYTES_PER_VALUE = 100
 
 
@@ -91,8 +93,8 @@ class _NotComparable(Exception):
 
 
 class _Description(NamedTuple):
-    content: str
-    structure: str
+    content: str  # The values, such as "list(0x1,0x2)" for [1, 2].
+    structure: str  # Only the types and keys, such as "list(number)" for [1, 2].
 
 
 class _Describer:
@@ -121,6 +123,7 @@ class _Describer:
         return self._object(value)
 
     def _count(self, values: int) -> None:
+        """Charge some values against the size limit. Raises `_NotComparable` beyond it."""
         self._values_left -= values
         if self._values_left < 0:
             raise _NotComparable

@@ -3,6 +3,9 @@
 The tasks of a job are numbered from 0, and a range of them is `start` up to, but without, `stop`. A
 *piece* is the input of such a range, and a *part* is its results. The client's actor records what
 arrives and sets `OpenedJob.changed`, which wakes the user's tasks.
+
+A *durable* job is one from `submit`, which the coordinators store. A *slice* is a range of the
+elements of a partitioned argument: each element counts as a task, but the slice has one result.
 """
 
 from __future__ import annotations
@@ -37,6 +40,7 @@ class OpenedJob:
     """
 
     def __init__(self, opened: OpenJob, reduce: Reduce | None = None) -> None:
+        # The message that opens the job, with its id and options.
         self.opened = opened
         self.reduce = reduce  # Combines the results of slices.
         self.changed = asyncio.Event()
@@ -54,9 +58,12 @@ class OpenedJob:
         self.total: int | None = None  # The number of all tasks, once that is known.
         self.input_bytes = 0  # The size of the pieces that still lack results.
         self._input: dict[int, AddInput] = {}  # Those pieces, by their first task.
-        self.wanted = 0  # How many tasks the coordinator would like to have at hand.
+        # How many tasks the coordinator wants input for, so that no worker has to wait.
+        self.wanted = 0
         self.slots: int | None = None  # How many slots can run the job, once it is accepted.
-        self.held_from: int | None = None  # The `start` of the last `HoldJob`.
+        # The first task that the coordinator was told not to start yet, because too many results
+        # are unread. None if no task is held back.
+        self.held_from: int | None = None
 
         self.received = Spans()  # The tasks whose results have arrived.
         self.result_bytes = 0

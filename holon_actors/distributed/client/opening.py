@@ -82,6 +82,7 @@ async def _open(contact: Contact, job: OpenedJob) -> OpenedJob:
 async def _send_items(
     contact: Contact, job: OpenedJob, data: Any, check: InputCheck | None
 ) -> OpenedJob:
+    """Send a job in which each item of `data` is a task. Returns as `send_job` does."""
     if not isinstance(data, Iterable) or isinstance(data, str | bytes | Mapping):
         raise ConfigError(f"each=True: expected a list of items, got a {type(data).__name__}")
     items = data if type(data) is list else list(map(snapshot, data))
@@ -96,6 +97,10 @@ async def _send_items(
 async def _send_slices(
     contact: Contact, job: OpenedJob, data: Any, partition: str, check: InputCheck | None
 ) -> OpenedJob:
+    """Send a job whose argument `partition` is cut into slices. Returns as `send_job` does.
+
+    `data` is either that argument itself, or a dict of all arguments.
+    """
     whole_input = data
     other_arguments = None
     if isinstance(data, dict) and partition in data:
@@ -119,6 +124,7 @@ async def _send_slices(
 async def _send_pieces(
     contact: Contact, job: OpenedJob, data: Any, count: int, piece_length: int, *, any_class: bool
 ) -> OpenedJob:
+    """Open a job, and send the `count` elements of `data` in pieces of `piece_length`."""
     job_with_id = await _open(contact, job)
     if job_with_id is not job:
         return job_with_id
@@ -139,7 +145,10 @@ async def _send_pieces(
 
 
 def _is_ahead(job: OpenedJob, piece_length: int) -> bool:
-    """Return whether enough input is on its way. A submitted job starts only once it has all."""
+    """Return whether so much input lacks results that the next piece should wait.
+
+    A submitted job never waits, because it starts only once the coordinator has all its input.
+    """
     if job.opened.durable or job.ended is not None or job.input_bytes <= BYTES_AHEAD:
         return False
     return job.sent - job.received.count > piece_length * (job.slots or 0)

@@ -3,6 +3,10 @@
 It starts and stops the parts: `CoordinatorActor`, which speaks with workers and clients; a store
 for submitted jobs, in memory or in a Raft group; and a client of its own, for `map` and `submit`.
 Of several coordinators, only the leader of the Raft group runs jobs.
+
+Each period of leadership has a number, the *epoch*, and gets a new `JobRunner`. A *lease* is a
+batch of tasks while one worker has it. A *backend* is a Dask or Ray cluster that replaces the
+workers.
 """
 
 from __future__ import annotations
@@ -136,13 +140,16 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
         self._consensus = consensus
         self._replicated: ReplicatedStore | None = None
         self._store: JobStore = MemoryJobStore()
+        # With `consensus`, the task that calls `_lead` when this coordinator gains or loses the
+        # lead.
         self._following: asyncio.Task[None] | None = None
         self._actor: Component | None = None
         self._client: Component | None = None
         self._backend: Component | None = None
         self._contact = Contact(lambda: self.system.rng)
         self._runner: JobRunner | None = None  # This is set only while the coordinator leads.
-        # The schedulers of all epochs share these numbers, so that no late reply fits a new lease.
+        # The schedulers of all epochs number their leases from this one counter. So a late reply
+        # about an old lease cannot be mistaken for a reply about a new one.
         self._lease_numbers = count(1)
         self._draining = False
         self._drained = asyncio.Event()
@@ -225,6 +232,7 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
         return self._runner
 
     def _demand(self) -> dict[frozenset[str], int]:
+        """Return how many batches wait, by the labels that they need, for the autoscaler."""
         return {} if self._runner is None else self._runner.scheduler.demand()
 
     def _code_of(self, served: Any) -> FlowCode | None:
@@ -317,6 +325,7 @@ class Coordinator(SystemUser, Lifecycle, JobApi):
             self._fail(error)
 
     def _lead(self, epoch: int | None) -> None:
+        """Tell the actor to lead in `epoch`, or to stop leading if that is None."""
         if epoch is None:
             self._runner = None
         assert self._actor is not None

@@ -2,6 +2,9 @@
 
 The actor only keeps track of its peers and passes their messages on. `JobRunner` makes the
 decisions, and exists only while this coordinator leads.
+
+Of several coordinators, one *leads* at a time, and each new leader has a higher *epoch*. During a
+*drain*, the coordinator finishes its jobs and rejects new ones.
 """
 
 from __future__ import annotations
@@ -91,7 +94,7 @@ class CoordinatorActor(Actor):
         self._clients: dict[ActorRef[Any], None] = {}
         # The addresses of the workers that are being dialled, each with the reason of the failure.
         self.unreachable: dict[str, str] = {}
-        # Those of these addresses at which a worker runs, but has not responded yet.
+        # The addresses in `unreachable` at which a worker runs, but has not responded yet.
         self._busy: set[str] = set()
         self._drained: asyncio.Event | None = None  # This is not None during a drain.
 
@@ -192,7 +195,8 @@ class CoordinatorActor(Actor):
             self.unreachable[message.url] = message.reason
             return
         self.unreachable.pop(message.url, None)
-        # Workers are known before this coordinator leads, so that it can go on at once.
+        # A coordinator that does not lead enlists workers too, with epoch 0. It then knows them
+        # already when it becomes the leader.
         epoch = 0 if self._runner is None else self._epoch
         message.ref.tell(messages.Enlist(epoch), self.ref)
 
@@ -254,6 +258,7 @@ class CoordinatorActor(Actor):
             self._runner.lose_client(ref)
 
     def _lead(self, epoch: int | None) -> None:
+        """Start to lead in `epoch` with a new `JobRunner`, or step down if `epoch` is None."""
         if epoch is None:
             if self._runner is not None:
                 self._tell_clients(NotLeading())

@@ -54,11 +54,14 @@ class JobReports:
     `jobs` also has those whose end is not stored yet. They count as running until it is.
     """
 
+    # The jobs that have not ended, or whose end is not stored yet, by id.
     _jobs: Mapping[str, RunningJob]
     _store: JobStore
     _clock: Callable[[], float]
     _wall: Callable[[], float]
+    # The failed jobs that were not submitted, oldest first.
     _failed: deque[_Ended] = field(default_factory=deque)
+    # The done and cancelled jobs that were not submitted, oldest first.
     _others: deque[_Ended] = field(default_factory=deque)
 
     def note_end(self, job: RunningJob, end: JobEnded) -> None:

@@ -1,12 +1,16 @@
 """Runs jobs: connects their clients, the scheduler and the workers.
 
-It has no clock and no network of its own, and sends messages by calling `tell`. Whatever
-happens, `assign` afterwards sends new tasks to workers that have capacity.
+`JobRunner` has no clock and no network of its own, and sends messages by calling `tell`. After each
+event, its owner calls `assign`, which sends new tasks to the workers that have capacity.
 
 A *durable* job is one that was submitted. It is committed to the store before it starts, and so is
 each of its results, so that the next leader can go on with it. A commit takes a callback, which may
 run much later. Any other job exists only in memory, and ends with its client. The *followers* of a
 job are the clients that get its results.
+
+A *batch* is a range of a job's tasks, and a *lease* is a batch while one worker has it. A *slot* of
+a worker runs one batch at a time. The *epoch* is the number of this period of leadership. A *code*
+is a string that identifies the source of a job's flows.
 """
 
 from __future__ import annotations
@@ -137,7 +141,11 @@ class JobRunner:
             self._scheduler.set_slots(name, changed.blocked, changed.waiting)
 
     def _recover(self, leases: list[Lease], lost: list[Lost], cause: str) -> None:
-        """Log the retries of the tasks of dead leases, and fail the jobs that have `lost` ones."""
+        """Handle leases whose worker or process has died, after the scheduler has ended them.
+
+        `lost` has their tasks that are not retried, and the jobs of those tasks fail. For the other
+        jobs, the retry is logged.
+        """
         failed = {loss.job for loss in lost}
         for lease in leases:
             job = self.jobs.get(lease.job.plan.id)
@@ -151,7 +159,11 @@ class JobRunner:
             self._check_failed(lease)
 
     def _check_failed(self, lease: Lease) -> None:
-        """End a failed job if it has only waited for a lease whose tasks others have done."""
+        """After a lease has ended without results, check whether its failed job can end.
+
+        An ordered map that has failed waits for its earlier tasks, and this lease may have been the
+        last thing that it waited for.
+        """
         job = self.jobs.get(lease.job.plan.id)
         if job is not None and job.failure is not None:
             self._check_done(job)
@@ -220,7 +232,9 @@ class JobRunner:
     def _open_from_other_client(
         self, existing: RunningJob, opened: messages.OpenJob, client: Ref
     ) -> None:
-        # This is the same program, whose client actor was replaced while the job was being stored.
+        """Handle an `OpenJob` with the id of a job that another client actor has opened."""
+        # `seen` shows that the sender has opened this job before. So it is the same program, whose
+        # client actor was replaced while the job was being stored.
         if opened.seen and existing.client is None:
             existing.followers.append(client)
             return
@@ -228,6 +242,9 @@ class JobRunner:
         self._tell(client, messages.JobEnded(opened.id, "failed", error=described(error)))
 
     def _schedule(self, job: RunningJob) -> JobTasks:
+        """Give a job to the scheduler and watch its time limits. Warns if no worker has the code
+        that the client has.
+        """
         tasks = self._scheduler.add_job(job.plan(), self._clock())
         job.tasks = tasks
         self._watch.add(job)
@@ -400,6 +417,10 @@ class JobRunner:
             self._send(lease)
 
     def _send(self, lease: Lease) -> None:
+        """Send the batch of a lease to its worker.
+
+        If the tasks of a durable job may run only once, the store first records that they begin.
+        """
         job = self.jobs[lease.job.plan.id]
         # An earlier coordinator had the job, and nothing records which of its tasks have run.
         if job.opened.seen and not job.opened.durable and not lease.may_repeat:
@@ -414,8 +435,8 @@ class JobRunner:
         is_durable = job.opened.durable
         keep_above = None
         if is_durable:
-            # A result that cannot be computed again would be lost with its worker. So it stays
-            # there only if it is too large for the store.
+            # A result that stays at a worker is lost if that worker dies. So the result of a task
+            # that may not run again stays there only if it is too large for the store.
             keep_above = KEEP_ABOVE if lease.may_repeat else self._store.result_bytes_max
         batch = job.batch_of(lease, self._epoch, lease.started, keep_above)
         if lease.may_repeat or not is_durable:
@@ -436,6 +457,9 @@ class JobRunner:
             self._fail(job, described(error), batch.start, lease.worker.name)
 
     def _note_code(self, job: RunningJob, code: str) -> None:
+        """Record the code with which the next batch of a job runs. Warns if it differs from that of
+        the batch before, or for the first batch, from that of the client.
+        """
         before = job.code
         job.code = code
         if before is not None:
@@ -539,6 +563,7 @@ class JobRunner:
             self._recover([lease], self._scheduler.lose_lease(crashed.lease), cause)
 
     def _check_done(self, job: RunningJob) -> None:
+        """End a job if all its results were delivered, or if it has failed and no task is left."""
         total = job.input.total
         if job.failure is not None:
             if job.tasks is None or not job.tasks.has_tasks:
@@ -629,6 +654,7 @@ class JobRunner:
             self._fail(job, described(JobError(text)), None, "")
 
     def _forget_ended(self) -> None:
+        """Remove the ended jobs that are too old or too many, with their results at workers."""
         jobs = self._store.table.jobs
         for job_id, ended_at in self._retention.due(self._wall()):
             end = jobs.end_of(job_id)
@@ -643,7 +669,9 @@ class JobRunner:
             self._store.commit(JobForgotten(job_id), lambda _error: None)
 
     def _tell_slots(self) -> None:
-        """Notify the clients of maps when their workers change, as they read ahead by the slots."""
+        """Tell the client of each map when the number of slots for its job changes. The client
+        chooses from that number how much input to send ahead.
+        """
         for job in self._streamed.values():
             assert job.tasks is not None
             assert job.client is not None

@@ -1,4 +1,8 @@
-"""Where a coordinator keeps durable jobs."""
+"""Where a coordinator keeps durable jobs.
+
+A *durable* job is one that was submitted, and outlives its client. `JobStore` is the interface.
+`MemoryJobStore` serves a single coordinator, and `replicated_store` serves several.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,10 @@
 
 The table changes only by `apply`, and the same changes always give the same table. So a Raft group
 can replicate it by replicating the changes.
+
+A *durable* job is one that was submitted, and outlives its client. The *epoch* is a number that
+grows with each new leader among the coordinators. A *kept* result is a large one that stays at its
+worker, and the table has only its key.
 """
 
 from __future__ import annotations
@@ -141,6 +145,7 @@ class JobTable:
 
     @staticmethod
     def _lose_results(job: StoredJob | None, worker: str) -> None:
+        """Drop the results that a worker kept for a job. If there were any, the job runs again."""
         if job is None or job.status not in ("running", "done"):
             return
         remaining = []
@@ -156,6 +161,7 @@ class JobTable:
 
     @staticmethod
     def _add_results(job: StoredJob | None, results: StoredResults) -> None:
+        """Store results of a running job, for those tasks that have no result yet."""
         if job is None or job.status != "running":
             return
         fresh: list[tuple[int, int]] = []

@@ -2,6 +2,9 @@
 
 `Deadlocks` finds jobs that can never start, `Retention` ended jobs that are to be forgotten, and
 `JobWatch` jobs that are past their timeout or have waited too long for a worker.
+
+A *slot* of a worker runs one batch of tasks at a time, and a *lease* is a batch while one worker
+has it. A `FlowWork` has the workers that can run a job. A job is *starved* if there are none.
 """
 
 from __future__ import annotations
@@ -48,6 +51,7 @@ class Deadlocks:
     def __init__(self) -> None:
         self.jobs: dict[str, RunningJob] = {}
         self._leases: set[int] = set()  # the leases that filled all slots at the last check
+        # Since when `_leases` has not changed.
         self._since = 0.0
 
     def victim(self, now: float, all_leases: Iterable[Lease]) -> RunningJob | None:
@@ -67,8 +71,12 @@ def _waits_for_slot(job: RunningJob) -> bool:
 
 
 def _held_by_submitters(stuck: list[RunningJob], all_leases: Iterable[Lease]) -> set[int]:
-    """Return the leases that fill the workers of some jobs, if all must be those of the tasks that
-    have opened the jobs. Such a task may be any lease that is older than its job.
+    """Return the numbers of the leases that block the `stuck` jobs, or an empty set if this is not
+    certainly a deadlock.
+
+    It is unknown which lease has the task that opened a stuck job, only that the lease is older
+    than the job. If there are no more such older leases than submitters, each of them must be
+    waiting for a stuck job. It is a deadlock if these leases fill all workers of those jobs.
     """
     works = {job.tasks.work for job in stuck if job.tasks is not None}
     workers = set(chain.from_iterable(work.workers.values() for work in works))
@@ -133,6 +141,7 @@ class JobWatch:
 
     def __init__(self) -> None:
         self._limits: list[_Deadline] = []  # a heap, with the earliest deadline first
+        # The `number` of the last `_Deadline`.
         self._number = 0
         self._count = 0  # how many jobs are watched
         self._flows: dict[_Key, dict[str, RunningJob]] = {}
@@ -184,6 +193,7 @@ class JobWatch:
     def _starved_of(
         self, key: _Key, now: float, max_wait_of: Callable[[RunningJob], float]
     ) -> Iterator[RunningJob]:
+        """Yield the jobs with this key that have been without a worker for their longest wait."""
         jobs = self._flows[key].values()
         work, *_ = key
         if work.workers:
@@ -200,6 +210,9 @@ class JobWatch:
 
 
 def _key(job: RunningJob) -> _Key:
+    """Return what decides how long a job waits for workers: which workers can run it, its own
+    setting, whether it is durable, and whether another coordinator has accepted it.
+    """
     assert job.tasks is not None
     opened = job.opened
     return job.tasks.work.whole, opened.wait_for_workers_s, opened.durable, job.submitter is None

@@ -37,8 +37,10 @@ class KeptReads:
         self._store = store
         self._workers = workers
         self._run_again = run_again
-        self._reads: dict[str, _Read] = {}  # by key
-        self._losing: set[str] = set()  # jobs whose loss is not stored yet
+        # The requests in flight, by the key under which the worker keeps the result.
+        self._reads: dict[str, _Read] = {}
+        # The ids of the jobs whose `ResultsLost` is being committed.
+        self._losing: set[str] = set()
 
     def read(self, request: ReadKept, reply: SendReply) -> None:
         """Ask the worker for a result. `reply` gets None if it is lost."""

@@ -2,6 +2,9 @@
 
 The leader of the group is the coordinator that runs jobs, and its Raft term is its epoch. It starts
 by committing an empty change, after which its table has all changes of earlier leaders.
+
+The *job table* has the submitted jobs and their results. Each change of it carries the *epoch* of
+the leader that made it, so that the table can ignore late changes of an earlier leader.
 """
 
 from __future__ import annotations
@@ -51,6 +54,7 @@ T = TypeVar("T")
 
 GROUP = "jobs"
 
+# The callback of a commit. It gets the error, or None if the change was made.
 Then = Callable[[BaseException | None], None]
 
 
@@ -213,6 +217,7 @@ class ReplicatedStore:
         await self._group.serve_forever()
 
     def _leads(self, term: int) -> bool:
+        """Return whether this member is the leader, and the Raft term is still `term`."""
         # The term is read directly, as `status()` would take longer than the rest of a change.
         group = self._group
         return group.leader == self._own_name and group._started_state.core.term == term
@@ -246,10 +251,11 @@ class ReplicatedStore:
     def _settled(
         self, change: Change, then: Then, is_applied: Any, error: Exception | None
     ) -> None:
-        """Report what became of a change, or propose it again. To make one twice does no harm.
+        """Report the outcome of a proposed change to `then`, or propose the change again.
 
-        A majority may be out of reach for longer than a proposal waits, while this member goes on
-        leading. The job would then wait for a result that no worker sends again.
+        A proposal can time out while this member still leads, if a majority is unreachable for a
+        while. Dropping the change would leave its job waiting for a result that no worker sends
+        again. So it is proposed again, which is safe because applying a change twice does no harm.
         """
         if self._is_stopped:
             return

@@ -1,4 +1,9 @@
-"""What a coordinator keeps in memory of a job while it runs: its input, log, times and clients."""
+"""What a coordinator keeps in memory of a job while it runs: its input, log, times and clients.
+
+The tasks of a job are numbered from 0. A *piece* is the input of consecutive tasks, as it came in
+one message. A *batch* is a range of tasks for one worker, and a *lease* is the scheduler's record
+of it. A *durable* job is one that was submitted, and outlives its client.
+"""
 
 from __future__ import annotations
 
@@ -136,6 +141,7 @@ class RunningJob:
     opened_at: float
     # The client that has opened the job, or None if another coordinator has accepted it.
     submitter: ActorRef[Any] | None = field(init=False)
+    # Whether the job may run. A durable job may only once it is stored.
     is_accepted: bool = field(init=False)
     until: float = field(init=False)  # when the job times out
     input: JobInput = field(default_factory=JobInput)

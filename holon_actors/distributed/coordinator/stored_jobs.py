@@ -2,6 +2,9 @@
 
 A coordinator keeps thousands of finished jobs. As objects, each would add a dozen to every full run
 of the garbage collector, which stops the coordinator. So those that cannot change are kept encoded.
+
+A *job table* has the submitted jobs and their results. A finished job can still change if a worker
+keeps some of its results: when those are lost, the job runs again. Only such a job keeps its input.
 """
 
 from __future__ import annotations
@@ -149,8 +152,10 @@ class StoredJobs(MutableMapping[str, StoredJob]):
 
     def __init__(self) -> None:
         self._jobs: dict[str, StoredJob | _Encoded] = {}
+        # The ids of the last finished jobs, oldest first. They are not encoded yet.
         self._recent: deque[str] = deque()
-        # The ids of the jobs that are not done for good. A search by status looks only at these.
+        # The ids of the jobs that are running, failed, cancelled or may run again. A search for a
+        # status other than "done" looks only at these.
         self._undone: dict[str, None] = {}
 
     def note_finished(self, job_id: str) -> None:
@@ -162,6 +167,7 @@ class StoredJobs(MutableMapping[str, StoredJob]):
             self._encode(self._recent.popleft())
 
     def _encode(self, job_id: str) -> None:
+        """Replace a finished job with its encoded form, if it is small and cannot change."""
         job = self._jobs.get(job_id)
         if not isinstance(job, StoredJob) or job.finished_at is None or job.input:
             return  # A job that still has its input may run again.
@@ -251,12 +257,15 @@ def _is_done(job: StoredJob) -> bool:
 
 
 def _newest_first(jobs: dict[str, T]) -> Iterator[tuple[str, T]]:
-    """Yield from copies, as the caller may pause while jobs change."""
+    """Yield the items in reverse order. They come from copies of the dict, because it may change
+    while the caller pauses.
+    """
     yield from list(islice(reversed(jobs.items()), _NEWEST))
     yield from islice(reversed(jobs.copy().items()), _NEWEST, None)
 
 
 def _is_plain(results: StoredResults) -> bool:
+    """Return whether results are stored here, as one bytes object without separate buffers."""
     return results.results is not None and not results.results.buffers
 
 

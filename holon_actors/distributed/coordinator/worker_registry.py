@@ -1,6 +1,9 @@
 """The workers of a coordinator that leads, and how long a job waits for one that can run it.
 
 The scheduler knows workers only by name. This registry has their actors, and what they offer.
+
+A *label* names something that a worker has, such as "gpu", and a flow may require labels. A *lease*
+is a batch of tasks while one worker has it.
 """
 
 from __future__ import annotations
@@ -52,6 +55,7 @@ class WorkerRegistry:
         # By worker: the flows that it cannot run for lack of labels, with the labels they need.
         self._lacking: dict[str, dict[str, list[str]]] = {}
         self._ready: dict[str, WorkerReady] = {}
+        # The last workers that were lost, each with the time of the loss.
         self._gone: deque[tuple[float, WorkerLoad]] = deque(maxlen=_GONE_MAX)
 
     def add(self, ref: Ref, ready: WorkerReady) -> None:
@@ -157,7 +161,7 @@ class WorkerRegistry:
         return NoWorkers(text)
 
     def _lack(self, needs: Needs) -> str:
-        """Return what no worker has."""
+        """Return the part of an error message that says which label or flow the workers lack."""
         workers = self._scheduler.workers.values()
         labels = set(needs.labels)
         for by_flow in self._lacking.values():

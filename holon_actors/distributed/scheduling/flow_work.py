@@ -1,4 +1,10 @@
-"""The queue of the jobs that wait for the same workers, together with those workers."""
+"""The queue of the jobs that wait for the same workers, together with those workers.
+
+The scheduler has one `FlowWork` for each set of flows and labels that jobs need. A job's *rank* is
+its priority and its depth of nesting. A *code* identifies the source that a worker has for the
+flows. A *lease* is a batch of tasks while one worker has it, and its *weight* is how much of a slot
+it fills. The *pace* is the time that one task takes.
+"""
 
 from __future__ import annotations
 
@@ -38,15 +44,19 @@ class FlowWork:
     codes: dict[str, str] = field(default_factory=dict)  # the code of the flows, by worker
     versions: set[str] = field(default_factory=set)  # the codes of the workers that take tasks
     slots: int = 0  # the slots of all workers
-    turn: int = 0  # the number of the scheduler's turn in which a job of these last got a batch
-    has_keys: bool = False  # Jobs with a key wait here, until there is a worker for them.
+    # When a job of this queue last got a batch, as a number that grows with each batch assigned.
+    turn: int = 0
+    # Whether a job with a `hash_key` was put here since the last `take_all`.
+    has_keys: bool = False
     _ring: PoolRing | None = None
     _lines: dict[Rank, deque[JobTasks]] = field(default_factory=dict)
     _ranks: list[Rank] = field(default_factory=list)  # the ranks of the lines, lowest first
 
     # Only a whole uses the remaining fields. Its parts are keyed by their `code` and `only`.
     parts: dict[tuple[str | None, str | None], FlowWork] = field(default_factory=dict)
+    # The number of jobs with these needs that the scheduler has, whether they wait or not.
     jobs: int = 0
+    # When the last of those jobs was added.
     used_at: float = 0.0
     load: int = 0  # the sum of the weights of all leases
     pace_s: float | None = None  # the usual time of one task, over all jobs

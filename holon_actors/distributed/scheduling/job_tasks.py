@@ -7,6 +7,10 @@ that one call gets. The *pace* is the time that one task takes.
 If a worker dies, nobody knows which of its tasks has killed it, so a *death* is counted for each.
 A task that is one death short of the limit is a *suspect*, and runs alone. At the limit it is
 *poison*, and fails its job.
+
+A *lease* is a batch while one worker has it, and a *slot* of a worker runs one batch at a time. A
+*copy* is a second lease for the tasks of a slow one. The *reader* is the client that gets the job's
+results. A *span* is a range of task numbers.
 """
 
 from __future__ import annotations
@@ -140,6 +144,7 @@ class JobTasks:
         return start, batch_stop
 
     def _size(self, slots: int, settings: SchedulingSettings) -> int:
+        """Return how many tasks the next batch should have."""
         waiting = self.waiting.count
         if self.pace_s is None and self.plan.partition:
             return self._within_bytes(waiting // (_FIRST_SLICES * slots), settings)
@@ -161,6 +166,7 @@ class JobTasks:
         return self._within_bytes(size, settings)
 
     def _within_bytes(self, size: int, settings: SchedulingSettings) -> int:
+        """Reduce a number of tasks so that their data fits into one batch. Returns at least 1."""
         if self.task_bytes:
             size = min(size, settings.batch_bytes_max // self.task_bytes)
         return max(1, size)

@@ -4,6 +4,8 @@ Jobs that need the same flows and labels share one `FlowWork`, the *whole*, with
 have them. A job gets only a *part* of those workers in two cases. During a deploy, workers have
 different code for a flow, and a job stays with one code. A job with a `hash_key` goes to one
 worker, the *owner* of that key.
+
+A *code* identifies the source that a worker has for the flows of a job.
 """
 
 from __future__ import annotations
@@ -83,6 +85,9 @@ class Placement:
         return worker.name
 
     def _part(self, whole: FlowWork, code: str | None, only: str | None) -> FlowWork:
+        """Return the part of `whole` with the workers that have `code` and are named `only`. None
+        matches any worker. The part is created at first use.
+        """
         work = whole.parts.get((code, only))
         if work is None:
             work = self._filled(FlowWork(whole.needs, whole, code, only), whole.used_at)
@@ -90,6 +95,7 @@ class Placement:
         return work
 
     def _filled(self, work: FlowWork, now: float) -> FlowWork:
+        """Add all suitable workers to a new `FlowWork`, and return it."""
         for worker in self._workers.values():
             work.consider(worker, now)
             worker.update()

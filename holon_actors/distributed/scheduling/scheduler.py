@@ -4,7 +4,17 @@ The scheduler knows tasks by number only. The caller has their input, sends what
 and reports what becomes of it. A *lease* is a batch of tasks while one worker has it. A lease
 always ends here first, so a reply to an unknown lease is a late one, and is dropped.
 
-`job_tasks` defines batches, suspects and poison, and `worker` the weight of a lease.
+- A *batch* is a range of a job's tasks, and a *slot* of a worker runs one batch at a time.
+- The *weight* of a lease is how much of a slot it fills. A slow batch weighs `SLOT`. A quick one
+  weighs less, so that more batches are sent ahead and wait at the worker.
+- The *pace* is the time that one task takes.
+- A *work* (`FlowWork`) is the queue of the jobs that wait for the same workers, with one *line* for
+  each *rank* (priority and depth of nesting). Its *whole* has all workers that can run those jobs.
+- A *suspect* is a task that was at so many dying workers that it runs alone. If that worker dies
+  too, the task is *poison*, and is not retried.
+- A *reader* is the client that gets a job's results. If it falls behind, all its jobs are *paused*,
+  or the later tasks of one job are *held*.
+- To *recall* a lease is to ask the worker to give it back unstarted.
 """
 
 from __future__ import annotations
@@ -80,6 +90,7 @@ class Scheduler:
         self.paused: dict[Hashable, list[JobTasks]] = {}
         self._placement = Placement(self.workers)
         self._waiting: dict[FlowWork, None] = {}  # each `FlowWork` that has jobs in a line
+        # Numbers the assigned batches, for `FlowWork.turn`.
         self._turns = count(1)
         self._workers_changed = False  # If so, jobs may belong in other lines now.
         # The workers that have rejected a batch, with the time until which they get no other.
@@ -161,6 +172,7 @@ class Scheduler:
         return self._recover(lease)
 
     def _recover(self, lease: Lease) -> list[Lost]:
+        """Queue the unfinished tasks of a dead lease again. Returns those that are not retried."""
         job = lease.job
         worker = lease.worker.name
         lost = []
@@ -330,6 +342,7 @@ class Scheduler:
         return ready[0] if ready else None
 
     def _chosen(self, work: FlowWork, job: JobTasks, span: Span, now: float) -> PoolMember:
+        """Return the pool's entry for the worker that the strategy chooses for a batch."""
         if self._by_key:
             flow_name, _ = job.plan.flow
             first_task, _ = span
@@ -341,6 +354,7 @@ class Scheduler:
     def _lease(
         self, job: JobTasks, worker: WorkerLoad, span: Span, now: float, *, alone: bool = False
     ) -> Lease:
+        """Create a lease and add it to the worker's load. With `alone`, it takes all slots."""
         whole = job.work.whole
         may_repeat = job.plan.repeatable and worker.may_repeat(whole.needs)
         if alone:
@@ -365,6 +379,7 @@ class Scheduler:
         return lease
 
     def _end(self, lease: Lease) -> None:
+        """Remove a lease and its share of the worker's load. Its tasks are not queued again."""
         del self.leases[lease.number]
         lease.job.leases.pop(lease.number, None)
         lease.job.work.whole.load -= lease.weight
@@ -382,8 +397,11 @@ class Scheduler:
         return leases
 
     def _assign_suspects(self, now: float) -> Iterator[Lease]:
-        """Run tasks alone that were at several dead workers, so that the next death shows which of
-        them it was.
+        """Yield a lease for one suspect at each free worker, where it runs alone. If that worker
+        dies, the task is known to be the cause.
+
+        For each job that has suspects left, the least busy worker is reserved: it gets no other
+        tasks, so that it becomes free.
         """
         reserved = []
         for job_id, job in list(self._suspicious.items()):
@@ -466,7 +484,8 @@ class Scheduler:
             lease.worker.backing_off = True
             lease.worker.update()
             if lease.is_recalled:
-                # The flow counts as slow now, or the batch would be sent to a full worker again.
+                # Mark the flow as slow. Otherwise the batch would again be sent ahead, to wait at a
+                # worker whose slots are all in use.
                 lease.job.work.whole.note_pace(QUICK_S)
             for span in lease.left:
                 lease.job.put_back(*span, self._settings.poison_threshold)
@@ -562,9 +581,11 @@ def _may_copy(lease: Lease) -> bool:
 
 
 def _weight(job: JobTasks, worker: WorkerLoad, tasks: int, may_repeat: bool) -> int:
-    """Return the weight of a new batch. A job's first one is expected to take as long as those of
-    other jobs. A batch weighs at least half a slot if the death of its worker would fail its
-    tasks, or count against them once more. Then few such tasks wait at one worker.
+    """Return the weight of a new batch, from the time that it is expected to take.
+
+    Until a job's own pace is known, the pace of other jobs with the same flows may be used. A batch
+    is not *safe* if its tasks may not run twice, or if the job has lost a worker before. Such a
+    batch weighs at least half a slot, so that the death of one worker affects few of them.
     """
     is_safe = may_repeat and not job.retried
     pace_s = job.pace_s

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 
 Span = tuple[int, int]  # from the first number up to, but not including, the second
 
+# A `stop` that is beyond any task number.
 ENDLESS = 2**63
 # Most sets are empty, so they share this list to save memory. It is never changed.
 _NONE: list[int] = []
@@ -21,6 +22,7 @@ class Spans:
     __slots__ = ("_starts", "_stops", "count")
 
     def __init__(self, spans: Iterable[Span] = ()) -> None:
+        # Span number i goes from `_starts[i]` up to, but not including, `_stops[i]`.
         self._starts: list[int] = _NONE
         self._stops: list[int] = _NONE
         self.count = 0

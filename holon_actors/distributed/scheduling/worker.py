@@ -4,6 +4,10 @@ A worker has *slots*, and runs one batch in each. Quick batches are also sent *a
 the worker, so that it never idles for a round trip. To limit that, each batch has a *weight*: a
 slow one weighs a whole `SLOT`, a quick one less. A worker has capacity while the weights of its
 batches add up to less than its slots.
+
+A *batch* is a range of a job's tasks, and a *lease* is a batch while one worker has it. A *pool*
+has the workers that can take a batch of some flow right now, and a *member* is one worker's entry
+in a pool.
 """
 
 from __future__ import annotations
@@ -48,6 +52,7 @@ class Lease:
     started: float
     may_repeat: bool  # its tasks may run twice
     is_copy: bool = False  # Another worker has the same tasks, and has taken too long.
+    # This lease has taken too long, so another worker was given the same tasks.
     is_copied: bool = False
     is_recalled: bool = False  # The worker was asked to give the batch back.
     left: Spans = field(init=False)  # the tasks that have no result yet
@@ -100,10 +105,13 @@ class WorkerLoad:
     flows: Mapping[FlowKey, bool]  # for each flow, whether a task may run twice
     offer: Offer
     code: Mapping[FlowKey, str] = field(init=False)
+    # The smallest weight of a batch here, which limits how many batches wait for one slot.
     least_weight: int = field(init=False)
     used: int = 0  # slots of all leases; more than `slots` if some wait there
     load: int = 0  # the weights of all leases
-    extra: int = 0  # slots that waiting tasks have freed, less those that others block
+    # A correction of `slots`: plus one for each batch that waits without a slot, as for a nested
+    # job, and minus one for each slot that is blocked without a lease, as by a cancelled thread.
+    extra: int = 0
     leases: dict[int, Lease] = field(default_factory=dict)
     alone: set[int] = field(default_factory=set)  # the leases beside which nothing else may run
     # The worker's entry in the pool of each `FlowWork` that it serves.
@@ -185,5 +193,7 @@ class WorkerLoad:
 
 
 def _by_any_version(flows: Mapping[FlowKey, T]) -> dict[FlowKey, T]:
-    """Return the flows, also without their version: a job that names none takes the last."""
+    """Return the entries, plus one with the key `(name, None)` for each name. So a job that names
+    no version gets the version that is listed last.
+    """
     return {(name, None): value for (name, _), value in flows.items()} | dict(flows)

@@ -6,6 +6,9 @@ its copy.
 
 Scalars and flat dicts are encoded together at the end instead, which is twice as fast for them. So
 are the results that come from a worker process, which are copies already.
+
+A *batch* is a range of a job's tasks. A *part* is a group of its consecutive results that is sent
+in one message.
 """
 
 from __future__ import annotations
@@ -61,7 +64,8 @@ class BatchResults:
 
         def keep(result: Any) -> Any:
             nonlocal part
-            # After one encoded result all are encoded, or each change would need a new message.
+            # Once one result is encoded, all later ones are too. Each switch between encoded and
+            # unencoded results would need a new message.
             if part is None and type(result) in IMMUTABLE:
                 return result
             if part is None and type(result) is dict and is_flat(result):
@@ -92,6 +96,7 @@ class BatchResults:
                 yield index, failure
 
     def _failure_of(self, result: Any) -> str | None:
+        """Return the text of the error that a result stands for, or None for a success."""
         if isinstance(result, Err):
             return "".join(format_exception_only(without_secrets(result.error))).rstrip()
         if self._flow_kind == "keep_going" and "value" not in result:

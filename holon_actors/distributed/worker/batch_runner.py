@@ -2,6 +2,10 @@
 
 The tasks of a map run as one execution of the engine, which calls the flow for each item. The tasks
 of a partition are the elements of a slice, and the flow is called once with that slice.
+
+A *batch* is a range of a job's tasks, which the coordinator identifies by its *lease* number. A
+batch may need several calls of the flow server, and a *part* is the results of one call. To *give
+back* tasks is to return them unstarted to the coordinator.
 """
 
 from __future__ import annotations
@@ -71,6 +75,7 @@ class BatchRunner:
         self._started_at = clock()
         self._called_at = self._started_at
         self._waited_s = 0.0  # the time spent waiting for a slot, a thread or the event loop
+        # Whether each task gets a call of its own.
         self._one_by_one = server.retries
         self._batch: Batch | None = None
         flow_kind = None if served is None else served.flow.body.kind
@@ -101,6 +106,7 @@ class BatchRunner:
         self._run_rest()
 
     def _run_slice(self, parameter: str) -> None:
+        """Call the flow with the next slice as its argument `parameter`."""
         data = self._slices.pop(0)
         self._slice_stop = self._next + len(data) if self._slices else self._message.stop
         self._call(self._input_of_slice(parameter, data))
@@ -118,6 +124,7 @@ class BatchRunner:
         return (self._served or self._server.catalog.find(message.flow, message.version)).flow
 
     def _run_rest(self) -> None:
+        """Start the tasks that have no result yet: all of them, or only the next one."""
         first = self._next - self._message.start
         count = 1 if self._one_by_one else self._stop - self._next
         items = self._items[first : first + count]
@@ -127,6 +134,7 @@ class BatchRunner:
         self._call(self._batch)
 
     def _call(self, value: Any) -> None:
+        """Start a call of the flow server, which passes its answer to `_end`."""
         message = self._message
         call = Call(
             flow=message.flow,
@@ -146,7 +154,8 @@ class BatchRunner:
                 execution = self._server.begin(call, self._end)
         finally:
             current_nesting.reset(token)
-        # None means that the call has ended already. The execution of the next part may be stored.
+        # None means that the call has ended already. `_end` may then have started the next call and
+        # stored its execution, which must not be overwritten.
         if execution is not None:
             assert isinstance(execution, Execution)  # A worker runs no durable jobs.
             self._execution = execution
@@ -166,6 +175,7 @@ class BatchRunner:
         batch = self._batch
         if batch is None or batch.progress is None or not self._message.protocol:
             return None
+        # `width` is how many tasks may run at a time. That many may have started without a result.
         began, results, width = batch.progress
         ran_s = self._clock() - began
         if ran_s < _SLOW_S or self._next + len(results) + width >= self._stop:
@@ -189,6 +199,7 @@ class BatchRunner:
             self._execution.cancel()
 
     def _end(self, answer: Answer) -> None:
+        """Handle the answer to a call: reply to the coordinator, and start what is left to run."""
         match answer.code:
             case Code.OK if isinstance(answer.value, Part):
                 self._log_failed_items(answer.value.results)
@@ -223,6 +234,7 @@ class BatchRunner:
         return not self._flow().meta.at_most_once
 
     def _done_slice(self, result: Any) -> None:
+        """Send the result of a slice, and run the next slice if there is one."""
         if self._message.plain:
             result = copy_context().run(without_classes, result)
         try:

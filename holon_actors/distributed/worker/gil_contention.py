@@ -2,6 +2,9 @@
 
 CPU time alone cannot show this: tasks that release the GIL get no more of it on a busy machine, and
 neither do tasks that sleep half of the time. So a sample also records whether the GIL was taken.
+
+`gil_watch` takes the samples. A *window* is a series of consecutive samples that are judged
+together.
 """
 
 from __future__ import annotations
@@ -59,6 +62,7 @@ def _length_s(window: list[Sample]) -> float:
 
 
 def _contending(window: list[Sample]) -> list[str]:
+    """Return the flows whose tasks have competed for the GIL during a window, if any."""
     cpu_s: defaultdict[tuple[int, str], float] = defaultdict(float)
     samples_by_task: Counter[tuple[int, str]] = Counter()
     for sample in window:

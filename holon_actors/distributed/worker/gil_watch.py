@@ -62,6 +62,11 @@ class GilWatch:
                 return
 
     def _sample_while_busy(self) -> list[str]:
+        """Take samples until some flows are found to share a core, and return their names.
+
+        Returns an empty list on `stop`, or once fewer than two threads have been busy for
+        `_IDLE_S`.
+        """
         contention = GilContention()
         busy_at = time.monotonic()
         while time.monotonic() - busy_at < _IDLE_S and not self._stopping.is_set():

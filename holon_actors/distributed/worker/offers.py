@@ -42,6 +42,7 @@ class Offers:
         self._labels = labels
         self._ready: WorkerReady | None = None
         self._stages = _unnamed_stages(server.catalog)
+        # The compositions that were built, by their encoded form. The last used is at the end.
         self._built: OrderedDict[bytes, ServedFlow] = OrderedDict()
 
     def forget(self) -> None:

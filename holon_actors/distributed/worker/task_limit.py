@@ -74,12 +74,14 @@ class TaskLimitServer(FlowServer):
 
 
 def _shorten(call: Call, most: int) -> int:
+    """Cut the batch of a call down to `most` tasks, in place. Returns how many it has then."""
     if call.each:
         call.input.inputs = call.input.inputs[:most]
     return count_tasks(call.input)
 
 
 def _tasks_run(answer: Answer, accepted: int) -> int:
+    """Return how many of the `accepted` tasks of a call count as having run."""
     if answer.code is Code.OK:
         return count_tasks(answer.value)
     return 0 if answer.code.has_not_begun else accepted

@@ -76,6 +76,7 @@ class TaskLog:
             self._update(lambda buffer: buffer.flush((stream, writer)))
 
     def _update(self, change: Callable[[_Buffer], None]) -> None:
+        """Change the buffer under its lock, and call `changed` if it had nothing new before."""
         if os.getpid() != self._capture.pid:
             return  # the task has forked, and the lock may be held for ever
         with self._capture.buffers_lock:
@@ -115,7 +116,7 @@ class _Buffer:
     """Cuts printed text into lines, and keeps the last lines."""
 
     def __init__(self) -> None:
-        self.has_news = False
+        self.has_news = False  # A line was added or flushed since the last `take`.
         self._lines: deque[LogLine] = deque(maxlen=_LINES_MAX)
         self._dropped = 0
         self._open: dict[tuple[str, int], _OpenLine] = {}  # by stream and thread

@@ -3,6 +3,10 @@
 The actor offers the worker's flows to each coordinator, and starts a `BatchRunner` for each batch.
 While batches run, it *looks* at them ten times a second, and reports new log lines, tasks that wait
 behind slow ones, and slots that are blocked or free.
+
+A *batch* is a range of a job's tasks, which its coordinator identifies by a *lease* number. A
+*slot* runs one batch at a time. Each new leader among the coordinators has a higher *epoch*. A
+*kept* result is a large one that stays here until a client reads it.
 """
 
 from __future__ import annotations
@@ -45,8 +49,9 @@ LOOK_S = 0.1
 
 # What a coordinator assumes until it is told otherwise: each batch takes exactly one slot.
 _AS_LEASED = SlotsChanged(0, 0)
-# A coordinator does not confirm `WorkerReady`. But those of all releases reply to this, leader or
-# not, and only after they have handled what was sent before it.
+# A coordinator does not confirm `WorkerReady`, so the worker sends this question after it. Every
+# coordinator replies, whatever its release and whether or not it leads. Messages are handled in
+# order, so the reply shows that `WorkerReady` has been handled.
 _ANY_QUESTION = DescribeJobs(0)
 
 
@@ -233,7 +238,10 @@ class WorkerActor(Actor):
             self.watch(coordinator)
 
     def _obey(self, epoch: int, coordinator: ActorRef[Any]) -> bool:
-        """Return whether a coordinator leads. Work for those that led before ends."""
+        """Record a coordinator's epoch, and return whether no linked coordinator has a higher one.
+
+        If the epoch is higher than all before, the running batches are cancelled.
+        """
         if len(self._epochs) == 1 and self._epochs.get(coordinator) == epoch:
             return True
         self._know(coordinator)
@@ -258,6 +266,7 @@ class WorkerActor(Actor):
             runner.cancel()
 
     def _recall(self, key: tuple[ActorRef[Any], int]) -> None:
+        """Give a batch back to its coordinator, if its next tasks still wait for a slot."""
         runner = self._running.get(key)
         if runner is not None and runner.withdraw():
             del self._running[key]
@@ -298,6 +307,7 @@ class WorkerActor(Actor):
     def _reply(
         self, key: tuple[ActorRef[Any], int], keep_above: int | None, reply: BatchReply
     ) -> None:
+        """Send a runner's reply to its coordinator, and forget the batch after its last reply."""
         runner = self._running.get(key)
         if runner is None:
             return  # The batch was cancelled.
