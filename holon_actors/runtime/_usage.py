@@ -26,6 +26,7 @@ class ProcessTree:
         self._me = psutil.Process()
         self._children: list[psutil.Process] = []
         self._listed_at = -_RELIST_S
+        # The CPU time of each process at the last sample.
         self._cpu_s: dict[psutil.Process, float] = {}
         self._cpu_of_ended_s = 0.0
 

@@ -96,7 +96,8 @@ async def with_own_thread() -> AsyncIterator[None]:
     """
     from asgiref.sync import AsyncToSync, SyncToAsync, ThreadSensitiveContext
 
-    # Not `async with`, which would keep the thread of the request that has submitted the flow.
+    # The context is set by hand. If a web request has submitted the flow, `async with` would keep
+    # the context of that request, and the flow would share the request's thread.
     thread_context = ThreadSensitiveContext()
     token = SyncToAsync.thread_sensitive_context.set(thread_context)
     if getattr(AsyncToSync.executors, "current", None) is not None:

@@ -3,6 +3,10 @@
 `Engine` checks the arguments, makes an `Execution` for each flow, and starts and stops the actors
 behind it (`engine_actors.py`). `planner.py` and `workload.py` make the decisions, `executor.py`
 runs the flows.
+
+An *execution* is one submitted run of a flow. Each running flow occupies one of the engine's
+*slots*, and a *lease* is the right to run one or more executions in a slot (see `planner.py`). The
+*workload* holds all executions that were accepted and have not finished.
 """
 
 from __future__ import annotations
@@ -94,7 +98,8 @@ class Handle(concurrent.futures.Future[T]):
             if self.set_running_or_notify_cancel():  # another thread may cancel it at the same time
                 self.set_exception(error)
             return
-        # In an empty context, so that this callback does not count as a flow that waits.
+        # `add_done_callback` frees the slot of the flow that calls it, because that flow is taken
+        # to be waiting. An empty context has no current flow, so no slot is freed here.
         Context().run(execution.add_done_callback, self._copy_outcome)
 
     def cancel(self) -> bool:
@@ -120,6 +125,9 @@ class Handle(concurrent.futures.Future[T]):
 
     @contextmanager
     def _waiting(self) -> Iterator[None]:
+        """Surround a blocking wait for the outcome. If the waiting code is itself a flow of this
+        engine, that flow gives up its slot meanwhile. Raises `WrongThread` on the engine's loop.
+        """
         if self.done():
             yield
             return
@@ -170,8 +178,8 @@ def snapshot(state: str, workload: Workload, engine_state: EngineState, now: flo
     held_leases = list(planner.leases)
     leases = [*held_leases, *workload.suspended]
     waiting = len(planner.queue)
-    # Until an executor starts with a lease, the lease holds all of its jobs. They are copied, as a
-    # worker thread may take jobs at the same time.
+    # The jobs of a lease are its executions that have not started, so they count as queued.
+    # `lease.jobs` is copied, as a worker thread may take jobs from it at the same time.
     granted = [job for lease in held_leases for job in tuple(lease.jobs)]
     queued = waiting + planner.permit_pools.parked + sum(not job.withdrawn for job in granted)
     running = sum(_runs(lease) for lease in held_leases if lease.state == "running")
@@ -193,6 +201,7 @@ def snapshot(state: str, workload: Workload, engine_state: EngineState, now: flo
 
 
 def _runs(lease: SlotLease[Execution[Any]]) -> bool:
+    """Return whether an execution is running under the lease, and its caller still waits."""
     owner = lease.owner
     return owner is not None and owner.lease is lease and owner.status == "running"
 
@@ -285,12 +294,14 @@ class Engine:
         self._given_system = system
         self._rng = rng if rng is not None else new_rng()
         self._state: Literal["new", "starting", "running", "draining", "closed"] = "new"
+        # The task that shuts the engine down, once `shutdown` has been called.
         self._closing: asyncio.Task[EngineStats] | None = None
-        self._number = 0
+        self._number = 0  # the number of the latest execution
         # The servers that run flows here. The engine reports their metrics with its own.
         self._servers: WeakSet[Any] = WeakSet()
         self._isolation = isolation
         self._process_settings = ProcessSettings()
+        # The task that stops the worker processes and closes the resources; see `_release`.
         self._releasing: asyncio.Task[list[BaseException]] | None = None
         self._calls = CallLog(time.monotonic)
         # The watch exists only while a client, such as a dashboard, watches this engine.
@@ -344,6 +355,7 @@ class Engine:
         self._state = "running"
 
     async def _start(self) -> None:
+        """Make the parts of the engine, open its resources and start its actors."""
         self._loop = loop = asyncio.get_running_loop()
         self._loop_thread = threading.get_ident()
         self._ended = asyncio.Event()
@@ -356,6 +368,7 @@ class Engine:
             bucket=bucket,
             now=now,
         )
+
         admission = AdmissionCheck(self._limits, probe_of(self._limits, loop.time))
         has_threads = not is_simulated(loop)
         resources = ResourceSet(loop, threads=has_threads)
@@ -383,6 +396,8 @@ class Engine:
             self.name, self._isolation, offloader, loop.time, has_threads=has_threads
         )
         self.system = self._given_system or ActorSystem(self.name)
+
+        # If a step fails, `undo` reverts the steps before it.
         async with AsyncExitStack() as undo:
             undo.push_async_callback(resources.close_async)
             await resources.open_all_async(self._resources, "")
@@ -458,25 +473,30 @@ class Engine:
                 await self.system.__aexit__(None)
 
     async def _close(self, timeout_s: float | None) -> EngineStats:
+        """Do the work of `shutdown`, in a task that a cancelled caller does not interrupt."""
         workload = self._workload
         with suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):
                 await workload.idle.wait()
         self.cancel_all()
+
+        # Stop the actors, and kill them if that takes too long.
         for executor, lease in tuple(self._engine_state.executor_pool.assigned.items()):
             if lease.isolation == "thread":  # `stop` would wait for the flow
                 executor.kill()
         self._supervisor.stop()
         grace_s = self._kill_grace_s + _LAST_GRACE_S
-        last_resort = self._loop.call_later(grace_s, self._supervisor.kill)
+        kill_timer = self._loop.call_later(grace_s, self._supervisor.kill)
         await self._ended.wait()
-        last_resort.cancel()
+        kill_timer.cancel()
+
         errors = [] if self._releasing is None else await self._releasing
         self._engine_state.exiting_threads.join()
         self.system.remove_metrics(self._read_metrics)
         if self._given_system is None:
             await self.system.shutdown()
         self._state = "closed"
+
         for later_error in errors[1:]:
             add_note(errors[0], f"also: {later_error}")
         if errors:
@@ -500,6 +520,7 @@ class Engine:
             self._releasing = self._loop.create_task(self._release())
 
     async def _release(self) -> list[BaseException]:
+        """Stop the worker processes and close the resources. Returns the errors of closing."""
         errors = await preparation.release(self._engine_state, self._kill_grace_s + _LAST_GRACE_S)
         if self._closing is None:  # there is no call of `shutdown` that could raise the errors
             for error in errors:
@@ -611,6 +632,7 @@ class Engine:
         return snapshot(self._state, self._workload, self._engine_state, self._loop.time())
 
     def _watch_flow(self, execution: Execution[Any]) -> None:
+        """Report a new execution to the `FlowWatch`, or drop the watch if its clients are gone."""
         assert self._flow_watch is not None
         if self._flow_watch.is_over:
             self._flow_watch = self._calls.watch = None

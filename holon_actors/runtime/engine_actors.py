@@ -5,13 +5,15 @@
                 +- executor-1, executor-2, ...   run the executions
 
 The scheduler gives the leases that the planner grants to executors. It keeps no state that matters:
-the queue, the leases and the executors are in `EngineState`, so a new scheduler continues there.
+the queue, the leases and the executors are in `EngineState`, where a new scheduler finds them.
 
 A child that fails is restarted; a child that was stopped or killed from outside is replaced. If
 children fail faster than the restart limit allows, the supervisor stops, and all accepted
 executions fail with the reason.
 
-A *lease* is the right to run executions in one of the engine's slots (see `planner.py`).
+An *execution* is one submitted run of a flow. Each running flow occupies one of the engine's
+*slots*, and a *lease* is the right to run one or more executions in a slot (see `planner.py`). A
+lease with several short executions, which run one after another, is a *slice*.
 """
 
 from __future__ import annotations
@@ -43,6 +45,7 @@ if TYPE_CHECKING:
     from holon_actors.runtime.engine import Engine
 
 
+# The `Wake` that the scheduler sends to itself, to look for slices with a slow execution.
 _CHECK_SLICES = Wake()
 
 
@@ -72,6 +75,7 @@ class Scheduler(Actor):
         self._stop_surplus()
 
     def _plan(self) -> None:
+        """Ask the planner for new leases, and set a timer if it has to be asked again later."""
         engine_state = self._engine_state
         workload = engine_state.workload
         planner = workload.planner
@@ -89,7 +93,8 @@ class Scheduler(Actor):
                 delay_s = engine_state.admission.interval_s
             self._plan_again(delay_s)
         if planner.has_slices and not self._checking:
-            # A thread does not report the start of a job, so look later for slow jobs.
+            # If one execution of a slice is slow, those behind it must return to the queue. A
+            # thread does not report when it starts an execution, so the scheduler has to check.
             self._checking = True
             self.schedule(SLICE_S, _CHECK_SLICES)
 
@@ -211,6 +216,7 @@ class EngineActor(Actor):
                 return self.unhandled(message)
 
     def _watch(self) -> FlowWatch:
+        """Start to measure the engine's flows, or keep measuring them, and return the watch."""
         engine = self._engine
         if engine._flow_watch is None:
             engine._flow_watch = FlowWatch(self.system.clock)
@@ -264,7 +270,8 @@ class EngineSupervisor(Actor):
     def __init__(self, engine: Engine, engine_state: EngineState) -> None:
         self._engine = engine
         self._engine_state = engine_state
-        self._executors = 0
+        self._executors = 0  # how many were ever started, for their names
+        # The executors that were stopped on purpose, and have not ended yet.
         self._leaving: dict[ActorRef[Any], None] = {}
 
     def started(self) -> None:
@@ -316,6 +323,7 @@ class EngineSupervisor(Actor):
         self._start(Executor, f"executor-{self._executors}", self._engine_state)
 
     def _replace(self, ref: ActorRef[Any]) -> None:
+        """Handle the end of a child: start it again, unless it is an executor."""
         engine_state = self._engine_state
         if ref == engine_state.scheduler:
             self._start_scheduler()

@@ -2,7 +2,10 @@
 
 Failed actors are replaced, but the state stays. All calls come from the event loop.
 
-A *lease* is the right to run executions in one of the engine's slots (see `planner.py`).
+An *execution* is one submitted run of a flow. Each running flow occupies one of the engine's
+*slots*, and a *lease* is the right to run one or more executions in a slot (see `planner.py`). An
+*executor* is the actor that runs the executions of a lease. The *isolation* of a lease says where
+they run: inline, on the event loop, in a thread or in a process.
 """
 
 from __future__ import annotations
@@ -142,15 +145,17 @@ class EngineState:
         self.engine_actor: ActorRef[Any]  # set by the supervisor, like the scheduler
         self.scheduler: ActorRef[Any] | None = None
         self.waking = False  # the scheduler has an unread Wake
+        # What keeps executions waiting although a slot is free: the rate limit, or the limits on
+        # memory and CPU ("admission").
         self.held_by: Literal["rate", "admission"] | None = None
-        # A time on the loop's clock. Each flow that starts in its caller moves it forward by twice
-        # the time that the flow took. While it is far ahead of the clock, flows go through the
-        # scheduler instead, because many direct starts in a row would hold up the loop.
+        # `submit_now` may run a flow directly in its caller, but many such runs in a row would hold
+        # up the event loop. So each run moves this loop time forward by twice the run's duration.
+        # While the time is far ahead of the clock, flows go through the scheduler.
         self.at_once_until = 0.0
         self.threads: dict[WorkerThread, None] = {}
-        # `start_in_thread` of the executors that have a thread.
+        # For each executor that has a thread: its method `Executor.start_in_thread`.
         self.thread_starters: dict[ActorRef[Any], Callable[[AnyLease], None]] = {}
-        # Whether the engine was idle when `submit_now` last got a flow for a thread.
+        # Whether the engine was idle at the previous `submit_now` of a flow that runs in a thread.
         self.was_idle = True
         self.worker_pids: dict[int, None] = {}
         self.flow_codes: FlowCodes | None = None  # made by the first worker slot

@@ -7,7 +7,10 @@ data of the run. The decisions are made by the engine's `Workload`.
 An *attempt* is one try at running the flow, in a thread, in a task or on the event loop itself. The
 functions at the end of this module run one.
 
-A *lease* is the right to run executions in one of the engine's slots (see `planner.py`).
+Each running flow occupies one of the engine's *slots*, and a *lease* is the right to run one or
+more executions in a slot (see `planner.py`). A *limit* is the `max_concurrency` of a flow, and a
+*permit* is the right to make one of the calls that the limit allows. A *nested* execution is one
+that a running flow, its *parent*, has submitted to the same engine.
 """
 
 from __future__ import annotations
@@ -40,7 +43,8 @@ if TYPE_CHECKING:
 PriorityLevel = Literal["low", "normal", "high"] | int
 
 _LEVELS = {"low": -1, "normal": 0, "high": 1}
-# With much larger levels, the ranks of different jobs would round to one float.
+# The queue orders executions by one float, made from the level and the time of arrival. With much
+# larger levels, rounding would lose the time.
 _LEVEL_MAX = 1_000_000
 
 # An execution is `abandoned` if its caller has already got the cancellation or timeout, while the
@@ -49,6 +53,7 @@ Status: TypeAlias = Literal[
     "queued", "running", "succeeded", "failed", "cancelled", "timed-out", "abandoned"
 ]
 
+# For each status, the statuses that may follow it.
 MOVES: Final[dict[Status, frozenset[Status]]] = {
     # From queued to an end: cancelled or timed out while waiting, or the engine has closed.
     "queued": frozenset({"running", "failed", "cancelled", "timed-out"}),
@@ -68,7 +73,8 @@ T = TypeVar("T")
 # flows keep their slots while they wait, so that the engine soon rejects work.
 WAITING_MAX = 1_000
 
-# Called for every execution, where the look-up by super() would cost a good part of the time.
+# These two methods are called for every execution. Calling them directly is faster than looking
+# them up with `super()`.
 _init = asyncio.Future.__init__
 _set_result: Callable[[Any, Any], None] = asyncio.Future.set_result
 
@@ -89,7 +95,7 @@ class OutsideWait:
     def __init__(self, task: asyncio.Task[Any] | None) -> None:
         self._task = task  # the waiting task, or None if the wait is cancelled in another way
         self.users = 0  # how many tasks of the flow share this wait
-        self.waiters: tuple[Execution[Any], ...] = ()
+        self.waiters: tuple[Execution[Any], ...] = ()  # the waiting execution, until the wait ends
         self.slot: asyncio.Future[None] | None = None  # done once the flow has a slot again
 
     def done(self) -> bool:
@@ -201,21 +207,25 @@ class Execution(asyncio.Future[T]):
         self.submitted = submitted  # loop time
         # The time of submission on the clock of the `CallLog`, which is more precise.
         self.timed_from = submitted
-        # The priority, and the position in the scheduler's queue.
-        self.level = 0
-        self.is_quick = False  # see `planner.py`
-        self.rank: tuple[float, int] | None = None
-        self.waiting = False
-        self.placement: Placement | None = None  # None for a run that executions share
-        # For flows with a `max_concurrency`: see `planner.py`.
-        self.limits: ExecutionLimits | None = None
-        self.permits: tuple[Permit, ...] = ()
-        self.parked = False
+
+        self.level = 0  # the priority; a higher level starts earlier
+        # True if the flow's last runs in a thread were so short that several may share a lease.
+        self.is_quick = False
+        self.rank: tuple[float, int] | None = None  # the position in the queue; lowest starts first
+        self.waiting = False  # True while the execution is in the queue
+        # Where and how the flow runs. None if this object stands for work that several executions
+        # share, such as a batch.
+        self.placement: Placement | None = None
+
+        self.limits: ExecutionLimits | None = None  # the limits of the flow and of its stages
+        self.permits: tuple[Permit, ...] = ()  # requested so far; they pass to the lease
+        self.parked = False  # True while a limit keeps the execution out of the queue
         # Set while the execution waits at a stage without a slot: see `SharedRuns.wait`.
         self.pause: OutsideWait | None = None
-        # The time limit: in seconds as given by the caller, and as loop time.
-        self.timeout: float | None = None
-        self.deadline: float | None = None
+
+        self.timeout: float | None = None  # the time limit in seconds
+        self.deadline: float | None = None  # the end of the time limit, as loop time
+
         # True once an executor has started the current attempt.
         self.started = False
         # No caller waits for the outcome any more. An attempt that has not started is dropped.
@@ -226,26 +236,30 @@ class Execution(asyncio.Future[T]):
         # The execution is stopping, and no caller needs the result of its function.
         self.is_abandoned = False
         self.attempts = 0  # number of starts
-        # False if the execution has so far only waited, and run none of its code: see
-        # `waiting_for`.
+        # False if the execution has so far only waited for a limit or a rate, and has run none of
+        # its code. None before any such wait. See `flows.stages.waiting_for`.
         self.has_begun: bool | None = None
         self.crashes = 0  # number of worker processes that died while they ran the flow
         self.may_retry = False  # False without error recovery, or if an outer execution retries
         # Set if the input can be read only once, so that a retry can read it again.
         self.readers: Readers | None = None
         self.retried_above = False  # an engine retries this execution or an outer one
+
         # Submitted by a flow that runs in the same engine. It needs its own lease, as the parent
         # takes its slot back as soon as the child ends.
         self.nested = False
         # The nested executions that this one waits for, and waits outside of the engine.
         self.waits_for: tuple[Execution[Any] | OutsideWait, ...] = ()
-        self.waiters: tuple[Execution[Any], ...] = ()  # executions that wait for this one
+        # The executions that wait for this one.
+        self.waiters: tuple[Execution[Any], ...] = ()
+
         self.lease: SlotLease[Execution[Any]] | None = None  # the lease of the current attempt
         self.stop: Callable[[], object] | None = None  # ends the current attempt, where possible
         self.timer: asyncio.TimerHandle | None = None  # for the deadline
         self.retry_timer: asyncio.TimerHandle | None = None  # for the next attempt
         self.trace: Trace | None = None  # spans, when submitted with trace=True
-        self.end: Status = "queued"  # the status after "abandoned", when the thread returns
+        # The final status that an "abandoned" execution gets when its thread returns.
+        self.end: Status = "queued"
         self._status: Status = "queued"
 
     @property
@@ -435,15 +449,21 @@ def _is_late() -> bool:
             task = main_task(asyncio.current_task())
             if execution.stop is None:  # the flow has not waited yet
                 return True
+            # `stop` cancels the flow's own task, so this is True only in that task or its branches.
             return task is not None and execution.stop == task.cancel
     return False
 
 
+# The conditions under which a flow on the event loop starts no further stage: for an execution
+# without a deadline, and for one with a deadline.
 _ON_LOOP = (Stop(_is_withdrawn),)
 _UNTIL_DEADLINE = (Stop(_is_withdrawn, _is_late),)
 
 
 def _apply(execution: Execution[Any], own_stops: tuple[Stop, ...]) -> Any:
+    """Set the context variables of an attempt, and call the flow. An async flow returns an
+    awaitable.
+    """
     current_execution.set(execution)
     stops.set(own_stops)
     placement = execution.placement

@@ -5,7 +5,11 @@ task, `thread` in the executor's worker thread, and `process` in a worker proces
 The thread is started on first use and kept. A failed executor is replaced, and its current
 execution goes through error recovery like any other failure.
 
-A *lease* is the right to run executions in one of the engine's slots (see `planner.py`).
+An *execution* is one submitted run of a flow. Each running flow occupies one of the engine's
+*slots*, and a *lease* is the right to run one or more executions in a slot (see `planner.py`). The
+executions of a lease that have not started are its *jobs*. An execution is *withdrawn* when its
+caller no longer waits for it, after a cancellation or a timeout. To *settle* an execution is to
+record its outcome.
 """
 
 from __future__ import annotations
@@ -42,6 +46,7 @@ class Executor(Actor):
         self._thread: WorkerThread | None = None
         # Set while this executor uses a worker process.
         self._slot: tuple[ProcessPool, WorkerSlot] | None = None
+        # The method that runs a lease, by isolation.
         self._runners = {
             "inline": self._run_inline,
             "loop": self._run_on_loop,
@@ -100,8 +105,9 @@ class Executor(Actor):
         engine_state = self._engine_state
         # The next lease may be in a message that is still unread; none of its executions has
         # started.
-        unread = self._lease is None
+        is_lease_unread = self._lease is None
         lease = self._lease or engine_state.executor_pool.assigned.get(self.ref)
+
         self._thread = self._slot = self._lease = None
         engine_state.executor_pool.leave(self.ref)
         if thread is not None:
@@ -113,9 +119,10 @@ class Executor(Actor):
                 await slot.close()
             finally:
                 pool.give_back(slot)
+
         if lease is None:
             return
-        if unread and lease.owner is not None and lease.owner.stop is not None:
+        if is_lease_unread and lease.owner is not None and lease.owner.stop is not None:
             lease.owner.stop()  # the execution started before this executor got the lease
         if thread is None or not thread.is_busy:
             engine_state.recover(lease, self.ref.path, reason)
@@ -127,6 +134,7 @@ class Executor(Actor):
                 lease.state = "abandoned"
 
     def _finished(self, lease: AnyLease, ended: int) -> None:
+        """Give up a lease, of which `ended` executions have finished."""
         is_planned = not self._is_direct
         self._lease = None
         self._is_direct = False
@@ -135,14 +143,15 @@ class Executor(Actor):
     # --- ways to run ---
 
     def _run_inline(self, lease: AnyLease) -> None:
+        """Run jobs in this handler for up to `SLICE_S`. The rest return to the queue."""
         engine_state = self._engine_state
         jobs = lease.jobs
         clock = engine_state.workload.loop.time
         now = clock()
-        end = now + SLICE_S
+        slice_end = now + SLICE_S
         slow_s = self.system._dispatcher._slow_s
         ended = 0
-        while jobs and now < end:
+        while jobs and now < slice_end:
             execution = jobs.popleft()
             if execution.withdrawn:
                 continue
@@ -201,9 +210,11 @@ class Executor(Actor):
         self._finished(lease, await freed)
 
     async def _run_in_process(self, lease: AnyLease) -> None:
+        """Run jobs in one worker process for up to `SLICE_S`. The rest return to the queue."""
         engine_state = self._engine_state
         jobs = lease.jobs
-        # The first job decides on the pool, because only jobs without a limit share a lease.
+        # A flow with a `max_concurrency` has its own pool of processes. Such a flow never shares a
+        # lease, so the pool of the first job is right for all jobs.
         placement = jobs[0].placement if jobs else None
         limit = None if placement is None else placement.pool
         loads = None if placement is None else placement.loads
@@ -212,9 +223,9 @@ class Executor(Actor):
         self._slot = pool, slot
         clock = engine_state.workload.loop.time
         now = clock()
-        end = now + SLICE_S
+        slice_end = now + SLICE_S
         ended = 0
-        while jobs and now < end:
+        while jobs and now < slice_end:
             execution = jobs.popleft()
             if execution.withdrawn:
                 continue

@@ -1,7 +1,9 @@
 """The messages between the actors of one engine. They are in one process, so values are not
 copied.
 
-A *lease* is the right to run executions in one of the engine's slots (see `planner.py`).
+An *execution* is one submitted run of a flow. Each running flow occupies one of the engine's
+*slots*, and a *lease* is the right to run one or more executions in a slot (see `planner.py`). The
+executions of a lease that have not started are its *jobs*.
 """
 
 from __future__ import annotations

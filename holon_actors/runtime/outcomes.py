@@ -1,9 +1,10 @@
 """Classifies how a call has ended. Each protocol maps a `CallOutcome` with a table of its own.
 
-The phase decides, and not the class of the error. A flow may raise anything, also the
-`FlowInputError` or the timeout of a call that it has made itself. So the code that runs a flow
-passes its error through `error_of_run`, which marks Holon's errors as `in_flow`. The mark is an
-attribute, and reaches other processes, nodes and the store with the error.
+The class of an error is not enough for that. A `FlowInputError` from before the run means that the
+caller's input is invalid. But a running flow may raise the same error, or a timeout, from a call
+that it has made itself, and then the flow has failed. So the code that runs a flow passes its error
+through `error_of_run`, which marks Holon's errors as `in_flow`. The mark is an attribute, and
+reaches other processes, nodes and the store with the error.
 """
 
 from __future__ import annotations

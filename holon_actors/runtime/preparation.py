@@ -2,6 +2,10 @@
 
 `prepare` opens the flow's resources and starts its worker processes, so that no caller waits for
 them. `release` stops the processes and closes the resources.
+
+A *resource* is something that flows share and that has to be opened, such as a connection or a
+model. The `Placement` of a flow says which resources it needs, and which of its stages run in
+worker processes.
 """
 
 from __future__ import annotations
@@ -39,6 +43,9 @@ async def prepare(state: EngineState, name: str, placement: Placement) -> None:
 async def _prepare_processes(
     state: EngineState, stage: Stage, limit: Limit | None
 ) -> BaseException | None:
+    """Start the worker processes of a stage, and open its resources in each. Returns the first
+    error, or None.
+    """
     pool = state.processes.of(limit)
 
     async def prepare_one(slot: WorkerSlot) -> tuple[bool, Any]:

@@ -175,6 +175,9 @@ class RetryLedger:
         return True
 
     def _part(self, now: float) -> list[int]:
+        """Return the part of the window that contains `now`, and drop the parts that have
+        expired.
+        """
         number = int(now / self._part_s)
         parts = self._parts
         while parts and parts[0][0] <= number - 10:

@@ -3,6 +3,9 @@
 From the outside in, a function runs within a Sentry scope of its own, Django's handling of database
 connections, and the engine's resources of the scope "call". An engine that needs none of these does
 not import this module: see `CommonResources.function_calls`.
+
+A *resource* is something that is opened for flows and closed afterwards. One of the scope "call" is
+opened anew around each call of a function.
 """
 
 from __future__ import annotations
@@ -149,6 +152,7 @@ def _new_sentry_scope(flow: str, job_id: str | None = None) -> Iterator[Any]:
 
 
 def _note_reported(job_id: str, event: Any, exc_info: Any) -> Any:
+    """Mark an error that Sentry is reporting, so that `reported_to_sentry` does not repeat it."""
     vars(exc_info[1])[_REPORTED] = job_id
     return event
 

@@ -9,7 +9,10 @@ that. `submit_now` skips both if there is a free slot and no other work that sho
 
 Every call and step passes through here, so the code avoids helper calls.
 
-A *lease* is the right to run executions in one of the engine's slots (see `planner.py`).
+An *execution* is one submitted run of a flow. Each running flow occupies one of the engine's
+*slots*, and a *lease* is the right to run one or more executions in a slot (see `planner.py`). The
+`Placement` of a flow says where it runs, and under which limits. A *step* is a call of a flow by a
+durable job.
 """
 
 from __future__ import annotations
@@ -55,6 +58,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
+# Replaces the context of an execution that has ended.
 _NO_CONTEXT = Context()
 # The priority of a job's step. Its start is already recorded, so it goes ahead of calls.
 _STEP_LEVEL = 1_000_000
@@ -106,6 +110,7 @@ def _new(
     now: float,
     timeout: float | None,
 ) -> Execution[T]:
+    """Return a new execution for a checked input, set up for retries and for monitoring."""
     engine._number += 1
     isolation = placement.isolation
     execution: Execution[T] = Execution(
@@ -118,6 +123,7 @@ def _new(
         execution.deadline = now + timeout
         if isolation == "thread":
             engine._isolations.warn_unstoppable(flow)
+
     execution.may_retry = execution.retried_above = engine._retries
     if retried_elsewhere.get():
         execution.may_retry = False
@@ -127,6 +133,7 @@ def _new(
         execution.readers = readers_of(value, flow.label, flow)
         if execution.readers is not None:
             execution.value = execution.readers.next()
+
     if engine._calls.is_on:
         execution.timed_from = engine._calls.clock()
     if engine._flow_watch is not None:
@@ -219,8 +226,10 @@ def _is_open(engine: Engine, timeout: float | None) -> bool:
 
 
 def _comes_alone(engine: Engine) -> bool:
-    """Note a call for a thread, and return whether it and the last one have found the engine idle.
-    Calls that come together are planned, so that quick ones share a thread.
+    """Return whether the engine is idle now, and was idle at the previous call of this function.
+
+    Only then does a flow go straight to a thread. Calls that arrive in a burst go through the
+    planner instead, which lets quick ones share a thread.
     """
     state = engine._engine_state
     was_idle = state.was_idle
@@ -229,6 +238,7 @@ def _comes_alone(engine: Engine) -> bool:
 
 
 def _start_in_thread(engine: Engine, execution: Execution[Any]) -> None:
+    """Grant a lease, and give it to an idle executor without asking the scheduler."""
     state = engine._engine_state
     workload = engine._workload
     now = execution.submitted
@@ -264,12 +274,15 @@ def _start(engine: Engine, execution: Execution[Any], lease: AnyLease) -> None:
         ended = clock()
         if task is None:
             workload.finish_first_step(lease, ended)
+
     took_s = ended - started
+    # Charge this run, so that many runs in their callers cannot hold up the event loop.
     state.at_once_until = max(state.at_once_until, started) + 2 * took_s
     placement = execution.placement
     has_reported_stage = placement is not None and placement.blocking_stages
     if took_s > engine.system._dispatcher._slow_s and not has_reported_stage:
         engine.system._log.blocking_flow(execution.flow.meta.name, took_s)
+
     if not execution.done():
         workload.watch_deadline(execution)  # it waits, or will be retried
     elif task is None:
@@ -293,8 +306,9 @@ def _run_inline(state: EngineState, execution: Execution[Any]) -> None:
 
 async def _run_on_loop(state: EngineState, execution: Execution[Any], lease: AnyLease) -> None:
     """Run an async flow in the current task, and record its outcome."""
-    # The task has a context of its own. asyncio starts to wait for a future there, and a nested
-    # execution then looks for its parent.
+    # The flow runs in `execution.context`, but the task has a context of its own. If the flow
+    # awaits a nested execution, asyncio calls `Execution.add_done_callback` in the task's context,
+    # and that method looks for the parent in `current_execution`.
     before = current_execution.get()
     current_execution.set(execution)
     interrupt = None

@@ -4,7 +4,10 @@ A thread runs the executions of one lease at a time. `Completions` passes the ou
 loop, and wakes the loop once for several outcomes. A thread cannot be stopped: if a flow exceeds
 its timeout, the thread goes on and is free only when the flow returns.
 
-A *lease* is the right to run executions in one of the engine's slots (see `planner.py`).
+An *execution* is one submitted run of a flow. Each running flow occupies one of the engine's
+*slots*, and a *lease* is the right to run one or more executions in a slot (see `planner.py`). The
+executions of a lease that have not started are its *jobs*. An execution is *withdrawn* when its
+caller no longer waits for it, after a cancellation or a timeout.
 """
 
 from __future__ import annotations
@@ -24,7 +27,7 @@ from holon_actors.util.loops.green_threads import threads_are_green
 
 AnyLease = SlotLease[Execution[Any]]
 
-_EXIT_S = 2.0
+_EXIT_S = 2.0  # how long a shutdown waits for idle threads to end
 
 
 class ExitingThreads:
@@ -60,7 +63,7 @@ class Completions:
         self._loop = loop
         self._settle = settle
         self._items: deque[tuple[Any, ...]] = deque()
-        self._posted = False
+        self._posted = False  # a call of `_drain` is scheduled
 
     def add(self, *item: Any) -> None:
         """Pass an item to the loop with the `post` that follows at once."""
@@ -150,13 +153,14 @@ class WorkerThread:
             del lease  # so that an idle thread keeps no objects alive
 
     def _work_through(self, lease: AnyLease) -> int:
+        """Run the jobs of a lease for up to `SLICE_S`, and return how many have ended."""
         jobs = lease.jobs
         clock = self._clock
         completions = self._completions
         start = now = clock()
-        end = now + SLICE_S
+        slice_end = now + SLICE_S
         ended = 0
-        while now < end:
+        while now < slice_end:
             try:
                 execution = self.execution = jobs.popleft()
             except IndexError:

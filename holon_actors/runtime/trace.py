@@ -29,7 +29,9 @@ if TYPE_CHECKING:
 
 
 _BRANCH_IDS = 2**32  # how many span ids are reserved for each stage in another process
-_STRIDE = 0x9E3779B97F4A7C15  # odd, so that no two spans of a trace get the same id
+# The distance between the global ids of consecutive spans. It is odd, so that no two spans of a
+# trace get the same id modulo 2**64.
+_STRIDE = 0x9E3779B97F4A7C15
 
 
 @wire_named("holon_actors.runtime.trace.Span")
@@ -58,9 +60,9 @@ class Trace:
         # Wall time, used only as the origin of exported spans.
         self.submitted_ns = wall_ns()
         self._spans: list[Span] = []
-        # Only in a distributed trace: the parent's context, and the seed of the global ids.
+        # Only in a distributed trace: the context of the span that encloses this execution.
         self._above: TraceContext | None = None
-        self._seed = 0
+        self._seed = 0  # the global ids are computed from this
         # Only in a distributed trace: the spans that have not ended, by id.
         self._open: dict[int, Span] = {}
 

@@ -6,6 +6,11 @@ thread starts the stage there and blocks.
 
 A caller that is cancelled returns at once. But a thread may go on, and a process takes a moment to
 die, so until they are done the stage keeps the slot and the permits that it runs under.
+
+A *composition* is a flow that is made of other flows, its *stages*. A *limit* is the
+`max_concurrency` of a flow, and a *permit* is the right to make one of the calls that the limit
+allows. A *slot* is one of the places in which the engine runs a flow. An *outcome* is `(True,
+result)` or `(False, error)`.
 """
 
 from __future__ import annotations
@@ -73,23 +78,27 @@ class Offloader:
         # The stages that are running, and how to stop each.
         self._running: dict[asyncio.Future[AttemptOutcome], Callable[[], object]] = {}
         self._is_closed = False
+        # True once a stage has run in a thread or a process.
         self.was_used = False
 
     # --- the stages themselves, on the event loop ---
 
     @staticmethod
     async def on_loop(call: Callable[[Any], Awaitable[Any]], value: Any) -> AttemptOutcome:
-        """Await a call for a thread. Once that thread has to stop, the call starts no stage."""
+        """Await an async call on the event loop, on behalf of a thread that blocks for it. If that
+        thread is told to stop, the call starts no further stage.
+        """
         task = asyncio.current_task()
-        inherited = [stop for stop in stops.get() if stop.thread]
+        thread_stops = [stop for stop in stops.get() if stop.thread]
 
         def is_stopped() -> bool:
             with suppress(RuntimeError):  # another thread has no current task
                 is_own = main_task(asyncio.current_task()) is task
-                return is_own and any(map(Stop.is_due, inherited))
+                return is_own and any(map(Stop.is_due, thread_stops))
             return False
 
         try:
+            # `bool()` is False, so only `is_stopped` can trigger this stop.
             with Stop(bool, is_stopped):
                 return True, await call(value)
         except BaseException as error:
@@ -228,6 +237,7 @@ class Offloader:
         try:
             with waiting_for(limits, asyncio.CancelledError):
                 await self.awaited(partial(self._acquire, limits), permits)
+            # If `value` is the list of inputs of a batch, the batch wants to know of its permit.
             on_permit = self._workload.shared_runs.on_permit.pop(id(value), None)
             if on_permit is not None:
                 on_permit()
@@ -238,11 +248,12 @@ class Offloader:
             held_permits.set(outer)
 
     async def _acquire(self, limits: Sequence[Limit], permits: list[Permit]) -> AttemptOutcome:
+        """Wait on the event loop until each permit is granted, one after another."""
         for limit, permit in zip(limits, permits, strict=True):
-            turn = self._loop.create_future()
-            permit.on_granted = partial(_set_unless_done, turn)
+            granted = self._loop.create_future()
+            permit.on_granted = partial(_set_unless_done, granted)
             if not self._workload.planner.permit_pools.request(permit, limit):
-                await self._without_slot(turn)
+                await self._without_slot(granted)
         return True, None
 
     async def _without_slot(self, waiting: Awaitable[None]) -> None:
@@ -283,6 +294,7 @@ class Offloader:
             _process_quota.set(outer)
 
     def _own_quota(self) -> asyncio.Semaphore | None:
+        """Return the semaphore of the enclosing `with_process_quota` of this engine, or None."""
         quota = _process_quota.get()
         if quota is None:
             return None
@@ -301,19 +313,19 @@ class Offloader:
         in_thread = partial(self.in_thread, operator.call)
         local_branches = []
         try:
-            for position, (part, piece) in enumerate(branches.until_failure(work)):
+            for position, (part, run_branch) in enumerate(branches.until_failure(work)):
                 if part in concurrent_parts:
                     branches.wait_for_fewer_than(most)
                     if branches.is_needed(position):
-                        branches.add(position, self._start(in_thread, piece))
+                        branches.add(position, self._start(in_thread, run_branch))
                 else:
-                    local_branches.append((position, piece))
-            for position, piece in local_branches:
+                    local_branches.append((position, run_branch))
+            for position, run_branch in local_branches:
                 if branches.is_needed(position):
-                    branches.settle(position, attempt(operator.call, piece))
+                    branches.settle(position, attempt(operator.call, run_branch))
             branches.wait_for_fewer_than(1)
         finally:
-            branches.cancel_after(-1)
+            branches.cancel_after(-1)  # cancels all branches that still run
         return branches.results()
 
 
@@ -355,12 +367,14 @@ class _Branches:
             self._take()
 
     def _take(self) -> None:
+        """Block until a branch has ended, and record its outcome."""
         position = self._ended.get()
         future = self._running.pop(position, None)
         if future is not None:  # else it was cancelled here
             self.settle(position, _outcome_of(future))
 
     def settle(self, position: int, outcome: AttemptOutcome) -> None:
+        """Record the outcome of a branch. A failure cancels the branches after it."""
         succeeded, value = outcome
         if succeeded:
             self._results[position] = value
@@ -381,12 +395,17 @@ class _Branches:
 
 
 def _run_in_scope(scope: CancelScope, work: Call, value: Any) -> Any:
-    inherited = [Stop(stop.is_due, in_thread=True) for stop in stops.get() if stop.thread]
-    stops.set((Stop(lambda: scope.is_cancelled, in_thread=True), *inherited))
+    """Run `work` in this thread. It starts no further stage once `scope` is cancelled, or once a
+    thread that waits for this one has to stop.
+    """
+    thread_stops = [Stop(stop.is_due, in_thread=True) for stop in stops.get() if stop.thread]
+    stops.set((Stop(lambda: scope.is_cancelled, in_thread=True), *thread_stops))
     return work(value)
 
 
 def _run_own_loop(call: Call, scope: CancelScope, value: Any) -> Any:
+    """Run an async call on a new event loop in this thread. `scope` can cancel the call."""
+
     async def run() -> Any:
         task = asyncio.current_task()
         assert task is not None

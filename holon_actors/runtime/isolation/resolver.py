@@ -3,6 +3,11 @@
 The first of these that sets an isolation decides: the argument of the call, the flow itself, all of
 its stages alike, and the engine. Working this out takes longer than starting a small flow, so the
 engine caches the result, a `Placement`.
+
+An *isolation* names where code runs: "inline", "loop", "thread" or "process". A *composition* is a
+flow that is made of other flows, its *stages*. A stage is *offloaded* if it runs in another place
+than its composition. A *limit* is the `max_concurrency` of a flow, and a *permit* is the right to
+make one of the calls that the limit allows.
 """
 
 from __future__ import annotations
@@ -48,6 +53,7 @@ class Placement:
 
     isolation: str  # where the execution runs; never "auto"
     apply: Call  # what the execution calls, unless it runs in a process
+    # The limits of the flow and of its stages, or None if there are none.
     limits: ExecutionLimits | None = None
     pool: Limit | None = None  # the limit whose worker processes run the flow
     resources: tuple[Resource[Any], ...] = ()  # what the flow needs in the engine's process
@@ -56,10 +62,10 @@ class Placement:
     # The stages that run in worker processes, each with the limit of its pool.
     in_processes: tuple[tuple[Stage, Limit | None], ...] = ()
     loads: Stage | None = None  # the whole flow, if it has resources and runs in a process
-    is_one_function: bool = False
+    is_one_function: bool = False  # the flow has no stages
     is_staged: bool = False  # `apply` offloads stages
     blocking_stages: set[str] = field(default_factory=set)  # stages that have blocked the loop
-    pace: Pace = field(default_factory=Pace)
+    pace: Pace = field(default_factory=Pace)  # whether the last runs in a thread were short
 
     def of_wrapper(self, wrapper: AnyFlow, isolation: str | None = None) -> Placement:
         """Return the placement for `wrapper`, a flow that calls this placement's `apply`."""
@@ -70,14 +76,16 @@ class Placement:
 class IsolationResolver:
     """The placement of each flow that one engine has run."""
 
-    _engine: str
-    _default: str
+    _engine: str  # the engine's name
+    _default: str  # the engine's isolation
     _offloader: Offloader
     _clock: Callable[[], float]
     has_threads: bool  # false in a simulation
+    # The cache, by the arguments of `placement_of`.
     _resolved: dict[tuple[AnyFlow, str | None, bool], Placement] = field(default_factory=dict)
     # The flows that `warn_unstoppable` has already reported.
     _reported: dict[AnyFlow, None] = field(default_factory=dict)
+    # The stages that `_on_blocking` has already logged.
     _blocking_stages: set[str] = field(default_factory=set)
 
     def placement_of(self, flow: AnyFlow, asked: str | None, streams: bool = False) -> Placement:
@@ -119,6 +127,7 @@ class IsolationResolver:
         )
 
     def _chosen(self, flow: AnyFlow, asked: str | None) -> str:
+        """Return the isolation that the call or the settings ask for, which may be "auto"."""
         if not isinstance(flow, Flow):
             raise ConfigError(f"submit({flow!r}): expected a flow; create one with flow(...)")
         if asked is not None:
@@ -133,6 +142,7 @@ class IsolationResolver:
         return chosen
 
     def _isolation_of(self, flow: AnyFlow, chosen: str) -> str:
+        """Return where a flow really runs: resolve "auto", and avoid threads in a simulation."""
         needs_threads = chosen in ("thread", "process")
         can_run_as_chosen = self.has_threads or not needs_threads
         if chosen != "auto" and can_run_as_chosen:
@@ -154,6 +164,7 @@ class IsolationResolver:
         return inherited
 
     def _place(self, flow: AnyFlow, asked: str | None, streams: bool) -> Placement:
+        """Work out the placement of a flow that is not in the cache."""
         chosen = self._chosen(flow, None if asked is _OF_STEP else asked)
         isolation = self._isolation_of(flow, chosen)
         summary = summary_of(flow)
@@ -162,6 +173,7 @@ class IsolationResolver:
         else:
             sync_in_threads = asked is _OF_STEP and chosen == "auto"
             placement = self._place_stages(flow, isolation, streams, sync_in_threads)
+
         if isolation == "inline" and {chosen, *summary.isolations}.isdisjoint(("inline", "loop")):
             # Nothing asked for the loop: in a simulation, the flow runs there in place of a thread.
             placement.apply = partial(as_in_thread, placement.apply)
@@ -170,6 +182,7 @@ class IsolationResolver:
         if flow.body.parts and not self.has_threads:
             placement.apply = _without_sleep(placement.apply)
             placement.is_staged = True
+
         if placement.resources and not flow.is_async and placement.isolation in ("inline", "loop"):
             placement.isolation = "loop"
             placement.opens_first = True
@@ -178,6 +191,7 @@ class IsolationResolver:
     def _place_stages(
         self, flow: AnyFlow, isolation: str, streams: bool, sync_in_threads: bool
     ) -> Placement:
+        """Return the placement of a flow that has stages or limits, or runs in a process."""
         # Imported here, as a program that runs single functions does not need the combinators.
         from holon_actors.runtime.isolation import staging  # noqa: PLC0415
 
@@ -189,6 +203,7 @@ class IsolationResolver:
         held = summary.limits if isolation == "process" else summary.limits & outer_limits
         limits = ExecutionLimits(staging.in_order(held), tuple(summary.limits - held))
         placement = Placement(isolation, flow.apply, limits if summary.limits else None)
+
         if isolation == "process":
             placement.pool = staging.pool_of(flow)
             stage = Stage(flow, flow.label, flow.meta.name)
@@ -217,6 +232,7 @@ class IsolationResolver:
         return placement
 
     def _on_blocking(self, flow: str, flow_stages: set[str], stage: str, seconds: float) -> None:
+        """Note in `flow_stages` that a stage has blocked the loop, and warn once per stage."""
         flow_stages.add(stage)
         if stage not in self._blocking_stages and len(self._blocking_stages) < _REMEMBERED:
             self._blocking_stages.add(stage)
@@ -229,6 +245,8 @@ class IsolationResolver:
 
 
 def _plain_or_traced(plain: Call, traced: Callable[[], Call]) -> Call:
+    """Return a callable that runs `plain`, or the result of `traced()` while a probe is active."""
+
     def run(value: Any) -> Any:
         return plain(value) if active_probe.get() is None else traced()(value)
 
@@ -245,6 +263,8 @@ class _SleeplessClock(SystemClock):
 
 
 def _without_sleep(apply: Call) -> Call:
+    """Wrap `apply` for a simulation, so that its sync stages do not really sleep."""
+
     def run(value: Any) -> Any:
         if type(current_clock()) is SystemClock:
             ambient_clock.set(_SleeplessClock())  # the context is the execution's own

@@ -10,6 +10,11 @@ or to wait for a permit. Three places matter while a node is compiled:
 
 `here` and `home` differ only in a sync composition whose home is the event loop but that has to
 wait for a stage. It waits in a thread, and its other stages go back to the loop.
+
+A *composition* is a flow that is made of other flows. Each flow in that tree is a *node*, and the
+direct children of a node are its *parts* or *stages*. A *limit* is the `max_concurrency` of a flow,
+and a *permit* is the right to make one of the calls that the limit allows. A *segment* is a group
+of adjacent stages of a pipe that move to a thread or process together.
 """
 
 from __future__ import annotations
@@ -44,7 +49,7 @@ from holon_actors.util.flow_warnings import warn_once
 
 AnyFlow = Flow[Any, Any]
 
-_BLOCKING_S = 0.1
+_BLOCKING_S = 0.1  # a sync stage that holds the event loop for longer is reported
 _THREADS_AT_ONCE = 32  # for the items of a `map` without a `concurrency`
 _PROCESSES_AT_ONCE_MIN = 4
 _NOT_LIMITED = (
@@ -77,9 +82,9 @@ def in_order(limits: frozenset[Limit]) -> tuple[Limit, ...]:
 class Site:
     """Where a node is called. A place is "loop" or "thread"."""
 
-    path: str
-    here: str
-    home: str
+    path: str  # the node's id in the graph of the flow
+    here: str  # the place of the node's caller
+    home: str  # the place for stages without an isolation
     held: frozenset[Limit]  # the limits whose permits the caller already holds
     is_read: bool = False  # a later stage gets its result
     sync_in_threads: bool = False  # a sync node without an isolation leaves the event loop
@@ -98,7 +103,7 @@ class Compiler:
     clock: Callable[[], float]
     on_blocking: Callable[[str, float], None]
     has_threads: bool
-    traced: bool = False
+    traced: bool = False  # the callables report each node to the active probe
     # The stages that run in worker processes, each with the limit of its pool.
     stages: list[tuple[Stage, Limit | None]] = field(default_factory=list)
     # The resources that the flow needs in the engine's process.
@@ -116,11 +121,13 @@ class Compiler:
         return wiring.reported(call, flow, site.path) if self.traced else call
 
     def _wired(self, flow: AnyFlow, site: Site) -> Call:
+        """Compile each part of a node, and return the callable that combines the parts."""
         body = flow.body
         if isinstance(body, PipeBody) and self.has_threads:
             pieces = list(_pieces_of(flow, site))
             if len(pieces) < len(body.stages):
                 return self._pipe(flow, pieces, site)
+
         calls = [self._part(flow, part, site) for part in body.parts]
         if flow.is_async:
             blocking = _blocking_parts(flow) if self.has_threads else frozenset()
@@ -128,6 +135,7 @@ class Compiler:
             if blocking and _is_unbounded_in_processes(flow):
                 return partial(self.offloader.with_process_quota, processes_at_once(), call)
             return call
+
         if site.here == "loop":
             return body.sync(Wiring(flow.label, calls))
         if isinstance(body, TimeoutBody) and _has_to_wait(flow, site.held):
@@ -142,20 +150,21 @@ class Compiler:
         concurrent = _blocking_parts(flow)
         if not concurrent or not isinstance(body, ParallelBody | SplitBody | MapBody):
             return None
-        most: float = math.inf
+        branches_max: float = math.inf
         if isinstance(body, MapBody):
             limit = body.flow.settings.limit
             if body.concurrency:
-                most = body.concurrency
+                branches_max = body.concurrency
             elif limit is not None:
-                most = limit.most
+                branches_max = limit.most
             elif "process" in summary_of(body.flow).isolations:
-                most = processes_at_once()
+                branches_max = processes_at_once()
             else:
-                most = _THREADS_AT_ONCE
-        return partial(self.offloader.together, concurrent, most)
+                branches_max = _THREADS_AT_ONCE
+        return partial(self.offloader.together, concurrent, branches_max)
 
     def _part(self, parent: AnyFlow, part: Part, site: Site) -> Any:
+        """Return the callable with which `parent`, at `site`, calls one of its parts."""
         body = parent.body
         has_next_stage = isinstance(body, PipeBody) and part.selector != body.last_selector
         is_read = site.is_read or has_next_stage
@@ -164,6 +173,7 @@ class Compiler:
         is_recovered = parent_recovers or outer_node_recovers
         path = wiring.child_path(site.path, part)
         part_site = replace(site, path=path, is_read=is_read, is_recovered=is_recovered)
+
         limits = self._limits_of(part.flow, part_site)
         if isinstance(body, ThrottleBody | RateLimitBody) and limits:
             # The permit is taken before the rate limit. Otherwise, calls that have passed the rate
@@ -218,6 +228,7 @@ class Compiler:
         return frozenset((flow.settings.limit,)) - site.held
 
     def _in_process(self, flow: AnyFlow, site: Site) -> Offload:
+        """Register a node as a stage for worker processes, and return what runs it there."""
         is_segment = isinstance(flow.body, SegmentBody)
         name = f"{site.path}[{_names(flow)}]" if is_segment else site.path
         stage = Stage(flow, site.path, name, site.is_read)
@@ -233,6 +244,7 @@ class Compiler:
         call = self.body(flow, replace(site, here=target, home=home))
         if not self.has_threads and requested in ("thread", "process") and not flow.is_async:
             call = partial(as_in_thread, call)
+
         if site.is_read and flow.settings.limit is not None and is_async_generator(flow):
             warn_once(_NOT_LIMITED, flow.label)
         has_settings = flow.settings.limit is not None or (place, site.here) == ("thread", "loop")
@@ -241,6 +253,8 @@ class Compiler:
             call = _reading(call)
         elif site.is_recovered and awaited and target == "thread" and not flow.is_async:
             call = partial(started_in_thread, call)
+
+        # Move the call to its target, if the caller runs elsewhere.
         if target == "thread" and site.here == "loop":
             offload = partial(self.offloader.in_thread, call, is_async=flow.is_async)
             return self._from(offload, awaited=awaited)
@@ -261,6 +275,7 @@ class Compiler:
         return "thread" if is_blocking else home
 
     def _from(self, offload: Offload, *, awaited: bool) -> Call:
+        """Return a callable that starts `offload` and awaits it, or else blocks for it."""
         return partial(self.offloader.awaited if awaited else self.offloader.blocking, offload)
 
     def _watched(self, call: Call, flow: AnyFlow) -> Call:
@@ -280,6 +295,7 @@ class Compiler:
 
 
 def _reading(call: Call) -> Call:
+    """Wrap `call`, so that a generator that it returns is run to its end at once."""
     return lambda value: read_to_end(call(value))
 
 

@@ -48,9 +48,12 @@ HIDDEN = "<hidden>"
 _INPUT_MAX = 4_000  # characters
 _ERROR_MAX = 500
 _TRACEBACK_MAX = 30_000
+# One frame in the text of a traceback: file, line number, function and line of code.
 _FRAME = re.compile(r'File "(.+)", line (\d+), in (.+)(?:\n[ |]{4,}(?!File ")(\S.*))?')
-_OWN = __file__.rpartition("runtime")[0]
+_OWN = __file__.rpartition("runtime")[0]  # the directory of this package
+# Matches the files of installed packages and of Python, and names such as "<string>".
 _LIBRARY = re.compile(r"[/\\](?:site-packages|lib[/\\]python3\.\d+)[/\\]|^<")
+# The modules whose values are shown with their own `repr`.
 _SHORT_REPRS = ("datetime", "decimal", "fractions", "ipaddress", "pathlib", "uuid")
 
 FLOWS_MAX = 200
@@ -71,6 +74,7 @@ class CallCounts:
     calls: int = 0
     failed: int = 0
     rejected: int = 0
+    # The histogram: the number of calls for each bucket of durations.
     buckets: dict[int, int] = field(default_factory=dict)
 
     def add(self, took_s: float, calls: int = 1) -> None:
@@ -262,6 +266,7 @@ class _Cause:
     def __init__(self) -> None:
         self.count = 0
         self.samples: deque[CallSample] = deque(maxlen=_FAILURES_MAX)
+        # These two limit how often a failure is kept as a sample, with a trace and without one.
         self.traced = Sampler(2.0, _FAILURES_MAX)
         self.untraced = Sampler(10.0, _FAILURES_MAX // 2)
 
@@ -270,19 +275,20 @@ class _FlowCalls:
     """The counts and samples of one flow."""
 
     def __init__(self) -> None:
-        self.interval = 0
+        self.interval = 0  # the number of the current interval
         self.ends = -inf  # when the current interval ends
         self.counts = CallCounts()
         # The number and the packed counts of each earlier interval.
         self.earlier: deque[tuple[int, str]] = deque(maxlen=INTERVALS)
         self.causes: dict[object, _Cause] = {}
-        self.period = -1
-        # The slowest calls of each period, as a pair that is indexed by whether a call was traced.
+        self.period = -1  # the number of the current period
+        # The slowest calls of each period, as a pair of lists: `(untraced, traced)`.
         self.slow: deque[tuple[list[CallSample], list[CallSample]]] = deque(maxlen=10)
-        # The duration above which a call is among the slowest, indexed in the same way.
+        # The duration above which a call is among the slowest: `[untraced, traced]`.
         self.slow_s = [0.0, 0.0]
 
     def advance(self, now: float) -> None:
+        """Store the counts of the current interval, and start the interval that contains `now`."""
         if self.counts.calls:
             self.earlier.append((self.interval, self.counts.packed()))
         self.interval = int(now // INTERVAL_S)
@@ -304,6 +310,7 @@ class _FlowCalls:
         return (sample for period in self.slow for slowest in period for sample in slowest)
 
     def since(self, first: int) -> dict[str, str]:
+        """Return the packed counts of each interval from number `first` on."""
         intervals = (*self.earlier, (self.interval, self.counts.packed()))
         return {str(interval): counts for interval, counts in intervals if interval >= first}
 
@@ -313,11 +320,11 @@ class CallLog:
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._id = os.urandom(4).hex()
-        self.is_on = False
+        self.is_on = False  # successful calls are counted only while this is true
         self.watch: FlowWatch | None = None
         self.failing: dict[str, tuple[float, Sampler]] = {}  # flows to trace, and until when
         self.secret: set[str] = set()  # flows whose inputs are never kept
-        self.is_served = False
+        self.is_served = False  # the engine serves calls; see `serve`
         self.clock = clock
         self._flows: dict[str, _FlowCalls] = {}
         self._numbers = count(1)
@@ -370,14 +377,15 @@ class CallLog:
         self.add(name, took_s, value, error, execution.trace)
 
     def _add_batch(self, name: str, took_s: float, inputs: Any, batch: BatchResult) -> None:
-        done = len(batch.results)
-        each_s = took_s / max(1, done + (batch.error is not None))
-        if done:
-            value = inputs[0] if done == 1 else inputs
+        """Count each input of a batch as a call, with an equal share of the batch's time."""
+        succeeded = len(batch.results)
+        each_s = took_s / max(1, succeeded + (batch.error is not None))
+        if succeeded:
+            value = inputs[0] if succeeded == 1 else inputs
             self.add(name, each_s, value)
-            self._flows[name].counts.add(each_s, done - 1)
+            self._flows[name].counts.add(each_s, succeeded - 1)
         if batch.error is not None:
-            self.add(name, each_s, inputs[done], batch.error)
+            self.add(name, each_s, inputs[succeeded], batch.error)
 
     def add(
         self,
@@ -419,10 +427,12 @@ class CallLog:
     def undelivered(self, name: str, error: BaseException) -> None:
         """Count a call that had succeeded as failed, because its result cannot be sent."""
         counts = self._add_untimed(name, error)
+        # The call was already counted as a success, so it must not count twice.
         if counts.calls > counts.failed + counts.rejected:
             counts.calls -= 1
 
     def _add_untimed(self, name: str, error: BaseException) -> CallCounts:
+        """Count a failed call without a duration or an input. Returns the current counts."""
         now = self.clock()
         flow = self._flow(name, now)
         flow.counts.calls += 1
@@ -434,6 +444,7 @@ class CallLog:
         return flow.counts
 
     def _trace_next(self, name: str, now: float) -> None:
+        """Have some calls of a served flow traced for the next `TRACED_S`, after a failure."""
         if self.is_served:
             if name in self.failing:
                 _, sampler = self.failing[name]
@@ -442,6 +453,7 @@ class CallLog:
             self.failing[name] = now + TRACED_S, sampler
 
     def _flow(self, name: str, now: float) -> _FlowCalls:
+        """Return the record of a flow, advanced to `now`. Drops the oldest of too many flows."""
         flow = self._flows.get(name)
         if flow is None or now >= flow.ends:
             flow = self._flows.pop(name, None) or _FlowCalls()

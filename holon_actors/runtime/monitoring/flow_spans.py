@@ -51,6 +51,7 @@ def trace_execution(execution: Execution[Any], tracer: Tracer) -> None:
     context = execution.context
     parent = context.get(current_trace)
     if parent is None:
+        # Start a new trace. The tracer decides whether it is *sampled*, that is, recorded.
         parent = tracer.draw()
         if parent.sampled:  # an unsampled context is passed on as it is, and needs a valid id
             parent.span_id = ""  # the flow's outermost span is the root of the trace
@@ -70,6 +71,7 @@ def trace_execution(execution: Execution[Any], tracer: Tracer) -> None:
 def _record_nodes(
     execution: Execution[Any], trace: Trace, parent: TraceContext, tracer: Tracer
 ) -> None:
+    """Pass the spans of an execution that has ended to the tracer, below `parent`."""
     spans = trace.spans
     if trace._open:
         now_s = tracer.clock() - execution.submitted
@@ -109,6 +111,7 @@ def follow_call(
 def _record_whole(
     execution: Execution[Any], span: TraceContext, parent_id: str, kind: SpanKind, tracer: Tracer
 ) -> None:
+    """Record one span that covers the whole execution."""
     error = _error_of(execution)
     name = execution.flow.meta.name
     attributes = {"engine": execution.host.name}

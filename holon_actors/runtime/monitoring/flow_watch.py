@@ -1,7 +1,8 @@
 """Measures the flows of an engine while a client watches it, as `holon dashboard` does.
 
-Every execution is counted. Of the nodes, only those of a sample are timed, as a probe costs each
-node a microsecond or two. The `CallLog` keeps the traces of some failed and slow ones.
+Every execution is counted. The *nodes* of a flow, which are the flows that it is made of, are timed
+only in a sample of the executions, as timing costs each node a microsecond or two. The `CallLog`
+keeps the traces of some failed and slow executions.
 
 The watch ends by itself when no client has asked for a while.
 """

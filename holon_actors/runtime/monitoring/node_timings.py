@@ -2,6 +2,8 @@
 
 A trace has a span for each run of a node, so it grows with the number of runs. `NodeTimings` adds
 the spans up instead, and needs the same memory however often the nodes run.
+
+A *node* is one of the flows that a flow is made of. A *span* records one run of a node.
 """
 
 from __future__ import annotations
@@ -56,6 +58,7 @@ class Timing:
         """Add the runs that another timing has counted."""
         self.runs += later.runs
         self.failed += later.failed
+        # The weight that the later runs would have got together, if `add` had counted each.
         share = max(1 - (1 - _WEIGHT) ** later.runs, later.runs / self.runs)
         self.mean_s += (later.mean_s - self.mean_s) * share
         self.max_s = max(self.max_s, later.max_s)
@@ -84,6 +87,7 @@ class NodeTimings(Trace):
             self._spans.append(span)
 
     def _has_capacity(self, span: Span) -> bool:
+        """Return whether the span can be kept. Outermost and failed spans get extra room."""
         is_notable = span.parent is None or span.status == "failed"
         return len(self._spans) < SPANS_MAX + is_notable * _LATE_SPANS_MAX
 

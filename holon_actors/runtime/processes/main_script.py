@@ -51,6 +51,9 @@ def dumps_value(value: Any) -> bytes:
 
 
 def _dumps(value: Any, receive: Any) -> bytes:
+    """Pickle a value. If the script's names go along, unpickling returns `receive(value,
+    names)`.
+    """
     data = code_dumps(value)
     if b"__main__" not in data or not _is_guarded(getattr(sys.modules["__main__"], "__file__", "")):
         return data
@@ -62,6 +65,7 @@ def _dumps(value: Any, receive: Any) -> bytes:
 
 @cache
 def _is_guarded(script: str | None) -> bool:
+    """Return whether a script has a line like `if __name__ == "__main__"`."""
     try:
         return _GUARD.search(Path(script or "").read_bytes()) is not None
     except OSError:  # an interactive session has no script
@@ -115,5 +119,6 @@ def _flow_and_names(flow: Flow[Any, Any], names: dict[str, Any]) -> Any:
 
 
 def _value_alone(value: Any, names: dict[str, Any]) -> Any:
+    """Put the script's names into the worker's `__main__`, and return the value."""
     vars(sys.modules["__main__"]).update(names)
     return value

@@ -7,6 +7,9 @@ is idle, and is then kept.
 Pickling a flow takes longer than running a small one, so each flow is pickled once per engine
 (`FlowCodes`) and sent once per worker (`KnownFlows`). Both caches drop the least recently used
 flow. A request tells its worker which flow to drop.
+
+A *slot* in this module is a `WorkerSlot`: the place for one worker process, which it starts and
+replaces as needed. A *limit* is the `max_concurrency` of a flow.
 """
 
 from __future__ import annotations
@@ -52,7 +55,7 @@ class FlowCodes:
     def __init__(self, resources: tuple[Resource[Any], ...] = ()) -> None:
         self.resources = resources
         self._by_flow: OrderedDict[Flow[Any, Any] | Stage, FlowCode] = OrderedDict()
-        self._keys = 0
+        self._keys = 0  # the last key that was given out
 
     def code_of(self, flow: Flow[Any, Any] | Stage) -> FlowCode:
         """Return the pickled flow. Raises `UnpicklableFlow`."""
@@ -73,6 +76,7 @@ class FlowCodes:
         return code
 
     def _reason_of_resource(self) -> str | None:
+        """Return why one of the engine's resources cannot be pickled, or None if all can."""
         for resource in self.resources:
             try:
                 dumps_flow(resource)
@@ -163,6 +167,7 @@ class ProcessPools:
         self._new_slot = new_slot
         # The most recently used pool is at the end.
         self._pools: dict[Limit | None, ProcessPool] = {}
+        # The tasks that close the pools which `_retire_unused` has dropped.
         self._retiring: dict[asyncio.Future[list[BaseException]], None] = {}
 
     def __len__(self) -> int:
@@ -179,6 +184,7 @@ class ProcessPools:
         return pool
 
     def _retire_unused(self) -> None:
+        """Close the least recently used idle pool, if there are too many pools."""
         if len(self._pools) < _POOLS_MAX:
             return
         for limit, pool in self._pools.items():

@@ -2,6 +2,8 @@
 
 A `Stage` is what the engine pickles and sends. A `ProcessCall` is what the engine keeps of one call
 of that stage while the process runs it.
+
+A *composition* is a flow that is made of other flows, its *stages*.
 """
 
 from __future__ import annotations
@@ -30,8 +32,8 @@ def place_of_whole(flow: Flow[Any, Any]) -> str | None:
     `retry` or `fallback` stays in the engine, as it would otherwise die with the process.
     """
     place = summary_of(flow).place
-    stays = flow.settings.isolation == "auto" and flow.body.handles(WorkerCrashed)
-    return None if place == "process" and stays else place
+    handles_crash = flow.settings.isolation == "auto" and flow.body.handles(WorkerCrashed)
+    return None if place == "process" and handles_crash else place
 
 
 class Stage:
@@ -75,9 +77,10 @@ class ProcessCall:
         self.deadline = None if execution is None else execution.deadline
         self.attempts = 1 if execution is None else execution.attempts
         self.submitted = now if execution is None else execution.submitted
-        self.withdrawn = False
-        self.stop: Callable[[], object] | None = None
+        self.withdrawn = False  # the caller no longer waits
+        self.stop: Callable[[], object] | None = None  # ends the call; set by the `WorkerSlot`
         self.trace: Trace | None = None
+        # Adds the spans that the process has recorded to the trace of the execution.
         self._graft: Callable[[list[Any], float], None] | None = None
         recorder = active_probe.get()
         if isinstance(recorder, SpanRecorder):

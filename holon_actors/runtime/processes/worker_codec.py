@@ -22,16 +22,16 @@ _WIDTH_MAX = 32  # checking more items costs more than plain pickle saves
 class WorkerRequest(NamedTuple):
     """A request to run a flow. All fields but the packed ones have built-in types."""
 
-    flow_key: int
+    flow_key: int  # the key under which the worker caches the flow
     flow: bytes | None  # pickled; None if this worker has the flow already
     forget: int | None  # the key of a flow that the worker can drop
     value: Any  # packed
     context: bytes | None  # the pickled context of the flow, if it has one
     remaining_s: float | None  # until the deadline
-    attempt: int
-    traced: bool
-    memory_bytes: int | None
-    cpu_time_s: float | None
+    attempt: int  # the number of the attempt, from 1
+    traced: bool  # record spans, and send them with the reply
+    memory_bytes: int | None  # the limit for this request
+    cpu_time_s: float | None  # the limit for this request
     variables: bytes | None = None  # the context variables of the caller
     log_levels: tuple[Any, ...] | None = None  # `Levels`, if they have changed
     summed: bool = False  # if `traced`, record `NodeTimings` instead of all spans
@@ -42,7 +42,7 @@ class WorkerRequest(NamedTuple):
     origin: tuple[Any, ...] | None = None  # the fields of an `Origin`
     output: int = 0  # see `LogReceiver.direct_to`
     step: tuple[Any, ...] | None = None  # the fields of a `StepInfo`
-    earlier_attempts: int = 0
+    earlier_attempts: int = 0  # the value of the context variable `earlier_attempts`
     is_served: bool = False  # the engine is that of a server; see `worker_signals`
     job: tuple[int, int, bytes] | None = None  # see `OutputReceiver.direct_to`
     django: dict[str, Any] | None = None  # with `flow`: see `databases_for_workers`
@@ -65,11 +65,11 @@ class WorkerReply(NamedTuple):
 
     kind: str
     value: Any = None  # packed: the result, or the error; None if it cannot be pickled
-    type_name: str = ""
-    message: str = ""
-    traceback: str = ""
-    spans: bytes | None = None
-    has_logged: bool = False
+    type_name: str = ""  # of the error, or of a result that cannot be pickled
+    message: str = ""  # of the error
+    traceback: str = ""  # of the error
+    spans: bytes | None = None  # pickled, if the request was traced
+    has_logged: bool = False  # log records were sent during the request, on their own socket
     resources: int = 0  # how many resources are open in the process
 
 

@@ -63,6 +63,7 @@ def main() -> None:
     term = TermHandler(notice)
     with socket.socket(fileno=descriptor) as link:
         reader = FrameReader()
+        # The engine's first message has its import path. The reply says that this process is ready.
         hello: list[Any] = []
         while not hello:
             data = link.recv(_READ_BYTES)
@@ -137,6 +138,7 @@ class _Worker:
                 _send(self._link, tuple(reply))
 
     def _reply_to(self, request: WorkerRequest) -> WorkerReply:
+        """Apply the settings of a request, load its flow and input, and run the flow."""
         if request.is_served:
             self._term.ignore_others()
         if request.log_levels is not None:
@@ -148,11 +150,13 @@ class _Worker:
 
             self._resources = WorkerResources(self._finish)
         resources = self._resources
+
         if request.action == "close":
             error = resources.close()
             return WorkerReply("ok") if error is None else _failure("", error)
         if request.memory_bytes is not None:
             self._memory_at_start = _memory_bytes()
+
         failure_kind = "unloadable"
         try:
             common, flow = self._flow(request)
@@ -162,12 +166,14 @@ class _Worker:
             raise
         except BaseException as error:  # noqa: BLE001  # sent to the engine
             return _describe(failure_kind, error)
+
         if resources.start_request(request.overrides, common):
             self._term.close_resources_first()
         reply = self._reply_of(flow, value, request)
         return reply._replace(resources=len(resources)) if len(resources) else reply
 
     def _reply_of(self, flow: Any, value: Any, request: WorkerRequest) -> WorkerReply:
+        """Run a flow within the request's limits, and return its result or error as a reply."""
         spans: list[Any] = []
         try:
             with _limited(request):
@@ -215,6 +221,7 @@ class _Worker:
         self._memory_at_start = _memory_bytes()
 
     def _run(self, flow: Any, value: Any, request: WorkerRequest, spans: list[Any]) -> Any:
+        """Call the flow, with the context variables of the request."""
         if request.output:
             current_output.set(self._logs.output_of(request.output))
         assert self._resources is not None
@@ -323,6 +330,8 @@ def _is_out_of_memory(error: BaseException) -> bool:
 
 
 def _failure(flow: str, error: BaseException) -> WorkerReply:
+    """Return the reply for an error of a flow, with the error itself in packed form."""
+
     def described(inner: BaseException) -> BaseException:
         from holon_actors.runtime.errors import RemoteFlowError  # noqa: PLC0415  # rarely needed
 
@@ -334,6 +343,7 @@ def _failure(flow: str, error: BaseException) -> WorkerReply:
 
 
 def _describe(kind: str, error: BaseException) -> WorkerReply:
+    """Return a reply that describes an error only as text."""
     text = "".join(traceback.format_exception(error))
     return WorkerReply(kind, None, type_name(error), error_text(error), text)
 

@@ -6,6 +6,10 @@ a file without a name, which the engine polls, so a tight loop costs the engine 
 byte of that file shows the worker whether it may emit, and the second whether it may start a stage.
 
 Worker processes import this module, so it must stay light.
+
+A *job* here is a recorded run of a flow whose output and progress clients can follow, and a *step*
+is a part of that run. The *sink* is the object in the engine that takes the job's values and writes
+them to the store.
 """
 
 from __future__ import annotations
@@ -124,6 +128,7 @@ class OutputSender:
             self._notify(None)
 
     def _notify(self, data: bytes | None) -> None:
+        """Send a value of the output to the engine. None asks the engine to poll the progress."""
         message = self._number, data, current_retries.get(), earlier_attempts.get()
         self._send(pickle.dumps((0, "job", message)))
 
@@ -167,12 +172,12 @@ class OutputReceiver:
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
         self._file = _file_without_name()
-        self._number = 0
+        self._number = 0  # the number of the current request
         self._sink: RemoteSink | None = None
         self._retries: Retries = ()  # the retries that enclose the request in the engine
         self._is_stopping: Callable[[], bool] = bool
-        self._state = b""
-        self._progress = b""
+        self._state = b""  # the first two bytes of the file, as last written
+        self._progress = b""  # the progress that was last passed to the sink
         self._timer: asyncio.TimerHandle | None = None  # once the request has sent something
 
     def fileno(self) -> int:
@@ -225,6 +230,7 @@ class OutputReceiver:
         self._read_progress(sink)
 
     def _write_state(self) -> None:
+        """Write to the file whether the worker may emit, and whether it has to stop."""
         sink = self._sink
         if sink is None:
             return

@@ -4,6 +4,8 @@
 The process leads its own session. A Ctrl-C at the terminal therefore reaches only the engine, and a
 signal to the process group also ends the processes that a flow has started. Standard output and
 error are those of the engine.
+
+The *link* is the socket that carries the requests and replies.
 """
 
 from __future__ import annotations
@@ -128,12 +130,13 @@ class WorkerProcess:
         self._on_exit = on_exit
         self._link = ours
         self._reader = FrameReader(frames_max=1)
-        self._unsent = memoryview(b"")
+        self._unsent = memoryview(b"")  # the rest of a request that did not fit into the socket
         self._reply: asyncio.Future[Buffer] | None = None
         self._exited: asyncio.Future[None] = loop.create_future()
+        # The task that waits for the exit code and cleans up, once the process is ending.
         self._reaping: asyncio.Task[None] | None = None
         self._kill_timer: asyncio.TimerHandle | None = None
-        self._closing = False
+        self._closing = False  # `close` has asked the idle process to end by itself
         self._delivered = False  # part of the current request has been sent
         self.flows = KnownFlows()
         self._logs = LogReceiver(loop)
@@ -327,6 +330,7 @@ class WorkerProcess:
         self._reaping = self._loop.create_task(self._reap())
 
     async def _reap(self) -> None:
+        """Wait for the exit code, close all descriptors, and fail a request that has no reply."""
         wait_s = _REAP_S
         while self._process.poll() is None:
             await asyncio.sleep(wait_s)

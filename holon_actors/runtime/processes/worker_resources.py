@@ -113,6 +113,7 @@ class WorkerResources:
 
 
 def _loaded(token: Any, resource: bytes, value: bytes | str) -> Override | None:
+    """Unpickle an override. Returns None if its resource cannot be unpickled."""
     try:
         override = Override(pickle.loads(resource), None, token)  # noqa: S301  # see processes.py
     except Exception:  # noqa: BLE001  # no flow here can import the resource's module either

@@ -26,6 +26,8 @@ class TermHandler(ParentHandler):
     def __init__(self, notice: int) -> None:
         os.set_blocking(notice, False)
         self._notice = notice
+        # `_is_served`: react only to the engine's signal. `_has_resources`: raise `Terminated`
+        # instead of ending at once. `has_raised`: `Terminated` has been raised.
         self._is_served = self._has_resources = self.has_raised = False
         self.reset()  # this process may have inherited that the signal is ignored
 
@@ -55,6 +57,7 @@ class TermHandler(ParentHandler):
         signal.raise_signal(signal.SIGTERM)
 
     def _is_announced(self) -> bool:
+        """Return whether the engine has sent the byte with which it announces its SIGTERM."""
         try:
             os.read(self._notice, 1)
         except BlockingIOError:

@@ -3,6 +3,11 @@
 This module translates between executions and the requests and replies of the worker, and checks the
 limits. Memory counts when it is used, as resident memory of the process, and not when it is
 reserved: numerical libraries reserve much more than they use.
+
+An *execution* is one submitted run of a flow. An execution is *withdrawn* when its caller no longer
+waits for it, after a cancellation or a timeout. A *stage* is one of the flows that a composed flow
+is made of. To *load* a stage is to open its resources, such as a model, in the process. To *retire*
+a process is to end it, so that the next call starts a new one.
 """
 
 from __future__ import annotations
@@ -94,12 +99,13 @@ class WorkerSlot:
         self._worker: WorkerProcess | None = None
         # Unlike `_worker`, this is also set while the process starts, and until it is reaped.
         self._newest: WorkerProcess | None = None
+        # The resident memory of the process after its start, or after it last opened resources.
         self._rss_at_start = 0
         self._resources = 0  # how many resources the process has open
         self._loaded: set[Resource[Any]] = set()  # the resources that `_prepare` has opened
         # The task that opens resources. It goes on if its caller gives up.
         self._loading: asyncio.Task[AttemptOutcome] | None = None
-        self._being_loaded: set[Resource[Any]] = set()
+        self._being_loaded: set[Resource[Any]] = set()  # what is open once `_loading` is done
         self._is_shut_down = False
         self._settings = engine_state.process_settings
         # How many tasks the process has run. They are counted only if `max_tasks` is set.
@@ -169,6 +175,7 @@ class WorkerSlot:
         loads: Stage | None,
         add_spans: Callable[[list[Any], float], None] | None,
     ) -> AttemptOutcome:
+        """Open the resources of `loads` if the process lacks them, and then run the call."""
         if self._loading is not None:
             await _wait_unless_withdrawn(execution, self._loading)
         needs_setup = loads is None and not self.is_started
@@ -226,6 +233,7 @@ class WorkerSlot:
     async def _request(
         self, execution: Call, add_spans: Callable[[list[Any], float], None] | None, action: str
     ) -> AttemptOutcome:
+        """Send one request to the process, which is started if needed, and return the outcome."""
         try:
             code = self._codes.code_of(execution.flow)
             value = _pack_input(execution)
@@ -238,6 +246,7 @@ class WorkerSlot:
             return False, EngineClosed(self._engine_state.workload.name, "closed")
         if execution.withdrawn:  # withdrawn while the worker started
             return False, None
+
         has_flow, forget = worker.flows.note(code.key)
         now = self._engine_state.workload.calls.clock()  # the clock that spans are measured on
         limits = self._engine_state.limits
@@ -266,6 +275,7 @@ class WorkerSlot:
             job=_direct_job_output(execution, worker),
             django=None if has_flow else databases_for_workers(),
         )
+
         execution.stop = partial(worker.terminate, self._engine_state.kill_grace_s)
         try:
             reply = await self._call(worker, request, execution)
@@ -277,6 +287,7 @@ class WorkerSlot:
             return False, WorkerCrashed(execution.flow.meta.name, worker.pid, died.exit_code)
         except EngineError as error:  # a limit that this process enforced
             return False, error
+
         if reply.spans is not None and execution.trace is not None:
             spans = pickle.loads(reply.spans)  # noqa: S301  # see processes.py
             if add_spans is None:
@@ -352,6 +363,7 @@ class WorkerSlot:
     async def _call(
         self, worker: WorkerProcess, request: WorkerRequest, execution: Call
     ) -> WorkerReply:
+        """Wait for the reply to a request, and kill the process if it exceeds a limit meanwhile."""
         if request.memory_bytes is None and request.cpu_time_s is None:
             return await worker.call(request)
         call = self._loop.create_task(worker.call(request))
@@ -433,6 +445,7 @@ class WorkerSlot:
 
 
 async def _wait_unless_withdrawn(call: Call, task: asyncio.Task[AttemptOutcome]) -> None:
+    """Wait until `task` is done or the call is withdrawn. The task is not cancelled."""
     if not call.withdrawn:
         gave_up = task.get_loop().create_future()
         call.stop = gave_up.cancel
@@ -476,6 +489,7 @@ def _pack_step(execution: Call) -> tuple[Any, ...] | None:
 
 
 def _direct_job_output(execution: Call, worker: WorkerProcess) -> tuple[int, int, bytes] | None:
+    """Pass what the flow emits to the job that it belongs to. Returns the request's field `job`."""
     sink: Any = execution.context.get(current_sink)
     retries = execution.context.get(current_retries, ())
     # The sink of a durable function, or of this process if it is a worker, is no `RemoteSink`.
