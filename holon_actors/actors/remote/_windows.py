@@ -58,8 +58,8 @@ class ReceiveWindow:
         # by less than the size of the window.
         self.early: dict[int, Packet] = {}
         self._early_bytes = 0
-        self._unacknowledged = 0
-        self.expected = 1
+        self._unacknowledged = 0  # in-order packets since the last acknowledgement
+        self.expected = 1  # the number of the next packet in order
         self.due: float | None = None  # when an acknowledgement must be sent at the latest
 
     def take(self, packet: Packet, now: float) -> list[Packet]:
@@ -127,17 +127,17 @@ class PendingPacket:
     `own_messages` and `own_size` are the shares of Holon's own protocols, see `flow_control`.
     """
 
-    parts: Sequence[bytes]
-    buffers: Sequence[Buffer]
+    parts: Sequence[bytes]  # joined, they are the body
+    buffers: Sequence[Buffer]  # large data that is sent beside the body
     size: int  # bytes, buffers included
     messages: int
     contents: Sequence[Any]
     own_messages: int = 0
     own_size: int = 0
-    number: int = 0
+    number: int = 0  # 0 until the packet is first sent
     frames: list[Buffer] | None = None  # as first sent
-    sends: int = 0
-    sent_at: float = 0.0
+    sends: int = 0  # how often it was sent
+    sent_at: float = 0.0  # when it was last sent
     arrived: bool = False  # the peer has the packet, but not all earlier ones
 
 
@@ -165,11 +165,12 @@ class SendWindow:
 
     def __init__(self, settings: LinkSettings) -> None:
         self._settings = settings
-        self.waiting: deque[PendingPacket] = deque()
+        self.waiting: deque[PendingPacket] = deque()  # not sent yet
         self.in_flight: deque[PendingPacket] = deque()  # sent, in the order of their numbers
         self.to_resend: deque[PendingPacket] = deque()  # to be sent again
         self._in_flight_bytes = 0
-        # Invariant: the sums over all packets that are not acknowledged.
+        # Invariant: these are sums over all packets that are not acknowledged. The `own_` sums are
+        # the share of Holon's own protocols in the `held_` sums.
         self.held_messages = 0
         self.held_bytes = 0
         self.own_messages = 0
@@ -180,7 +181,7 @@ class SendWindow:
         self._srtt_s: float | None = None
         self._rttvar_s = 0.0
         self._rto_min_s = min(0.1, settings.heartbeat_s / 10)
-        self._backoff = 1
+        self._backoff = 1  # the factor of the timeout, doubled each time that it expires
         # The packets below this number were in flight at the last timeout. They count as lost
         # together with the packet that timed out.
         self._timed_out_below = 0

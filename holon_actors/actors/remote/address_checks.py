@@ -8,6 +8,11 @@ completed. The link is ended only if another node replies, and the next message 
 
 A link is doubtful if it leads to this node, or to a node that another link is for, or if `doubt`
 was called for it, because code that uses the link has not found there what it expects.
+
+A *conversation* is all that belongs to one session with a peer, such as its pending asks. A node
+opens a session with a HELLO packet, and the peer replies with a WELCOME. Each carries the sender's
+*greeting*: its name, endpoint and capabilities. The *advertised* endpoint is the one in the
+greeting.
 """
 
 from __future__ import annotations
@@ -106,6 +111,7 @@ class AddressChecks:
                 self._begin(conversation, check)
 
     def _begin(self, conversation: Conversation, check: _Check) -> None:
+        """Dial the link's endpoint again, and send a HELLO to see which node replies."""
         node = self._node
         link = conversation.link
         try:

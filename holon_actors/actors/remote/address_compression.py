@@ -3,6 +3,8 @@ number from then on.
 
 The tables are bounded. When a table is full, numbers are assigned again from the first on. That is
 safe because a session keeps the order: the receiver learns a number's new meaning before its use.
+
+A *session* is one unbroken exchange of packets between two nodes.
 """
 
 from __future__ import annotations

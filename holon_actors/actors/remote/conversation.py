@@ -8,6 +8,11 @@ defined, the numbers of addresses, the pending asks and the watches.
 
 When the session ends, pending asks fail with `NodeUnreachable`, watchers get
 `Terminated(reason="node-lost")`, and messages that may not have arrived become dead letters.
+
+A *session* is one unbroken exchange of packets between two nodes. The *link* to a peer has one
+session after another, and a *channel* is the transport's connection that a session uses. A *turn*
+is one iteration of the event loop. Holon's *own* messages are those of its protocols, such as the
+cluster's; a full link never rejects them.
 """
 
 from __future__ import annotations
@@ -100,18 +105,19 @@ class Conversation:
         self.link = link
         self.session = session
         self.channel: Channel | None = None
-        self.channel_received_at = 0.0
+        self.channel_received_at = 0.0  # when `channel` last brought a packet
         self.blocked = False  # the channel has no capacity
         self.dialling = False  # this end sends HELLO packets
-        self.was_up = False
-        self.over = False
-        self.reason = ""
+        self.was_up = False  # the handshake was completed
+        self.over = False  # `end` has been called
+        self.reason = ""  # why the conversation is over
         self.outbound = Outbound(node, session, self.wake, self._send_full_packet)
         self.tell = tell_of(self)
         limits = received_limits(node.limits)
         self.decoder = Decoder(limits, resolve=node.addresses.resolve)
-        self.assembly = Assembly(limits)
-        # The meanings of the peer's numbers: targets are actors of this node, sources are senders.
+        self.assembly = Assembly(limits)  # joins large packets that arrive in parts
+        # The peer sends a number in place of each address. `targets` maps such numbers to the
+        # recipients on this node, and `sources` to the senders.
         self.targets: DecompressionTable[ActorRef[Any]] = DecompressionTable(
             node.settings.names_max
         )

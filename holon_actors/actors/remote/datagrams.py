@@ -8,6 +8,9 @@ The order of datagrams is not guaranteed, but datagrams from one actor to anothe
 link that preserves order. Data is sent by `tell` instead if no link is up, if the link has no
 capacity, or if the data is large. Datagrams to a busy peer are dropped: they would be out of date
 when read.
+
+A *conversation* is all that belongs to one session with a peer, such as its pending asks. A peer is
+*busy* if its process runs but reads no packets.
 """
 
 from __future__ import annotations
@@ -110,14 +113,14 @@ class Datagrams:
     def __init__(self, conversation: Conversation) -> None:
         self._conversation = conversation
         self.session = conversation.session
-        self._head = b""
+        self._head = b""  # the head of each packet, made at the first send
         self._unread = 0  # packets sent since `_unread_since`
         self._unread_since = conversation.clock()
         self._answered = True  # the peer has sent datagrams since this end did
         self._single = True  # the last packet had a single datagram
         # The datagrams to send at the end of the turn: route, data, and the data with its header.
         self._gathered: list[tuple[DatagramRoute, bytes, bytes]] = []
-        self._size = 0
+        self._size = 0  # the bytes in `_gathered`
         # The recipient and the sender that the names of a received datagram stand for.
         self._ends: dict[bytes, tuple[ActorRef[Any], ActorRef[Any]]] = {}
 

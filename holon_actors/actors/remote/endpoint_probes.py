@@ -2,6 +2,10 @@
 
 A probe is a HELLO over a new connection, whose handshake is not completed. It carries no messages,
 and neither node logs it or publishes an event, so it can be repeated for any length of time.
+
+A node opens a session with a HELLO packet, and the peer replies with a WELCOME. Each carries the
+sender's *greeting*: its name, endpoint and capabilities. The HELLO also has a random number, the
+*nonce*, which the reply repeats.
 """
 
 from __future__ import annotations

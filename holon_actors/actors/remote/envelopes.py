@@ -1,8 +1,9 @@
 """The kinds of envelopes that are sent in a session, as numbers on the wire.
 
-An envelope is an item of the codec, `[kind, ..., class id, payload]`. An address is written out
-once (NAME) and sent as a number from then on. An address that starts with a slash is an actor of
-the receiver; any other address is complete. Number 0 stands for no actor.
+An *envelope* is one operation between two nodes, such as a tell, an ask or a reply. It is encoded
+as a list, `[kind, ..., class id, payload]`. An address is written out once (NAME) and sent as a
+number from then on. An address that starts with a slash is an actor of the receiver; any other
+address is complete. Number 0 stands for no actor.
 
 The comment of each kind lists the fields of its header and then, after a semicolon, its payload.
 `target` and `sender` are numbers of addresses. `ask` and `watch` are numbers that the asking or

@@ -3,6 +3,9 @@
 A class of Python, Holon or an installed package is found only within that package. A class of the
 user's own files is also found if its file is run in another way, or has moved. Classes that share a
 name are told apart by their *lineage*: the class itself and its bases.
+
+The *stored name* of a class is the name under which the codec writes it. A class is *bound* if its
+module has that very class under its name, which is not so for a class that a function has made.
 """
 
 from __future__ import annotations
@@ -22,7 +25,8 @@ from holon_actors.util.lazy_names import load_own_classes
 from holon_actors.util.libraries import is_installed
 from holon_actors.util.wire_names import former_names
 
-# Marks a class that was made for a stored exception.
+# The attribute that marks a *stand-in*: a class that was made to replace the missing class of a
+# stored exception.
 STAND_IN = "_holon_stand_in"
 
 _BASES_MAX = 16
@@ -69,12 +73,14 @@ def has_lineage(cls: type, identity: list[list[Any]]) -> bool:
 
 
 def _lineage(cls: type) -> list[type]:
+    """Return the class and its exception bases, without `Exception` and `BaseException`."""
     bases = [base for base in cls.__mro__ if issubclass(base, BaseException)]
     specific = [base for base in bases if base not in (Exception, BaseException)]
     return [*specific[:_BASES_MAX]] or [cls]
 
 
 def _find_by_name(name: str, qualified: str, *, is_own: bool) -> type | None:
+    """Return the loaded class that fits a stored name best, without looking at its bases."""
     bound = _bound_to(name.removesuffix(f".{qualified}"), qualified)
     if isinstance(bound, type) and issubclass(bound, BaseException):
         return bound
@@ -104,6 +110,7 @@ def _in_other_module(name: str, qualified: str, *, is_own: bool) -> list[type]:
 
 
 def _loaded() -> list[type]:
+    """Return all exception classes of this process, except for stand-ins."""
     return [cls for cls in subclasses([BaseException]) if STAND_IN not in vars(cls)]
 
 
@@ -129,6 +136,7 @@ def _is_same_file(name: str, cls: type) -> bool:
 
 
 def _file_in(name: str, qualified: str) -> str:
+    """Return the last part of the module or script in a stored name."""
     module = name.removesuffix(f".{qualified}").rstrip(")")
     _, _, file = module.replace("/", ".").rpartition(".")
     return file

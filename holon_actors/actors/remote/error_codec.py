@@ -9,6 +9,9 @@ exception to run, or a module to be imported.
 An exception is sent in two forms at once. The *summary* has its class, its plain arguments, and its
 plain attributes, which are called *facts* here. Releases up to 0.3 read and send only that. The
 *record*, see `error_records`, has all details, and travels as one of the facts.
+
+The *wire name* of a class is the name by which all nodes know it. A *stand-in* is a subclass that
+`error_records` makes when it cannot restore an exception with its own class.
 """
 
 from __future__ import annotations
@@ -253,6 +256,7 @@ def _of_summary(name: Any, args: Any, facts: Any) -> BaseException | None:
 
 
 def _wire_name(cls: type[BaseException]) -> str | None:
+    """Return the name by which other nodes find a class, or None if it does not keep its type."""
     if cls.__module__ == "builtins":
         return cls.__name__ if cls.__name__ in _BUILTINS else None
     keeps_its_type = issubclass(cls, HolonError) or "__holon_error__" in cls.__dict__
@@ -294,6 +298,7 @@ def _is_fact(key: str, value: Any) -> bool:
 
 
 def _plain(value: Any) -> Any:
+    """Return a value for the summary: a scalar as it is, and anything else as its text."""
     if isinstance(value, str):
         return _clean(value[:_TEXT_CHARS])
     if isinstance(value, int):

@@ -32,13 +32,14 @@ from holon_actors.util.values.secret_errors import without_secrets
 ErrorRecord = dict[str, Any]
 
 _DETAILS_BYTES_MAX = 1024 * 1024  # for an exception and all that it contains
+# For one argument or attribute.
 _PART_BYTES_MAX = 256 * 1024
 _TEXT_CHARS_MAX = 100_000
 _TEXT_CHARS_MIN = 200  # of a message, when the size limit is used up
 _FRAMES_CHARS_MAX = 16_000
 _ITEMS_MAX = 256  # arguments, attributes, notes or validation errors of one exception
-_ERRORS_MAX = 1000
-_DEPTH_MAX = 8
+_ERRORS_MAX = 1000  # exceptions in one record, with all causes and members
+_DEPTH_MAX = 8  # of exceptions within one another
 
 # A restored exception keeps the record that it was made from in this attribute.
 RECORD = "_holon_stored"
@@ -74,7 +75,7 @@ class Writer:
 
     def __init__(self, bytes_max: int = _DETAILS_BYTES_MAX) -> None:
         self._bytes_left = bytes_max
-        self._count = 0
+        self._count = 0  # how many records were made
         # The exceptions whose records are being written, from the outermost to the current one.
         self._open: list[BaseException] = []
         self._extensions = Extensions(extension(BaseException, "error", self._inner, restored))
@@ -98,9 +99,13 @@ class Writer:
         return {key: value for key, value in record.items() if value or key == "text"}
 
     def _details(self, error: BaseException) -> list[Callable[[Any, ErrorRecord], ErrorRecord]]:
+        """Return the methods that each add some keys to the record of `error`."""
         return [self._arguments, self._attributes, self._notes, self._problems]
 
     def _text(self, text: str, max_chars: int = _TEXT_CHARS_MAX) -> str:
+        """Return a text as valid Unicode, without its middle if it is too long, and count its
+        size.
+        """
         max_chars = max(min(max_chars, self._bytes_left), _TEXT_CHARS_MIN)
         if len(text) > max_chars:
             half = max_chars // 2 - 4
@@ -110,6 +115,7 @@ class Writer:
         return data.decode()
 
     def _encoded(self, value: Any) -> bytes | None:
+        """Return a value as bytes and count its size, or None if it is too large or unsupported."""
         try:
             data = encode(value, self._extensions, min(self._bytes_left, _PART_BYTES_MAX))
         except CodecError:
@@ -146,6 +152,7 @@ class Writer:
         return self.record(error, len(self._open))
 
     def _may_add(self, error: BaseException, depth: int) -> bool:
+        """Return whether a nested exception is within the limits, and does not form a cycle."""
         is_open = any(error is outer_error for outer_error in self._open)
         return not is_open and depth < _DEPTH_MAX and self._count < _ERRORS_MAX
 
@@ -371,6 +378,9 @@ class Reader:
         return error
 
     def _instantiate(self, cls: Any, record: ErrorRecord, members: list[Exception]) -> Exception:
+        """Make an exception of `cls` without its constructor, and set the stored attributes. Those
+        that cannot be decoded stay in its record as "unread".
+        """
         error_classes.allow_attribute_types(cls)
         error = self._with_arguments(cls, record, members)
         slots = _slots_of(cls)

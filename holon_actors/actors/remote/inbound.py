@@ -8,6 +8,10 @@ does no harm to the link: it becomes a dead letter, or the error reply of its as
 
 Each kind of envelope has a method, which gets the envelope as a list and the buffers of its packet.
 `envelopes` describes the fields.
+
+A *conversation* is all that belongs to one session with a peer, such as its pending asks. In an
+envelope, `target` and `source` are the numbers that the peer has assigned to the recipient and the
+sender. A `Cell` is the kernel's object for a local actor.
 """
 
 from __future__ import annotations
@@ -123,6 +127,7 @@ class Inbound:
                 return
 
     def _part(self, envelope: list[Any], buffers: Sequence[Buffer]) -> None:
+        """Take one part of a large packet, and process that packet after its last part."""
         _, ending, is_last, _, _ = envelope
         if self._joining:
             raise RemoteProtocolError("a part within a part")
@@ -133,11 +138,13 @@ class Inbound:
             self._joining = False  # No `finally` is needed, as an error ends the session.
 
     def _placed(self, envelope: list[Any], buffers: Sequence[Buffer]) -> None:
+        """Pass an envelope about remote children to `placement`."""
         conversation = self._conversation
         exchange = conversation.placement or conversation.system._placement.exchange(conversation)
         exchange.take(envelope, buffers)
 
     def _tell_all(self, envelope: list[Any], buffers: Sequence[Buffer]) -> None:
+        """Deliver a RUN: several messages of one class, from one sender to one recipient."""
         _, target, source, class_id, fields = envelope
         ref = self._targets[target]
         sender = self._sources[source] if source else None
@@ -300,6 +307,7 @@ class Inbound:
     # --- addresses ---
 
     def _name(self, envelope: list[Any], buffers: Sequence[Buffer]) -> None:
+        """Learn which address a number stands for in the peer's later envelopes."""
         _, number, text, _, _ = envelope
         conversation = self._conversation
         if type(number) is not int or type(text) is not str or len(text) > _ADDRESS_CHARS_MAX:

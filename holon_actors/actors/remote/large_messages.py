@@ -6,6 +6,10 @@ of moderate size. Each has a single PART envelope, and whole frames or pieces as
 parts of a packet follow each other without other packets in between.
 
 No size is announced, so the receiver's memory grows only with the bytes that have arrived.
+
+A *frame* is one piece of bytes in a message of the transport. A packet has one frame for its body,
+and one for each *buffer*: large data, such as an array, that is sent beside the body. A `parcel` is
+a packet that is still to be sent.
 """
 
 from __future__ import annotations

@@ -3,6 +3,11 @@
 A HELLO does not end a working session, as the HELLO may be an old packet that was delayed. A second
 conversation, the candidate, replies to the HELLO. The candidate replaces the present conversation
 only when its own session is up, which takes a live peer.
+
+A *session* is one unbroken exchange of packets between two nodes. A *conversation* is all that
+belongs to one session with a peer, such as its pending asks. A node opens a session with a HELLO
+packet, and the peer replies with a WELCOME. Each carries the sender's *greeting*: its name,
+endpoint and capabilities. A *channel* is a connection of the transport.
 """
 
 from __future__ import annotations
@@ -28,8 +33,8 @@ class Link:
     expected: str = ""  # the name of the system that should be there
     dialled: Channel | None = None  # the channel that this node has opened, if any
     heard_by: Channel | None = None  # the channel of the last packet of a session that is up
-    current: Conversation | None = None
-    candidate: Conversation | None = None
+    current: Conversation | None = None  # the conversation that messages use
+    candidate: Conversation | None = None  # replaces `current` once its session is up
 
     @property
     def empty(self) -> bool:
@@ -137,6 +142,7 @@ class LinkTable:
 
 
 def _key(greeting: Greeting, own_endpoint: str) -> str:
+    """Return the key of an incoming link in the `LinkTable`; see there."""
     dialled = greeting.dialled_endpoint
     return (
         greeting.endpoint if dialled in ("", own_endpoint) else f"{greeting.endpoint} at {dialled}"

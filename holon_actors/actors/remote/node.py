@@ -3,6 +3,12 @@
 The node is the thin shell around sessions: it passes the time to sessions, and sends their packets.
 `packet_receiver` passes received packets to sessions. A lost link is opened again when something is
 sent over it.
+
+A *link* leads to one peer, and has one session after another. A *session* is one unbroken exchange
+of packets between two nodes. A *conversation* is all that belongs to one session with a peer, such
+as its pending asks. A *channel* is a connection of the transport. A *nonce* is the random number by
+which a node recognizes the packets of one session. A peer is *busy* if it is silent while its
+connection shows that its process runs.
 """
 
 from __future__ import annotations
@@ -56,9 +62,8 @@ class Node:
         self._clock = system._dispatcher.clock
         self.log = LinkLog(system.name, system._log)
         self._links = LinkTable()
-        # The conversations, and the receiving side of each, by the nonce of this end.
-        self._by_nonce: dict[int, Conversation] = {}
-        self._inbound: dict[int, Inbound] = {}
+        self._by_nonce: dict[int, Conversation] = {}  # by the nonce of this end
+        self._inbound: dict[int, Inbound] = {}  # the receiving side of each, by the same nonce
         self.packet_receiver = PacketReceiver(self)
         self._transports = Transports(system, self.packet_receiver)
         self._dirty: list[Conversation] = []  # the conversations that have something to send
@@ -368,6 +373,9 @@ class Node:
         self._timer = self.system.loop.call_at(deadline, self._tick, context=self.system._context)
 
     def _tick(self) -> None:
+        """Run the timers of the sessions that are due. Once per heartbeat, also remove expired asks
+        and check doubtful links.
+        """
         self._timer = None
         self._timer_at = math.inf
         now = self._clock()

@@ -9,6 +9,10 @@ the message when it returns.
 
 `free_slots` and `overfull` concern users' messages. Holon's own are counted apart: see
 `flow_control`.
+
+A *session* is one unbroken exchange of packets between two nodes. A *turn* is one iteration of the
+event loop, and a *flush* sends what the turn has produced. Holon's *own* messages are those of its
+protocols, such as the cluster's.
 """
 
 from __future__ import annotations
@@ -140,18 +144,18 @@ class Outbound:
         self._wake = wake
         self._packet_full = packet_full
         self.flush_scheduled = False  # a flush will follow in this turn
-        self.closed = False
+        self.closed = False  # the session is over
         self.single = True  # the last packet had one message
         self._encoder = Encoder(node.limits, reference=(ActorRef, node.addresses.text_of))
         self._pack = self._encoder.pack
         self._names = CompressionTable(node.settings.names_max)
-        self._numbers = self._names.numbers
-        # The packet that is being filled. `_sent_messages` holds its messages with sender and
-        # recipient, for dead letters.
-        self._buffers = self._encoder.buffers
-        self._parts: list[bytes] = []
-        self._sent_messages: list[SentMessages] = []
-        self._bytes = 0
+        self._numbers = self._names.numbers  # the number that is sent in place of each address
+
+        # The packet that is being filled.
+        self._buffers = self._encoder.buffers  # large data that is sent beside the body
+        self._parts: list[bytes] = []  # the encoded envelopes
+        self._sent_messages: list[SentMessages] = []  # for dead letters, if the packet is lost
+        self._bytes = 0  # its size so far
         self._count = 0  # the number of users' envelopes
         self._own_count = 0  # the number of envelopes of Holon's own protocols
         self._own_bytes = 0  # their share of `_bytes`
@@ -389,6 +393,7 @@ class Outbound:
     # --- packets ---
 
     def _count_buffers(self) -> None:
+        """Add the buffers that the encoder has produced since the last call to `_bytes`."""
         for buffer in self._buffers[self._counted :]:
             self._bytes += memoryview(buffer).nbytes
         self._counted = len(self._buffers)
@@ -423,18 +428,19 @@ class Outbound:
         else:
             self._session.post(parcel)
 
+        # Apply the limits on users' data that the peer has not acknowledged.
         window = self._window
         settings = self._settings
-        size = window.held_bytes - window.own_bytes
-        if size >= settings.buffer_bytes:
+        unacknowledged_bytes = window.held_bytes - window.own_bytes
+        if unacknowledged_bytes >= settings.buffer_bytes:
             self.free_slots = 0  # until some bytes are acknowledged
-            self.overfull = size >= _OVERFULL_FACTOR * settings.buffer_bytes
+            self.overfull = unacknowledged_bytes >= _OVERFULL_FACTOR * settings.buffer_bytes
             self._largest = max(self._largest, users_bytes)
         else:
             self._largest = 0
         if (
             window.held_messages - window.own_messages > _ABORT_FACTOR * settings.buffer_messages
-            or size - self._largest > _ABORT_FACTOR * settings.buffer_bytes
+            or unacknowledged_bytes - self._largest > _ABORT_FACTOR * settings.buffer_bytes
         ):
             self._session.abort("the send buffer is full: the peer acknowledges too slowly")
 
@@ -521,6 +527,7 @@ class Outbound:
                 raise
 
     def _admit(self, count: int) -> None:
+        """Resume up to `count` of the senders that wait for capacity."""
         waiters = self._waiters
         while waiters and count > 0:
             turn = waiters.popleft()

@@ -2,6 +2,11 @@
 
 A HELLO goes to `Admission`, and starts a conversation if accepted. A packet for an unknown
 conversation gets the reply GONE, so that the peer need not wait for a timeout.
+
+A *session* is one unbroken exchange of packets between two nodes. A *conversation* is all that
+belongs to one session with a peer, such as its pending asks. A node opens a session with a HELLO
+packet, and the peer replies with a WELCOME. Each carries the sender's *greeting*: its name,
+endpoint and capabilities. A *channel* is a connection of the transport.
 """
 
 from __future__ import annotations
@@ -162,6 +167,7 @@ class PacketReceiver:
         ]
 
     def _hello(self, channel: Channel, packet: Packet) -> None:
+        """Reject a HELLO, or pass it to the conversation that it belongs to, which may be new."""
         node = self._node
         greeting = Greeting.parse(packet.body)
         objection = self._admission.objection(channel, greeting)

@@ -43,8 +43,10 @@ GONE: Final = 7  # there is no session with this nonce here, or no longer
 DATAGRAM: Final = 8  # messages without numbers, which are never acknowledged
 
 _MAGIC = b"HLN"
+# The magic bytes, and then the fields of `Packet` from `kind` to `sack`.
 _HEAD = struct.Struct(">3sBQQQQQ")
 HEAD_BYTES: Final = _HEAD.size
+# The start of a greeting: protocol version, incarnation, and heartbeat in milliseconds.
 _GREETING = struct.Struct(">HQI")
 _LENGTH = struct.Struct(">H")
 _TEXT_BYTES = 2_048
@@ -144,9 +146,9 @@ class Packet:
     """
 
     kind: int
-    to: int
-    source: int
-    number: int
+    to: int  # the nonce of the receiver
+    source: int  # the nonce of the sender
+    number: int  # the position of a DATA packet in its session, from 1
     ack: int
     sack: int
     body: memoryview

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from holon_actors.actors.remote.conversation import Conversation
 
 
+# The prefixes of the wire names of Holon's own messages.
 _PROTOCOLS = ("holon.admin.", "holon.cluster.", "holon.mesh.", "holon.raft.", "holon.work.")
 
 
@@ -35,7 +36,7 @@ class AskerProxy:
         self._done = False
         self._deadline = deadline
         self._callbacks: list[Callable[[Any], object]] | None = None
-        self.ask = ask
+        self.ask = ask  # the number that the peer has given to the ask
 
     def done(self) -> bool:
         """Return True if no reply is needed any more: it was given, the deadline has passed, or the

@@ -2,6 +2,11 @@
 
 A `RemoteRef` has the methods of any `ActorRef`, and passes each call to the conversation with the
 actor's node. It opens the link when it is first used, and again after the link was lost.
+
+A *conversation* is all that belongs to one session with a peer, such as its pending asks. A *run*
+is a batch of told messages of one class, which are encoded together. A message of `send` is *sent
+ahead* if the call returns before the peer has accepted it; the *pipeline* decides when that is
+allowed (see `send_pipeline.py`).
 """
 
 from __future__ import annotations
@@ -59,7 +64,7 @@ class RemoteRef(ActorRef[Any]):
         self._pipeline = NEVER_USED
         self._thread = node.system._dispatcher._thread
         self.run = CLOSED  # the open run that messages to this actor may join, or CLOSED
-        self._ended = False
+        self._ended = False  # the actor's node has reported the end of the actor
         # Counts the notifications that the actor has ended. A reply shows that a new actor has the
         # path only if the count has not changed since the ask was sent.
         self._ends = 0
@@ -165,13 +170,18 @@ class RemoteRef(ActorRef[Any]):
         await self._send_and_wait(message, sender)
 
     async def _send_and_wait(self, message: Any, sender: ActorRef[Any] | None) -> None:
-        """Send a message after waiting for the acceptance of earlier ones, or for its own."""
+        """Send a message that cannot be sent ahead right now.
+
+        If earlier messages were sent ahead, wait until the peer has accepted them, which may grant
+        capacity to send this one ahead too. Otherwise wait until the peer has accepted this one.
+        """
         loop = self.system.loop
         if asyncio.get_running_loop() is not loop:
             await self._await_on_system_loop(self.send, message, sender)
             return
         pipeline = self._pipeline
         task = asyncio.current_task()
+        # How many sends this task has just made, one right after another.
         row = pipeline.row(task)
         if pipeline.unconfirmed:
             pipeline.accepted(task, row, await self._confirm(pipeline))

@@ -33,17 +33,13 @@ class SendPipeline:
     `sender` is its sender.
     """
 
-    # The link that the messages take, and the number by which the peer knows this pipeline.
-    conversation: Any = None
-    number: int = 0
-    # The sender whose send has returned in this turn of the event loop, the number of sends in its
-    # row, and the number of messages that it may send ahead.
-    sender: object = None
-    _row: int = 0
-    free_slots: int = 0
-    # Invariant: confirmed <= ahead. Both count the messages that were ever sent ahead.
-    ahead: int = 0
-    _confirmed: int = 0
+    conversation: Any = None  # the `Conversation` with the peer that carries the messages
+    number: int = 0  # the peer knows this pipeline by this number
+    sender: object = None  # the sender whose send has returned in this turn of the event loop
+    _row: int = 0  # the number of sends in that sender's row
+    free_slots: int = 0  # how many more messages that sender may send ahead
+    ahead: int = 0  # how many messages were ever sent ahead
+    _confirmed: int = 0  # how many of those have a known outcome; never more than `ahead`
 
     @property
     def unconfirmed(self) -> bool:

@@ -20,6 +20,10 @@ Rules:
 
 A session does no I/O: packets and times are arguments, and the caller fetches the packets to send.
 Random numbers come from the `chance` argument.
+
+A *nonce* is a random number that identifies one end of a session. A node opens a session with a
+HELLO packet, and the peer replies with a WELCOME. Each carries the sender's *greeting*: its name,
+endpoint and capabilities. A `parcel` is a DATA packet that is kept until the peer acknowledges it.
 """
 
 from __future__ import annotations
@@ -127,18 +131,16 @@ class Session:
         # Adds a packet to the send window, also before the session is up.
         self.post: Callable[[PendingPacket], None] = self.send_window.add
         self._receive_window = ReceiveWindow(settings)
-        self._control: list[bytes] = []
+        self._control: list[bytes] = []  # packets other than DATA that are to be sent
         self._opened_at = now
         self._received_at = now
         self._sent_at = now
         self._hello_at = math.inf  # when the next HELLO is due
-        self._hello_s = settings.heartbeat_s * _HELLO_PART
+        self._hello_s = settings.heartbeat_s * _HELLO_PART  # the present interval of HELLOs
         self._ping_s = settings.heartbeat_s / _PINGS_PER_BEAT
         self._silence_s = settings.silence_s
-        # While the peer is busy: the time of its last packet, and of the next look at its
-        # connection.
-        self._silent_since = now
-        self._check_at = math.inf
+        self._silent_since = now  # while the peer is busy: the time of its last packet
+        self._check_at = math.inf  # while the peer is busy: when to look at its connection next
 
     # --- actions of this end ---
 
@@ -352,6 +354,7 @@ class Session:
         self.wake_at = self._next_wake(now)
 
     def _tick_opening(self, now: float, is_late: bool, quiet_s: Callable[[], float]) -> None:
+        """Repeat the HELLO when it is due, and handle a handshake that has taken too long."""
         opening_s = self._settings.opening_s
         if is_late:  # packets that the peer sent meanwhile are about to be read
             grace_s = _GRACE_PART * self._settings.heartbeat_s
@@ -371,6 +374,7 @@ class Session:
             self._sent_at = now
 
     def _tick_up(self, now: float, is_late: bool, quiet_s: Callable[[], float]) -> None:
+        """Handle a silent peer, resend lost packets, and send a ping when it is due."""
         if is_late:
             # This process was suspended, so most of the silence is not the fault of the peer.
             counted_silence_s = min(self._settings.heartbeat_s, self._settings.alive_s)

@@ -2,6 +2,10 @@
 
 While tracing is off, `Conversation.tell` is the method of `Outbound`, and nothing here is
 called.
+
+A *conversation* is all that belongs to one session with a peer, such as its pending asks. An
+*envelope* is one operation in a packet, such as a tell, an ask or a reply. A traced envelope is
+wrapped in one of the kind TRACED.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 A watch is started by a WATCH envelope, and the end of the actor is reported by TERMINATED. When the
 session ends, all actors of the peer count as ended, with the reason "node-lost".
+
+A *session* is one unbroken exchange of packets between two nodes. An *envelope* is one operation in
+a packet, such as a tell, an ask or a reply.
 """
 
 from __future__ import annotations

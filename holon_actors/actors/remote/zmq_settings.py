@@ -1,4 +1,7 @@
-"""The settings with which the ZeroMQ transport tells a busy peer from a lost one."""
+"""The settings with which the ZeroMQ transport tells a busy peer from a lost one.
+
+A peer is *busy* if its process runs but reads no packets, as when it holds the GIL.
+"""
 
 from __future__ import annotations
 
