@@ -6,6 +6,11 @@ down.
 
 Two failure detectors watch other nodes. Links have one in `remote/session.py`: it ends a session
 when the peer has been silent. Membership has one in `detector.py`, and a majority decides.
+
+The *core* makes all decisions, and does no I/O. A *link* is the connection to another node, and the
+*agent* is the actor through which each node exchanges membership messages. A *seed* is a node that
+the user has named as a way into the cluster. A new member gets a *vote* on whether others are down
+once a majority of the voters has seen it.
 """
 
 from __future__ import annotations
@@ -82,7 +87,9 @@ class Cluster:
         self._leaves = 0  # how often `leave` was called
         # The joins in progress, by number. A future is resolved when its seed has replied.
         self._joins: dict[int, asyncio.Future[None]] = {}
+        # Resolved when this node has become a voter. `join` waits for it.
         self._vote_given: asyncio.Future[None] | None = None
+        # Resolved when enough members have acknowledged that this node has left.
         self._leave_noticed: asyncio.Future[None] | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = math.inf
@@ -310,6 +317,7 @@ class Cluster:
     # --- the core's input and effects ---
 
     def _take(self, packed: ClusterMessage | GroupMessage, sender: ActorRef[Any]) -> None:
+        """Check a message that the agent has received, and pass it to the core or the groups."""
         source = sender.address.endpoint
         if self._core is None or self._closed or source is None:
             return
@@ -332,6 +340,7 @@ class Cluster:
             self._apply(self._core.tick(self._system.clock()))
 
     def _apply(self, effects: MembershipEffects) -> None:
+        """Carry out what a step of the core has asked for."""
         for address, body in effects.send:
             self._send(address, body)
         self._update_groups(effects)
@@ -358,6 +367,7 @@ class Cluster:
             self._groups._members_changed()
 
     def _contact(self, endpoint: str) -> None:
+        """Find out which node runs at the endpoint of a seed, and report it to the core."""
         key_name = self._key_names.get(endpoint, "")
         on_response = partial(self._seed_responded, endpoint)
         self._system._remote.endpoint_probes.start(endpoint, key_name, on_response)

@@ -4,6 +4,10 @@ Every interval the node pings a member. If no reply comes in time, some other me
 ping the member as helpers. If no reply comes by the end of the interval, the node accuses the
 member, which counts as a vote. A suspect accused by other nodes is probed at once, so that the node
 votes on its own evidence. (In SWIM, the accusation of a single node is enough.)
+
+The *view* is what this node knows of all members. An *incarnation* is a number that grows each time
+a node starts or rejoins. A member that is suspected of having failed *refutes* that by raising the
+refutation number in its record. A *nack* is the reply of a helper whose own ping got no reply.
 """
 
 from __future__ import annotations
@@ -47,7 +51,7 @@ class PendingProbe:
     # The target's numbers when the probe began. A failure counts only if they have not changed.
     incarnation: int
     refutation: int
-    since: float
+    since: float  # when the probe began
     direct_until: float  # when helpers are asked
     until: float  # when the probe has failed
     helpers: tuple[str, ...] | None = None  # None until they are asked
@@ -218,6 +222,9 @@ class Detector:
             self._send(helper, PingRequest(number, probe.target, view.news(probe.target)))
 
     def _failed(self, probe: PendingProbe, now: float) -> None:
+        """Accuse the target of a probe that got no reply, unless it has shown other signs of
+        life.
+        """
         if self._heard_at(probe.target) >= probe.since:
             return  # The member lives. It is busy, or the pings are stuck behind other messages.
         if probe.helpers:

@@ -1,4 +1,8 @@
-"""The effects that the membership core returns, for its shell to carry out."""
+"""The effects that the membership core returns, for its shell to carry out.
+
+The *core*, in `swim.py`, decides and does no I/O. The *shell*, in `cluster.py`, sends the messages
+and publishes the events. A *seed* is a node that the user has named as a way into the cluster.
+"""
 
 from __future__ import annotations
 

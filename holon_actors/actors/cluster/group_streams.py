@@ -2,6 +2,10 @@
 
 The messages go to the cluster's agent, so the groups have no actor of their own. Each end of a
 stream watches the agent at the other end, as a watch ends with its link's session.
+
+A *membership* says that an actor is in a named group. A *stream* carries the memberships that one
+node has made to another member: first a snapshot, then each change. The *agent* is the actor
+`/system/cluster` of each node.
 """
 
 from __future__ import annotations
@@ -43,8 +47,9 @@ class GroupStreams:
         self._system = system
         self._on_change = on_change
         self._on_open = on_open
-        # The agents that get a stream from this node, and those that send a stream here.
+        # The agents that get a stream from this node.
         self._receivers = _Agents(self._receiver_lost)
+        # The agents that send a stream to this node.
         self._senders = _Agents(lambda address: self._apply(self.table.lose(address)))
         self._unsent: deque[tuple[str, group_table.GroupMessage]] = deque()
         self._timer: asyncio.TimerHandle | None = None
@@ -108,6 +113,9 @@ class GroupStreams:
             self._retry_later()
 
     def _dial(self, member: MemberRecord) -> None:
+        """Watch the agent of a member, which opens the link. Open the stream once the link
+        works.
+        """
         agent_address = Address(member.name, self._system.cluster._agent.path, None, member.address)
         agent = RemoteRef(self._system._remote, agent_address)
         self._receivers.watch(member.address, agent)
@@ -142,8 +150,8 @@ class GroupStreams:
     # --- effects ---
 
     def _apply(self, effects: group_table.GroupEffects) -> None:
-        # Sending can end a link, and a listener of that event can change a group. The queue keeps
-        # the order of the messages then.
+        # Sending can end a link, and a listener of that event can change a group, which calls this
+        # method again. The queue keeps the messages in order even then.
         self._unsent.extend(effects.send)
         while self._unsent:
             self._send(*self._unsent.popleft())

@@ -10,6 +10,10 @@ reopens a stream even if it has no memberships left, and the receiver asks for a
 
 A snapshot can arrive before the gossip about its sender. It is listed only while that incarnation
 of the sender is a member.
+
+A *membership* says that an actor is in a named group, and is *listed* if users of this node see it.
+A *member* is a node of the cluster. An *incarnation* is a number that grows each time a node starts
+or rejoins. The *shell*, which does the I/O, is `group_streams.py`.
 """
 
 from __future__ import annotations
@@ -68,7 +72,7 @@ class _Received:
     stream: int
     incarnation: int
     entries: dict[Entry, None]
-    is_listed: bool = False
+    is_listed: bool = False  # the entries are included in `GroupTable._counts`
 
 
 class GroupTable:
@@ -206,9 +210,13 @@ class GroupTable:
         return self._count((change.entry,), step)
 
     def _is_of_member(self, address: str, received: _Received) -> bool:
+        """Return whether a stream comes from the incarnation that is a member now."""
         return self._members.get(address) == received.incarnation
 
     def _list(self, received: _Received) -> tuple[Entry, ...]:
+        """List the entries of a stream, and return them. Returns none if they were listed
+        before.
+        """
         if received.is_listed:
             return ()
         received.is_listed = True

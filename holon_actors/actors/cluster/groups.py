@@ -2,6 +2,9 @@
 
 The module turns references into the entries of `group_table` and back, and watches the actors that
 this node has added. `group_streams` exchanges the entries.
+
+An *entry* stands for the membership of an actor in a group: the group's name and the actor's
+address, as strings.
 """
 
 from __future__ import annotations
@@ -43,7 +46,9 @@ class ClusterGroups(Groups):
         super().__init__(system)
         # The streams are created when this node or another member first uses the groups.
         self._started: GroupStreams | None = None
+        # Watches the actors that this node has added to groups.
         self._added = GroupWatcher(self._actor_ended)
+        # The reference for each entry that users of this node see.
         self._listed: dict[Entry, ActorRef[Any]] = {}
         # Memberships that this node has made for actors of members to which it has lost the link.
         self._unreachable: dict[str, dict[tuple[str, ActorRef[Any]], None]] = {}
@@ -106,6 +111,7 @@ class ClusterGroups(Groups):
             self._started.set_own((str.__str__(name), str(ref.address)), is_member=False)
 
     def _actor_ended(self, name: str, ref: ActorRef[Any], reason: str) -> None:
+        """End a membership. If only the link to the actor was lost, keep it for `_restore`."""
         self._leave(name, ref)
         address = ref.address.endpoint or ""
         if reason == NODE_LOST and type(ref) is RemoteRef and address in self._streams.members:
@@ -119,6 +125,7 @@ class ClusterGroups(Groups):
     # --- the view ---
 
     def _update(self, entry: Entry) -> None:
+        """Show or hide an entry, according to the table of all members' entries."""
         if not self._streams.table.is_listed(entry):
             self._hide(entry)
         elif entry not in self._listed:

@@ -1,6 +1,9 @@
 """The member table of a node: a record per address, with local notes that are not gossiped.
 
 The table merges records and counts members. `view` and `swim` decide what follows from a change.
+
+A *record* is what the nodes gossip about one member. A member is *gone* if it has left or is down.
+A *poll* asks the accusers of a suspect whether they still accuse it.
 """
 
 from __future__ import annotations
@@ -20,7 +23,8 @@ class MemberEntry:
     since: float  # when the member entered its state, as far as this node knows
     quorum_since: float | None = None  # when this node first saw a majority of accusers
     poll_at: float = 0.0  # no poll about the member before this time
-    checked: tuple[int, int] | None = None  # the incarnation and refutation last verified
+    # The incarnation and refutation number at which this node last probed the suspect itself.
+    checked: tuple[int, int] | None = None
     fading: bool = False  # gone for so long that the record is no longer gossiped
 
 
@@ -147,6 +151,7 @@ def _phase(record: MemberRecord) -> tuple[int, int, int]:
 
 
 def _line(record: MemberRecord) -> str:
+    """Return the text of a record from which the digest is computed."""
     votes = ",".join(f"{vote.accuser}:{vote.stamp}:{vote.members}" for vote in record.votes)
     return (
         f"{record.address} {record.incarnation} {record.refutation} {record.state} "

@@ -1,6 +1,10 @@
 """The messages between the members of a cluster, as plain values. `wire` encodes them.
 
 The first of the `records` in a message is always the record of the sender.
+
+A *record* is the gossiped state of one member. A *helper* pings a silent member on behalf of
+another node. An *accuser* has voted that a member has failed. A *seed* is a node that the user has
+named as a way into the cluster. A reply repeats the `number` of its request.
 """
 
 from __future__ import annotations

@@ -9,6 +9,11 @@ other down because a minority cannot turn itself into a majority:
   side of a partition therefore do not help the minority.
 - A restarted node counts as new, because it may have forgotten a confirmation that it gave.
 - If no member has a vote, as in a new cluster, all members have one.
+
+A *suspect* is a member that has failed to reply, and its *accusers* are the members that have voted
+against it. The *witnesses* of a new member are the voters that have seen it. An *incarnation* is a
+number that grows each time a node starts or rejoins. The *stamp* of a vote is a counter of its
+accuser.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The gossiped record of a member, and the merge of two records of the same member.
 
-The records of an address form a lattice, and `merge` takes the least upper bound. So records may
-arrive in any order, and more than once.
+`merge` gives the same result in whatever order the records of an address arrive, and however often:
+the records form a lattice, and `merge` takes the least upper bound. The rules are:
 
 - A higher incarnation (a later start of the node) replaces a lower incarnation.
 - Within an incarnation, `left` and `down` are final.
@@ -31,9 +31,9 @@ FINAL = frozenset[State]({"down", "left"})
 class Vote:
     """An accusation by a member. Of two votes of the same accuser, the higher stamp counts."""
 
-    accuser: str
-    stamp: int
-    members: int
+    accuser: str  # its address
+    stamp: int  # a counter of the accuser, which grows with each of its votes
+    members: int  # how many members the accuser knew when it voted
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +45,7 @@ class MemberRecord:
     incarnation: int
     refutation: int = 0
     state: State = "alive"
-    voter: bool = False
+    voter: bool = False  # the member's accusations count
     # The voters that have seen this member, sorted. It is empty once the member is a voter itself.
     witnesses: tuple[str, ...] = ()
     # The accusations against this member, sorted. It is empty unless the member is suspect.
@@ -105,6 +105,7 @@ def merge(one: MemberRecord, other: MemberRecord) -> MemberRecord:
 
 
 def _union(some: tuple[Vote, ...], more: tuple[Vote, ...]) -> tuple[Vote, ...]:
+    """Return the vote with the highest stamp of each accuser, sorted by accuser."""
     if not more or some == more:
         return some
     latest = {vote.accuser: vote for vote in sorted((*some, *more))}

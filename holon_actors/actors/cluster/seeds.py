@@ -7,6 +7,9 @@ keeps contacting each of its seeds that is not a member, and invites the node th
 - The invited node decides. It accepts if the two nodes have a seed in common. A node that has not
   called `join` has no seeds, until another node joins it: then it is its own seed.
 - A seed that responds and does not become a member is reported once.
+
+The *advertised* endpoint is the one that a node gives as its own address. It may differ from the
+endpoint that was dialled.
 """
 
 from __future__ import annotations
@@ -36,7 +39,7 @@ class _Seed:
     name: str | None = None  # the name that it had when it was last a member
     left_incarnation: int = -1  # the last incarnation that is known to have left
     responses: int = 0  # how often it has responded since it was last a member
-    is_reported: bool = False
+    is_reported: bool = False  # a `Split` was reported since it was last a member
 
 
 class Seeds:
@@ -46,9 +49,9 @@ class Seeds:
         self._view = view
         self._settings = settings
         self._seeds: dict[str, _Seed] = {}
-        self._is_own_seed = False
-        self._was_joined = False
-        self.splits: list[Split] = []
+        self._is_own_seed = False  # this node was among the seeds that it passed to `join`
+        self._was_joined = False  # another node has used this one as its seed
+        self.splits: list[Split] = []  # seeds that stay outside, for the caller to take and log
 
     @property
     def next_due(self) -> float:

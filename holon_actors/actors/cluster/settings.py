@@ -1,6 +1,11 @@
 """The intervals and limits of cluster membership.
 
 All times follow from the heartbeat: `SwimSettings.of(heartbeat)` scales them.
+
+A member that does not reply to a *probe*, a ping, is *accused* and becomes a *suspect*. It can
+*refute* that by showing that it lives. Before a suspect is declared down, a *poll* asks its
+accusers to *confirm* their votes. A *lost* member is suspect or down. A *seed* is a node that the
+user has named as a way into the cluster.
 """
 
 from __future__ import annotations

@@ -7,6 +7,10 @@ A node that counts a majority of votes therefore polls the voters.
 A voter that confirms also promises not to confirm, for `pledge_s` seconds, any suspicion against
 the polling node or the other accusers, so that two sides of a partition cannot declare each other
 down. When the promise ends, gossip has spread the result of the poll.
+
+A *suspect* is a member that has failed to reply, and its *accusers* are the members that have voted
+against it. A poll is about one incarnation (start) and one refutation number of the suspect: if
+either has changed, the suspect has shown since that it lives.
 """
 
 from __future__ import annotations
@@ -51,6 +55,7 @@ class SuspicionPoll:
             self._open(address, now)
 
     def _open(self, address: str, now: float) -> None:
+        """Send a poll to each accuser of the suspect at `address`."""
         entry = self._view.table[address]
         entry.poll_at = now + self._settings.poll_retry_s
         self._view.deadline = min(self._view.deadline, entry.poll_at)
@@ -93,6 +98,7 @@ class SuspicionPoll:
             self._confirmed(open_poll, source, now)
 
     def _confirmed(self, open_poll: _OpenPoll, accuser: str, now: float) -> None:
+        """Count the confirmation of an accuser. With a majority, declare the suspect down."""
         open_poll.confirmed[accuser] = None
         record = self._view.table[open_poll.target].record
         if record.state != "suspect":
@@ -112,11 +118,15 @@ class SuspicionPoll:
         return tally(present[address], present, voters(present.values()))
 
     def _may_confirm(self, target: str, now: float) -> bool:
+        """Return whether this node accuses `target`, which is not just busy and has no promise from
+        it.
+        """
         record = self._view.table[target].record
         accuses = self._view.vote_against(record) is not None and not self._is_busy(target)
         return accuses and now >= self._pledges.get(target, 0.0)
 
     def _pledge(self, asker: str, target: str, now: float) -> None:
+        """Promise not to confirm a suspicion against `asker`, or any accuser of `target`."""
         until = now + self._settings.pledge_s
         self._pledges = {address: end for address, end in self._pledges.items() if now < end}
         votes = self._view.table[target].record.votes

@@ -15,6 +15,11 @@ Phillips, Currey 2018). In the papers a single node can declare a member down. H
 - Seeds that are no members are invited back, so that their restart splits no cluster (`seeds`).
 - A node that learns that it was declared down announces `SelfDown` and returns as a new
   incarnation.
+
+A *record* is the gossiped state of one member, and the *view* holds the records that this node
+knows. An *incarnation* is a number that grows each time a node starts or rejoins. A member that is
+suspected of having failed *refutes* that by raising the refutation number in its record. A *seed*
+is a node that the user has named as a way into the cluster.
 """
 
 from __future__ import annotations
@@ -63,11 +68,12 @@ class Swim:
         self._detector = Detector(self._view, settings, rng, self._post, heard_at, now, is_busy)
         self._suspicion_poll = SuspicionPoll(self._view, settings, self._post, is_busy)
         self._seeds = Seeds(self._view, settings)
-        self._contact: list[str] = []
+        self._contact: list[str] = []  # the seeds for the next `MembershipEffects.contact`
         self._joins: dict[int, tuple[str, float]] = {}  # seed and time of the next attempt
         self._join_number = 0
         self._leave_acks: dict[str, None] = {}  # members that have acknowledged that this node left
-        self._refutations = 0
+        self._refutations = 0  # how many of the view's refutations the local health has counted
+        # When to next gossip, compare member tables, and contact a member that is suspect or down.
         self._gossip_at = now
         self._sync_at = now + rng.random() * settings.sync_interval_s
         self._lost_at = now
@@ -318,6 +324,7 @@ class Swim:
             self._post(address, messages.Gossip(self._view.news(address)))
 
     def _sync(self, now: float) -> None:
+        """When it is due, forget long-gone members and compare tables with a random member."""
         if now >= self._sync_at:
             self._sync_at = now + self._settings.sync_interval_s * (0.5 + self._rng.random())
             self._forget(now)
@@ -361,6 +368,9 @@ class Swim:
             self._post(source, messages.Ack(message.number, (self.me,)))
 
     def _on_sync(self, source: str, sync: messages.Sync, now: float) -> None:
+        """Reply with all records if the tables differ, unless this is the last message of the
+        sync.
+        """
         self._view.settle(now)
         if sync.digest == self._view.table.digest() or sync.final:
             return
@@ -380,6 +390,7 @@ class Swim:
     # --- output ---
 
     def _digest_only(self) -> messages.Sync:
+        """Return the first message of a comparison of member tables."""
         return messages.Sync(self._view.table.digest(), (self.me,))
 
     def _random_members(self, count: int) -> list[str]:
@@ -391,6 +402,7 @@ class Swim:
         return [address for address in self._view.table.present() if address != self.me.address]
 
     def _post(self, address: str, message: messages.Message) -> None:
+        """Add a message to the next effects, marked with the incarnation that it is meant for."""
         if address == self.me.address:
             return
         entry = self._view.table.get(address)

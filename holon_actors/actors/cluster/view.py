@@ -3,6 +3,12 @@
 The node refutes suspicions against itself, gives votes to new members, and decides when the
 accusers of a suspect are polled. The view sends nothing: it puts changed records in `broadcasts`
 and announcements in `changes`.
+
+A *record* is the gossiped state of one member. A *suspect* has failed to reply, and its *accusers*
+have voted against it. A member that is suspected of having failed *refutes* that by raising the
+refutation number in its record. A *poll* asks the accusers to confirm their votes before the
+suspect is declared down. An *incarnation* is a number that grows each time a node starts or
+rejoins.
 """
 
 from __future__ import annotations
@@ -41,7 +47,7 @@ class View:
         self.refutations = 0  # suspicions against this node that it has refuted
         self.deadline = NEVER  # when the next suspect may be due for a poll
         self.to_poll: list[str] = []  # suspects that are due for a poll
-        self.joining = False
+        self.joining = False  # a join of this node is in progress
         self._settings = settings
         self._stamp = me.incarnation  # the stamp of this node's latest vote
         self._settled = -1  # the version of the table that `settle` has last seen
@@ -69,6 +75,7 @@ class View:
         self._announce(previous, after)
 
     def _learn_about_self(self, record: MemberRecord, now: float) -> None:
+        """React to what others say about this node: refute a suspicion, or rejoin if it is down."""
         me = self.me
         if record.incarnation < me.incarnation or not me.present:
             return
@@ -96,6 +103,7 @@ class View:
         self.broadcasts.add(record.address)
 
     def _announce(self, before: MemberRecord | None, after: MemberRecord) -> None:
+        """Add the announcements for a change of a record. `before` is None for a new member."""
         if before is not None and before.incarnation != after.incarnation:
             if before.present:
                 self.changes.append(Announcement("superseded", before.ended("down")))
@@ -195,19 +203,22 @@ class View:
     def _check_suspects(
         self, present: dict[str, MemberRecord], voting: set[str], now: float
     ) -> None:
+        """Fill `to_poll` with the suspects that are due for a poll, and set `deadline` for the
+        rest.
+        """
         self.deadline = NEVER
         self.to_poll.clear()
-        able = [address for address in voting if present[address].state == "alive"]
+        alive_voters = [address for address in voting if present[address].state == "alive"]
         for record in present.values():
             if record.state != "suspect":
                 continue
             entry = self.table[record.address]
-            valid, needed = tally(record, present, voting)
-            accusers = len(valid)
+            valid_accusers, needed = tally(record, present, voting)
+            accusers = len(valid_accusers)
             if accusers < needed:
                 entry.quorum_since = None
                 continue
-            due = self._poll_due(entry, accusers, needed, len(able), now)
+            due = self._poll_due(entry, accusers, needed, len(alive_voters), now)
             if now >= due:
                 self.to_poll.append(record.address)
             else:

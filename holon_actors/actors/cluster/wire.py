@@ -154,6 +154,7 @@ def _unpack_vote(plain: object) -> Vote:
 
 
 def _check_form(record: MemberRecord) -> None:
+    """Check that a record is in normal form, the only form that a node itself produces."""
     accusers = [vote.accuser for vote in record.votes]
     _check(
         _ascending(record.witnesses) and _ascending(accusers),
