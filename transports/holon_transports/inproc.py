@@ -4,6 +4,8 @@ A hub maps names to listening transports. There is no other shared state, so tra
 cannot reach each other. Frames are delivered without a copy, in a later turn of the event loop, and
 in the context in which the receiving transport was started. Frames sent to a name at which no
 transport listens are queued until one does, up to the hub's `room`.
+
+A *frame* is one piece of bytes, and each send has one or more.
 """
 
 from __future__ import annotations

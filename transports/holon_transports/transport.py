@@ -6,6 +6,9 @@ simulated network also repeats and reorders them. Order, loss and silence are ha
 layer above, which knows the identity of each peer.
 
 All calls, in both directions, are made on the event loop's thread.
+
+A *frame* is one piece of bytes, and each send has one or more. A node *dials* another to get a
+`Channel` to it, and the other node *accepts* that channel.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Encodes numpy arrays and scalars. numpy is imported when its first value is received."""
+"""Encodes numpy arrays and scalars. numpy is imported when its first value is received.
+
+To *lower* a value is to convert it to types that msgpack can pack, and to *lift* it is the reverse.
+`depth_left` is the number of levels of nesting that a value may still have.
+"""
 
 from __future__ import annotations
 
@@ -20,6 +24,7 @@ if TYPE_CHECKING:
 # Byte order, kind, width and time unit: numpy's text for dtypes without objects or fields.
 _DTYPE = re.compile(r"[<>|][biufcSUmM][1-9][0-9]{0,8}(\[[0-9]{0,9}[A-Za-z]{1,8}\])?", re.ASCII)
 
+# The Python types of numpy's string scalars, by the kind of their dtype.
 _TEXTS: dict[str, type] = {"S": bytes, "U": str}
 _AXES_MAX = 64  # the maximum of numpy 2; numpy 1 allows half as many
 
@@ -73,6 +78,7 @@ def _numpy() -> Any:
 
 
 def _numpy_and_dtype(text: Any) -> tuple[Any, Any]:
+    """Return the numpy module, and the dtype for a received name after checking that name."""
     numpy = _numpy()
     if not (type(text) is str and _DTYPE.fullmatch(text)):
         raise CodecError(f"{str(text)[:64]!r} is not a serializable dtype")

@@ -36,7 +36,7 @@ _SCHEMA = 1
 _DICTIONARY = 2
 _BATCH = 3
 
-# The numbers of the fields, each named after its table and itself.
+# The numbers of the fields. Each name has the form _TABLE_FIELD.
 _MESSAGE_KIND = 1
 _MESSAGE_HEADER = 2
 _MESSAGE_BODY_SIZE = 3
@@ -139,6 +139,7 @@ def _messages(stream: memoryview) -> Iterator[tuple[int, _Table]]:
 
 
 def _check_schema(schema: _Table) -> None:
+    """Raise `CodecError` if a column, at any depth, has an extension type that is not allowed."""
     # Tables may share their children, so a small schema could otherwise take very long to check.
     steps_left = len(schema.data)
     for column in schema.tables(_SCHEMA_FIELDS):

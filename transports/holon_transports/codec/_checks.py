@@ -158,6 +158,7 @@ _WRAPPERS = (typing.Annotated, typing.Final, typing.Required, typing.NotRequired
 
 
 def _of_class(cls: type) -> Check:
+    """Return the check for a hint that is a plain class."""
     if cls in _PROMOTED:
         accepted = _PROMOTED[cls]
         return Check(frozenset(accepted), lambda value: isinstance(value, accepted), cls.__name__)
@@ -180,6 +181,7 @@ def _literal(hint: Any, within: tuple[Any, ...]) -> Check:
 
 
 def _elements(hint: Any, within: tuple[Any, ...]) -> Check:
+    """Return the check for a hint with one type for all elements, such as `list[int]`."""
     origin: Any = typing.get_origin(hint)
     element = _compile(typing.get_args(hint)[0], within)
 

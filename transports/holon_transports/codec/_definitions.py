@@ -7,6 +7,10 @@ default. From then on its values are sent as arrays. The rules when the two clas
 - a field that the receiver does not have is ignored if it has a default on the sender's side;
 - any other difference is a `CodecError` that names message and field, and so is a value that does
   not match the type hint of the receiver's field.
+
+The *wire name* of a class is the name by which other processes know it. A *shape* says how to read
+the fields of a class's values, and how to rebuild them. The *role* of a value says that it is the
+input or the result of a flow, whose objects are restored without running their validators again.
 """
 
 from __future__ import annotations
@@ -154,6 +158,7 @@ class _Slot:
 
 
 def _by_position(name: str, cls: Callable[..., Any], slots: list[_Slot]) -> Maker:
+    """Return a maker that passes the received fields to the constructor by position."""
     leaves = [slot.leaves for slot in slots]
     size = len(slots)
 
@@ -174,6 +179,7 @@ def _by_position(name: str, cls: Callable[..., Any], slots: list[_Slot]) -> Make
 
 
 def _by_name(name: str, shape: Shape, slots: list[_Slot]) -> Maker:
+    """Return a maker that passes the received fields to `shape.build` by name."""
     size = len(slots)
     names = [slot.name for slot in slots]
     left_out = [slot.name for slot in slots if slot.left_out]
@@ -198,6 +204,7 @@ def _by_name(name: str, shape: Shape, slots: list[_Slot]) -> Maker:
 def _lift_fields(
     decoder: Decoder, name: str, slots: list[_Slot], fields: list[Any], depth_left: int
 ) -> None:
+    """Replace the packed `fields` by their values, in place, and check each against its hint."""
     for index, slot in enumerate(slots):
         if type(fields[index]) not in slot.leaves and not slot.left_out:
             fields[index] = _lift_field(decoder, name, slot, fields[index], depth_left)

@@ -3,6 +3,8 @@
 msgpack allocates the list for an array after reading the array's announced length. Arrays of up to
 `_UNCHECKED_MAX` elements are therefore unpacked at once. A frame with longer arrays is first
 skipped through without creating objects, to check that the announced elements exist.
+
+A *frame* is a piece of received bytes that holds one or more packed objects.
 """
 
 from __future__ import annotations

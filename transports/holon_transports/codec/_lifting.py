@@ -1,4 +1,8 @@
-"""*Lifts* the objects that msgpack has unpacked: makes values of them, as `_lowering` reversed.
+"""*Lifts* the objects that msgpack has unpacked: turns them back into the values that were sent.
+
+This is the reverse of `_lowering`. A value of a type that msgpack lacks arrives as an array, here
+called `parts`, whose first element is a *mark* that names the type. For example, the tuple `(1, 2)`
+arrives as `[mark of TUPLE, 1, 2]`.
 
 Received bytes may hold anything. Every function here either returns the value or raises
 `CodecError`, `ValueError`, `TypeError` or `OverflowError`; the decoder turns all of them into

@@ -195,6 +195,8 @@ def _reject_class(encoder: Encoder, value: type, depth_left: int) -> NoReturn:
 
 
 def _reference(to_text: Callable[[Any], str]) -> Lowerer:
+    """Return a lowerer that sends a value, such as an actor reference, as its text."""
+
     def lower(encoder: Encoder, value: Any, depth_left: int) -> list[Any]:
         text = to_text(value)
         if len(text) > encoder.limits.name_max:

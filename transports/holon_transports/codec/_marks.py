@@ -1,9 +1,12 @@
-"""The marks of the packed form.
+"""The *marks* by which the codec packs types that msgpack lacks, such as tuples and dates.
 
 A value of a type that msgpack does not have is packed as an array whose first element is a mark: an
 extension type without content, with one code per kind of value. No value can itself be packed as a
 mark, so an array without one is a list. At the top of a frame, a map defines a message class, and
 an array is an item.
+
+For example, `(1, 2)` is packed as `[PACKED[Code.TUPLE], 1, 2]`. An *item* is one packed value, with
+the id of its class.
 """
 
 from __future__ import annotations

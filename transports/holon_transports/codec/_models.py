@@ -99,8 +99,9 @@ def builder(cls: Any, wire_name: str) -> Callable[[dict[str, Any]], Any]:
         unset_names = values.pop(UNSET, ())
         if not unset_names:
             return validated(values, extra)
-        # Pydantic does not validate defaults, so unset fields are first left out. Those for which
-        # the sender had another default are then passed after all.
+        # Pydantic does not validate defaults, so a default might fail if it were passed. The model
+        # is therefore first built without the unset fields. If a default here differs from the
+        # value that was sent, the model is built again with that value.
         unset = {name: values.pop(name) for name in unset_names if name in values}
         model = validated(values, extra)
         differing = {

@@ -1,5 +1,9 @@
 """Adapters for the numpy values that `_arrays` has no mark for: arrays of records, objects and
 variable-width strings, masked arrays, and dtypes.
+
+An *adapter* tells the codec how to send a class that is not the user's: one function reads a value
+as a list of fields, and another builds the value from these fields. `_arrays` itself handles the
+arrays of numbers, times and fixed-width strings.
 """
 
 from __future__ import annotations
@@ -91,6 +95,7 @@ def _read_array(value: Any) -> list[Any]:
 
 
 def _array(dtype: Any, shape: list[int], content: list[Any] | bytes) -> Any:
+    """Build an array from what `_read_array` has returned."""
     if not isinstance(content, list):
         record_dtype = _dtype_of(dtype)
         if not record_dtype.itemsize or math.prod(shape) * record_dtype.itemsize != len(content):

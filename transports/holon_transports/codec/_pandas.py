@@ -2,6 +2,9 @@
 
 Names, and the labels of an index of objects, may be of any types that the codec can send. What
 arrives owns its memory, so it can be changed in place.
+
+An *adapter* tells the codec how to send a class that is not the user's: one function reads a value
+as a list of fields, and another builds the value from these fields.
 """
 
 from __future__ import annotations

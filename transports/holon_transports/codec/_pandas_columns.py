@@ -108,6 +108,7 @@ def _intervals_to_arrow(values: Any) -> Converted:
     return ["interval", layout, values.closed], bounds
 
 
+# For each class of pandas' own dtypes, the function that converts a column to Arrow.
 _WRITERS: dict[type, Callable[[Any], Converted]] = {
     pd.ArrowDtype: lambda values: (["arrow"], _whole(values)),
     pd.CategoricalDtype: lambda values: (["category", values.dtype], pa.array(values.codes)),
@@ -173,6 +174,8 @@ def _periods(array: Any, frequency: str) -> Any:
     return pd.arrays.PeriodArray(_numbers(array), dtype=pd.PeriodDtype(frequency))
 
 
+# By the first item of a layout: the function that takes the Arrow array and the rest of the layout,
+# and returns the column's array.
 _READERS: dict[str, Callable[..., Any]] = {
     "arrow": pd.arrays.ArrowExtensionArray,
     "category": lambda array, dtype: pd.Categorical.from_codes(_numbers(array), dtype=dtype),

@@ -22,6 +22,7 @@ import pyarrow as pa
 from holon_transports.codec._numpy import object_array
 from holon_transports.errors import CodecError
 
+# The values that count as missing. A layout stores each as its index in this tuple.
 _MISSING = (None, np.nan, pd.NA, pd.NaT)
 _MISSING_CODES = {type(value): code for code, value in enumerate(_MISSING)}
 _DEPTH_MAX = 16  # of lists in lists
@@ -107,6 +108,9 @@ def _convert_present(convert: Callable[[Any], Any], values: list[Any]) -> list[A
 
 
 def _sequences_to_arrow(cls: type, values: list[Any], depth: int) -> tuple[Any, Any]:
+    """Return the layout of the items, and the Arrow array, of a column of lists, tuples or
+    arrays.
+    """
     if depth >= _DEPTH_MAX:
         raise CodecError(f"it contains lists that are nested more than {_DEPTH_MAX} deep")
     present = [value for value in values if value is not None]

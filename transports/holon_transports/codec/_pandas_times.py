@@ -1,4 +1,7 @@
-"""Time zones and frequencies of pandas, as values that the codec can send."""
+"""Time zones and frequencies of pandas, as values that the codec can send.
+
+To *lower* a value is to convert it to types that msgpack can pack, and to *lift* it is the reverse.
+"""
 
 from __future__ import annotations
 

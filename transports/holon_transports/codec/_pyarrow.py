@@ -1,4 +1,8 @@
-"""Adapters for pyarrow's values. Each is sent as a table, in an Arrow IPC stream."""
+"""Adapters for pyarrow's values. Each is sent as a table, in an Arrow IPC stream.
+
+An *adapter* tells the codec how to send a class that is not the user's: one function reads a value
+as a list of fields, and another builds the value from these fields.
+"""
 
 from __future__ import annotations
 

@@ -4,14 +4,19 @@ A *record* is a dataclass, a pydantic model, a named tuple or an enum. It is sto
 its fields, followed by its *notes*: whatever else is needed to restore it, which is mostly nothing.
 A `Record` works out once how that is done for one class.
 
-A record is *flat* if it has no notes, and each field holds a leaf value that matches its hint. Most
-are, so they have short ways. A list of them is checked and built column by column.
+A record is *flat* if it has no notes, and each field holds a *leaf* that matches its hint: None, a
+bool, a number, a string or bytes. Most records are flat, so there are fast paths for them. A list
+of flat records is checked and built column by column.
 
 A restored value has the fields that were stored, whatever a validator or `__post_init__` would make
 of them a second time, and the derived attributes that are data. If the class has changed, a new
 field takes its default and a removed one is ignored. A new field without a default is a
 `CodecError`, and so is a value that matched the type hint of its field when it was stored, and no
 longer does.
+
+An attribute is *derived* if it is no field, but is set by code such as `__post_init__`. It is
+*data* if it consists only of built-in types, dates, decimals and UUIDs. A *misfit* is a field whose
+value does not match its type hint.
 """
 
 from __future__ import annotations
@@ -54,11 +59,13 @@ _UNSET = "u"  # the names of a model's fields that were left at their defaults
 _EXTRA = "x"  # the undeclared fields of a model
 _EXCLUDED = "e"  # the names of a model's fields that its JSON form leaves out
 _PRIVATE = "h"  # private attributes, and fields that count for neither `__init__` nor equality
-# The other attributes of a dataclass, if its constructor would not restore the value. They are a
-# dict within a list, since the note also counts if there are none.
+# The other attributes of a dataclass, if its constructor would not restore the value. The note is
+# `[attributes]`, a dict within a list. An empty note would be dropped, but this one matters even
+# without attributes: it makes a load pass copies of the fields to the constructor.
 _DERIVED = "d1"
-_NOT_SHOWN = "s1"  # the items of a `Hidden`
-_NARROWED = "n1"  # what callers get of the fields of a model that hold subclasses
+_NOT_SHOWN = "s1"  # which fields are hidden from readers: the items of a `Hidden`
+# For a model's fields that hold instances of subclasses: the values that a caller gets instead.
+_NARROWED = "n1"
 
 _MUTABLE_CONTAINERS = (list, dict, set)
 _NOT_DERIVABLE = (
@@ -229,6 +236,7 @@ class Record:
         return True
 
     def _build(self, values: dict[str, Any], notes: dict[str, Any], checked: bool) -> Any:
+        """Make a value from its fields and notes. For `checked`, see `restore`."""
         raise NotImplementedError
 
     def _build_columns(self, columns: list[Any]) -> list[Any]:
@@ -254,6 +262,7 @@ class _Dataclass(Record):
 
     def __init__(self, cls: Any) -> None:
         self._declared = dataclasses.fields(cls)
+        # The fields that count for neither `__init__` nor equality. They are stored in a note.
         self._private = [
             field.name for field in self._declared if not (field.init or field.compare)
         ]
@@ -415,6 +424,7 @@ def _accepts(cls: type, names: Collection[str]) -> bool:
 
 
 def _has_other_parameters(cls: type, names: Collection[str]) -> bool:
+    """Return whether a constructor has a parameter beside `names`, such as an `InitVar`."""
     try:
         return any(name not in names for name in signature_of(cls).parameters)
     except (TypeError, ValueError):

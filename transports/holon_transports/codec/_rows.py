@@ -2,6 +2,8 @@
 
 Msgpack packs and unpacks rows as they are. Checking them as a whole, with no Python code for each
 dict, makes the codec several times faster for such data.
+
+The values of rows are *simple*: None, bools, numbers and strings.
 """
 
 from __future__ import annotations

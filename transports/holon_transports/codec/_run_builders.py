@@ -2,7 +2,10 @@
 
 A frozen dataclass with slots mostly has a generated constructor that only sets the fields. For such
 a class this module sets the slots directly, one field for all messages at a time, so that no Python
-code runs for each message. `run` describes what a run is.
+code runs for each message.
+
+A *run* is a batch of messages of one class, sent as one flat list of all their fields (see
+`run.py`). Two messages `Point(1, 2)` and `Point(3, 4)` arrive as `[1, 2, 3, 4]`.
 """
 
 from __future__ import annotations
@@ -47,6 +50,7 @@ def build_leaves(fields: list[Any]) -> list[Any] | None:
 
 
 def _slot_setter(cls: type, name: str) -> Callable[[Any, Any], None] | None:
+    """Return the function that sets a slot of the class, or None if `name` is not a slot."""
     for base in cls.__mro__:
         if name in vars(base):
             slot = vars(base)[name]

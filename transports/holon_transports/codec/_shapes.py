@@ -3,6 +3,9 @@
 A *shape* is that knowledge for one class. It is independent of bytes and sessions. Messages are
 rebuilt through the class's own constructor, so that `__post_init__` and validators check the values
 of a peer like those of a caller. The inputs and results of flows are not: see `_states`.
+
+The *wire name* of a class is the name by which other processes know it. An *adapter* is a shape
+that is written by hand, for a class of Python or of a library.
 """
 
 from __future__ import annotations
@@ -22,8 +25,9 @@ from holon_transports.codec._checks import Check, check_of
 from holon_transports.codec._hints import resolved_hints
 from holon_transports.errors import CodecError
 
-# The role of a value says that it belongs to a flow, so that it is sent as state: see `_states`. A
-# message class names the fields that hold such values, with their roles, in `__flow_values__`.
+# A value with a *role* is the input or the result of a flow. It is restored without running its
+# validators again: see `_states`. A message class names the fields that hold such values, with
+# their roles, in `__flow_values__`.
 Role = Literal[
     "value",  # Its classes have to be allowed at both ends.
     "input",  # Its classes need not be allowed at the sender, which may know only the flow's name.

@@ -4,9 +4,11 @@ The receiver of a message rebuilds it with its constructor. For a flow's value t
 validators and `__post_init__` a second time, and could change it. So the receiver sets its fields
 directly, after it has checked their types.
 
-The bytes have the form of a message. A class whose code may derive attributes has one more field
-for them, with a default, which earlier releases ignore. If not all attributes could be sent, the
-constructor runs to derive the others, and the fields are then set to what was sent, as in a store.
+The bytes have the form of a message. Code such as `__post_init__` may *derive* attributes that are
+not fields. For a class with such code, they are sent in one more field, which has a default so that
+earlier releases ignore it. If not all attributes could be sent, the constructor runs to derive the
+others, and the fields are then set to what was sent. A *misfit* is a field whose value does not
+match its type hint.
 
 A *shape* says how to read the fields of a class's values, and how to rebuild them (see `_shapes`).
 """
@@ -34,8 +36,8 @@ from holon_transports.errors import CodecError
 # form needs another name.
 _ATTRIBUTES = "+attributes/1"
 
-# The classes of inputs that this process has sent without knowing the flow. Only a result may have
-# them, never what a peer sends of its own accord.
+# The classes of the inputs that this process has sent without knowing the flow's type hints. They
+# are accepted in the result that comes back, but not in anything else that a peer sends.
 _SENT = Registry()
 
 
@@ -72,6 +74,7 @@ def received_shape(name: str, *, is_result: bool) -> Shape | None:
 
 @lru_cache(1024)
 def _state_shape(cls: type, name: str, whole: bool) -> Shape:
+    """Return the shape that sends a class as state. For `whole`, see `shape_of`."""
     if issubclass(cls, enum.Enum) or not (is_model(cls) or may_derive(cls)):
         # The constructor only sets the fields, so the shape of a message restores the state.
         return shape_of(cls, name, whole=whole)

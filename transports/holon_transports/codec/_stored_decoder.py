@@ -3,6 +3,12 @@
 A stored value may be older than the code that reads it, or be read by a process that lacks its
 classes. The reader says with `Classes` what is to happen then. A class is also found if its file
 has moved, or is run as a script in only one of the two processes.
+
+A *record* is a stored dataclass, model, named tuple or enum member. Its last field, the *notes*,
+has whatever else is needed to restore it. It is *flat* if it has only simple values and no notes. A
+*definition* gives the name and the fields that a class had when it was stored, and a *maker* is a
+function that builds the values of one class. The registry's `generation` is a number that changes
+whenever the allowed classes do.
 """
 
 from __future__ import annotations
@@ -35,17 +41,17 @@ from holon_transports.codec.registry import REGISTRY
 from holon_transports.errors import CodecError
 from holon_transports.transport import Buffer
 
-# Which of the user's classes a decoded value has. Values of other classes are mostly dicts.
+# Which stored objects are restored with their classes. The others mostly become dicts.
 Classes = Literal[
-    "all",  # A class that is unknown or does not match is a `CodecError`.
-    "exact",  # As "all", and so is a stored field that its class no longer has.
-    "message",  # As "all", and so is a stored field that its class has replaced by another.
-    "known",  # Those that are known and match.
-    "event",  # As "known", if they have not replaced a stored field by another.
-    "checked",  # Those that are known under exactly their stored name, and accept their fields.
-    "given",  # As "checked", and their loaded subclasses. Only the types of fields are checked.
-    "none",
-    "text",  # None, and a description replaces any value that cannot be decoded.
+    "all",  # Every object. A class that is unknown or does not match is a `CodecError`.
+    "exact",  # As "all". A stored field that the class lacks is an error too.
+    "message",  # As "all". A class that has both lost and gained a field is an error too.
+    "known",  # The objects whose classes are known and match.
+    "event",  # As "known", except for a class that has both lost and gained a field.
+    "checked",  # Those whose class is known under exactly the stored name, and accepts the fields.
+    "given",  # As "checked", also for loaded subclasses. Only the types of fields are checked.
+    "none",  # No object.
+    "text",  # No object, and a description replaces any value that cannot be decoded.
 ]
 
 _ONLY_LIST = frozenset({list})
@@ -327,6 +333,7 @@ class _LenientDecoder(StoredDecoder):
         return make
 
     def _must_check(self, record: Record, values: dict[str, Any]) -> bool:
+        """Return the argument `checked` of `Record.restore` for these values."""
         if self._classes == "given":
             # A model has validated its fields, also one that does not look like its hint.
             return record.kind != "pydantic" and bool(record.misfits(values))

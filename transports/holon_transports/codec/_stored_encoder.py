@@ -7,6 +7,9 @@ a huge value.
 
 To *lower* a value is to convert it to types that msgpack can pack.
 A *shape* says how to read the fields of a class's values, and how to rebuild them (see `_shapes`).
+
+A *record* is a dataclass, a pydantic model, a named tuple or an enum member. It is *flat* if all
+its fields are simple values. *Rows* are a list of dicts from strings to simple values.
 """
 
 from __future__ import annotations
@@ -76,7 +79,7 @@ class StoredEncoder(Encoder):
         self._any_class = any_class
         self._for_callers = for_callers
         self._size_max = 0
-        self._bytes_left = 0
+        self._bytes_left = 0  # what the current value may still use of `_size_max`
         # The definitions of earlier values, by class and class id, so that they are made only once.
         self._earlier_classes: dict[tuple[type, int], DefinedClass] = {}
 
@@ -145,6 +148,7 @@ class StoredEncoder(Encoder):
         return items
 
     def _lower_flat_records(self, cls: type, items: list[Any]) -> list[Any] | None:
+        """Lower a list of flat records of `cls` column by column, or return None for any other."""
         if len(items) < BULK_MIN or cls in LOWERERS or not {cls}.issuperset(map(type, items)):
             return None
         defined = self._find(cls)

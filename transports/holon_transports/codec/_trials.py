@@ -64,6 +64,7 @@ class Trials:
         return self._remembered(self._try_data, value, derived)
 
     def _try_data(self, value: Any, derived: dict[str, Any]) -> bool:
+        """Do the trial for `is_restored`."""
         fields = self._fields_of(value)
         nested = {name: field for name, field in fields.items() if not _is_shallow(field)}
         try:
@@ -90,6 +91,7 @@ class Trials:
         return {name: objects[name] for name in wrong_names}
 
     def _try_objects(self, value: Any, objects: dict[str, Any]) -> list[str]:
+        """Do the trial for `underivable`. Returns the names of the objects that come out wrong."""
         differing = self._differing(value, objects)
         if not differing:
             return []

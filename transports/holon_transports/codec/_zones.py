@@ -2,6 +2,8 @@
 
 A received name is looked up here before it is passed to `zoneinfo`, which tries to import names
 that it does not find among the system's files, part by part.
+
+`lower_zone` converts a zone to simple values for msgpack, and `lift_zone` is the reverse.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
 """Finds the adapters: shapes for classes of Python, Holon and libraries that need no registration.
 
-An adapted value is sent like a message, and not with a mark of its own. A node that lacks the
-adapter therefore rejects that one value and names its class, where an unknown mark would cost it
-the whole frame. Adapters are imported at their first use, and only from the table in this module.
+An adapted value is sent like a message, under the name of its class. A node that lacks the adapter
+therefore rejects only that value, and can name its class. If the value had a msgpack extension type
+of its own, as a tuple does (see `_marks`), that node would have to reject all values that arrive
+with it. Adapters are imported at their first use, and only from the table in this module.
 
 A *shape* says how to read the fields of a class's values, and how to rebuild them (see `_shapes`).
 """
@@ -62,6 +63,7 @@ _PROVIDERS = {
     "holon": "holon_actors.serving.response_adapters",
 }
 
+# What to pass to `pip install` for a missing package, if that is not just its name.
 _INSTALL = {"pyarrow": "'holon-actors[tables]'"}
 
 

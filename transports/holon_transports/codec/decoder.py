@@ -3,6 +3,12 @@
 A *frame* holds definitions of classes and *items*, each of which is one packed value. `items`
 unpacks a frame, and `value` makes the value of one item. An item that cannot be decoded does not
 affect the others. A frame that is not well formed is rejected as a whole.
+
+A *session* is a sequence of frames from one encoder. It defines each class once, and a small
+integer, the *class id*, then stands for the class; 0 means a value that is no message. To *lift* is
+to turn what msgpack has unpacked into the value that was sent. A *run* is one item with many
+messages of one class. The *role* of a value says that it is the input or the result of a flow,
+whose objects are restored without running their validators again.
 """
 
 from __future__ import annotations
@@ -48,8 +54,9 @@ class Decoder:
         self._definitions: list[Definition] = []
         self._makers: dict[object, Maker] = {}  # by class id, with the role if there is one
         self._runs: dict[int, tuple[int, Builder]] = {}  # number of fields, and builder
+        # The version of the registry from which `_makers` and `_runs` were derived.
         self._generation = REGISTRY.generation
-        self._buffers: Sequence[Buffer] = ()
+        self._buffers: Sequence[Buffer] = ()  # those of the item that is being decoded
 
     @property
     def classes(self) -> int:
@@ -135,6 +142,7 @@ class Decoder:
         return len(definition.fields), build
 
     def _one_by_one(self, class_id: int, fields: list[Any], width: int) -> list[Any]:
+        """Decode each message of a run by itself. An error takes the place of its message."""
         values = []
         for first in range(0, len(fields), width or 1):
             payload = fields[first]

@@ -25,8 +25,10 @@ def is_django_string(cls: type) -> bool:
 
 
 def is_choices(cls: type) -> bool:
-    """Return whether a class is one of `TextChoices` or the like. A model's field has a member or
-    its value, depending on how it was set, so a member whose class is not allowed is its value.
+    """Return whether a class is one of `TextChoices` or the like.
+
+    A model's field holds either a member or its plain value, depending on how it was set. So if the
+    class is not allowed, the codec sends the plain value of a member.
     """
     return _is_subclass(cls, "django.db.models.enums", "Choices")
 

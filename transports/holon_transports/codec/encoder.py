@@ -5,7 +5,12 @@ on a small integer, the *class id*, stands for the class.
 
 A value is first *lowered* to types that msgpack can pack, and then packed in one call. Depth and
 sizes are thus checked exactly, errors are raised before the first byte is written, and large
-buffers are found at any depth. Containers of simple values, and rows, need no lowering.
+buffers are found at any depth. Containers of simple values need no lowering, and neither do *rows*:
+lists of dicts from strings to simple values.
+
+A *shape* says how to read the fields of a class's values, and how to rebuild them. A *run* is a
+batch of messages of one class that are packed together. The *role* of a value says that it is the
+input or the result of a flow, whose objects are restored without running their validators again.
 """
 
 from __future__ import annotations
@@ -71,9 +76,8 @@ class Encoder:
         self.role: Role | None = None
         self._reference = reference
         self._lowerers = dict(LOWERERS)
-        self._defined_classes: dict[
-            object, DefinedClass
-        ] = {}  # by class, with the role if there is one
+        # The key is the class, or `(class, role)` while a role is set.
+        self._defined_classes: dict[object, DefinedClass] = {}
         self._run_kinds: dict[type, RunKind | None] = {}
         self._names_size = 0  # characters of all defined names
         self._new_definitions: dict[object, bytes] = {}  # for the value being packed
@@ -307,6 +311,9 @@ class Encoder:
         return self._defined_classes.get(key) or self._define(cls, key)
 
     def _define(self, cls: type, key: object) -> DefinedClass | None:
+        """Give a message class the next class id, and queue its definition. None for other
+        classes.
+        """
         lowerer = self._lowerers.get(cls)
         if lowerer not in (None, Encoder._lower_message) or self._is_reference(cls):
             return None

@@ -6,10 +6,10 @@ an import. Registering a class again under the same module and name (a notebook 
 test) replaces it.
 
 A class is sent under its wire name, and is found under three kinds of names: its wire name, its
-aliases, and its module and qualified name. Older versions of a program have sent and stored the
-class under the last one if it had no wire name of its own then. Another class that is given that
-name takes it over; wire names and aliases belong to one class. Holon's own classes have a fixed
-name in place of their module and qualified name: see `holon_actors.util.wire_names`.
+aliases, and its *place*, which is its module and qualified name. The place counts because an older
+version of the program may have sent or stored the class before it had a wire name of its own. A
+wire name or an alias belongs to one class only. A place gives way if another class is given that
+name. Holon's own classes have a fixed name as their place: see `holon_actors.util.wire_names`.
 
 A process has one list, `REGISTRY`, as classes belong to the whole process too.
 
@@ -223,6 +223,7 @@ class Registry:
             self._unresolved.append(owner)
 
     def _allow(self, cls: type) -> None:
+        """Allow a class that the hint of an allowed class names, unless its name is taken."""
         name = _name_for(cls)
         if name in self._only_hinted and self._by_name[name] is cls:
             self._only_hinted.remove(name)

@@ -23,6 +23,7 @@ FIELDS_MAX = 256
 # small.
 CONTENT_MAX = 1024
 
+# The types whose length is limited by `CONTENT_MAX`.
 _SIZED = frozenset({str, bytes})
 
 
@@ -113,6 +114,9 @@ def _checked(reads: list[str], tests: list[str], otherwise: str) -> list[str]:
 
 
 def _condition(value: str, kinds: frozenset[type]) -> str:
+    """Return the code that tests whether the variable `value` has one of the types, and is
+    short.
+    """
     tests = [f"type({value}) is {kind.__name__}" for kind in sorted(kinds - _SIZED, key=_order)]
     tests += [
         f"type({value}) is {kind.__name__} and len({value}) <= {CONTENT_MAX}"

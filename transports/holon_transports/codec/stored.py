@@ -4,7 +4,10 @@ The bytes have the form of `dumps`: the definitions of the classes, and then one
 objects are restored by the rules of `_records`. A value can also be decoded without their classes.
 
 Most stored values are small, and creating an encoder or a decoder would take longer than the value
-itself. So this module keeps idle ones, and has short ways for numbers and for flat dataclasses.
+itself. So this module keeps idle ones, and has fast paths for numbers and for flat dataclasses.
+
+A *definition* gives the name and the fields of a class, and the *item* is the packed value itself.
+An *extension* lets a higher layer store a type of its own, such as an exception.
 """
 
 from __future__ import annotations
@@ -66,8 +69,8 @@ _SCALAR_CODES = frozenset({*range(0x80), *range(0xE0, 0x100), 0xC0, 0xC2, 0xC3, 
 _SCALAR_STARTS = frozenset(CLASSLESS + bytes([code]) for code in _SCALAR_CODES)
 _SCALAR_BYTES_MAX = len(CLASSLESS) + 9
 
-# An encoder or a decoder that is in use is not here, which makes them safe for threads and for
-# nested calls. One is kept only while it holds little memory.
+# An encoder or a decoder is taken out of these caches while it is in use, so threads and nested
+# calls never share one. It is put back only if it holds little memory.
 _IDLE_MAX = 128
 _KEPT_BYTES_MAX = 8192
 _idle_encoders: dict[object, StoredEncoder] = {}
@@ -77,9 +80,11 @@ _idle_unframers: list[Unframer] = []
 # Most messages are *flat*: one dataclass with simple fields. Their class is found by the bytes of
 # its definition, which saves most of the time of decoding.
 _FLAT_BYTES_MAX = 1024
+# In msgpack: the start of an array of two items, of which the first is the class id 1.
 _ITEM_OF_FIRST_CLASS = b"\x92\x01"
 # A record's definition ends with its last field, "+", and an empty list of optional fields.
 _BEFORE_FLAT_FIELDS = b"\xa1+\x90" + _ITEM_OF_FIRST_CLASS
+# The values of `classes` for which the fast path for flat dataclasses is used.
 _RESTORING = ("all", "exact", "message", "known", "event")
 _flat_records: dict[object, Record] = {}
 
@@ -134,6 +139,7 @@ def decode(
             raise CodecError(f"not msgpack: {error}") from error
         return scalar
 
+    # The fast path: a flat dataclass whose definition has been seen before.
     new_flat_definition = None
     if classes in _RESTORING and type(data) is bytes and len(data) <= _FLAT_BYTES_MAX:
         flat_definition, _, packed_fields = data.partition(_BEFORE_FLAT_FIELDS)
@@ -145,6 +151,7 @@ def decode(
             if value is not None:
                 return value
 
+    # The general path.
     *definitions, (class_id, payload) = _objects_of(data)
     definitions_text = repr(definitions)
     key = (definitions_text, extensions, classes, audience)
@@ -153,6 +160,8 @@ def decode(
         decoder = decoder_for(definitions, extensions, classes, audience)
     generation = REGISTRY.generation
     value = decoder.value(class_id, payload)
+
+    # Remember the class for the fast path, if it is a flat dataclass.
     if new_flat_definition is not None and len(definitions) == 1 and class_id == 1:
         # A string in the definition may contain the bytes at which `data` was split.
         before_fields = msgpack.packb(*definitions) + _ITEM_OF_FIRST_CLASS

@@ -18,7 +18,7 @@ class ConnectionCount:
         self._open: set[int] = set()
         self._explained: set[int] = set()  # ended by the listener, which logged the reason
         self._refused = 0  # failed handshakes; libzmq does not report their connections
-        self._ended: set[int] = set()
+        self._ended: set[int] = set()  # ended without an explanation since the last `ended`
 
     def opened(self, descriptor: int) -> bool:
         """Add a connection. Returns False if there are too many, and it has to be ended."""

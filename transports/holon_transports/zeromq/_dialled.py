@@ -58,11 +58,12 @@ class DialledChannel:
         self._receiver = transport_context.receiver
         self._forget = forget
         self._closed = False
-        self._authorised = True
+        self._authorised = True  # False while the peer's key is missing from the directory
         self._reported: set[str] = set()  # the failures reported since the last good handshake
         self._reconnect_timer: asyncio.TimerHandle | None = None
         self._pause_s = transport_context.settings.reconnect_max_s * rng.uniform(0.5, 1.0)
         self._endpoint = endpoint
+        # True if the kernel reports when the connection last received a byte.
         self._measured = is_measured(endpoint)
         self._descriptor: int | None = None  # the file descriptor of the present connection
         self._ready = False  # the handshake of that connection has succeeded
@@ -102,8 +103,9 @@ class DialledChannel:
             return math.inf
         if descriptor is not None and self._ready:
             return traffic_of(descriptor).quiet_s if self._measured else 0.0
-        # The peer checks keys on its event loop. While that is blocked, handshakes get this far,
-        # time out and start again.
+        # There is no finished handshake, but the peer may only be busy. It checks keys on its event
+        # loop, and while that loop is blocked, each handshake stalls after the peer has proved its
+        # key, times out and starts again. Such a stalled handshake counts as a sign of life.
         now = self._transport_context.loop.time()
         if (
             self.user is not None

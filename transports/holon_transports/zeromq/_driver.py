@@ -127,8 +127,8 @@ class Driver:
         self._take = take
         self._on_capacity = on_capacity
         self._events: Callable[[int], int] = socket.getsockopt  # type: ignore[assignment]
-        self._busy = False
-        self._scheduled = False
+        self._busy = False  # a wake-up is running
+        self._scheduled = False  # `wake_later` has scheduled a wake-up
         self._closed = False
         self._fd: int = self._events(zmq.FD)
         # The context is copied, as the caller may be running in it and it cannot be entered twice.

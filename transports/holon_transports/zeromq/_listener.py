@@ -51,7 +51,7 @@ from holon_transports.zeromq._monitor import Monitor, SocketEvent, refusal
 from holon_transports.zeromq._socket_files import SocketFile, check_free, private_umask
 from holon_transports.zeromq._zap import ZAP_DOMAIN
 
-_PROBE_S = 0.02
+_PROBE_S = 0.02  # how often a send that found no capacity is retried
 _RELEASE_S = 1.0  # the longest wait for the port of a closed socket; usually it takes 0.1 ms
 
 # The frame property that has the file descriptor of the connection, as a plain number.
@@ -117,6 +117,7 @@ class Listener:
         self._connection_count = ConnectionCount(self._settings.connections_max)
         # The channel of each open connection that has delivered a frame, by descriptor.
         self._owners: dict[int, AcceptedChannel] = {}
+        # True if the kernel reports when a connection last received a byte.
         self._measured = is_measured(endpoint)
         self._socket = _socket(transport_context, keys, measured=self._measured)
         self._send = send_of(self._socket)
@@ -207,6 +208,7 @@ class Listener:
         self._receiver.broken(channel, reason)
 
     def _take(self) -> int:
+        """Receive one message, if there is one, and pass it to the receiver. Returns its size."""
         try:
             identity = self._socket.recv(NOW)
         except zmq.Again:
@@ -217,12 +219,14 @@ class Listener:
             return self._reject(first)
         if self._with_keys and user_of(first) != channel.user:
             return self._reject(first)
+
         channel.active = True
         channel.connected = True
         descriptor = first.get(_SOURCE)
         channel.descriptor = descriptor
         if self._owners.get(descriptor) is not channel:
             self._claim(descriptor, channel)
+
         if not first.more:
             body = content(first)
             self._receiver.received(channel, [body])
@@ -248,6 +252,7 @@ class Listener:
             self._owners[descriptor] = channel
 
     def _reject(self, first: zmq.Frame) -> int:
+        """Drop the message that starts with `first`, and end its connection."""
         skip_rest(self._socket, first)
         self._hang_up(first.get(_SOURCE))
         self._warn(
@@ -260,6 +265,7 @@ class Listener:
         hang_up(descriptor, self.endpoint)
 
     def _accept(self, identity: bytes, first: zmq.Frame) -> AcceptedChannel | None:
+        """Return a new channel for an identity, or None if it is not that of a Holon node."""
         if not is_identity(identity):
             return None
         self._limit_channels()
@@ -270,6 +276,7 @@ class Listener:
         return channel
 
     def _limit_channels(self) -> None:
+        """Make room for a channel. One without a connection goes first, then the longest silent."""
         if len(self._channels) >= self._settings.connections_max:
             channels = self._channels.values()
             longest_silent = min(
@@ -311,18 +318,20 @@ class Listener:
         channels = self._channels.values()
         by_descriptor = {channel.descriptor: channel for channel in channels if channel.connected}
         never_active, active = self._connection_count.ended(by_descriptor)
-        rules = (
+        broken_rules = (
             f"sent a frame larger than {self._settings.frame_bytes_max} bytes or a malformed one"
         )
         if never_active:
             self._warn(
                 "unheard",
-                f"a caller was disconnected before its first message: it {rules}, or left",
+                f"a caller was disconnected before its first message: it {broken_rules}, or left",
             )
         for descriptor in sorted(active):
             channel = by_descriptor[descriptor]
             channel.connected = False
-            text = f"the connection of {channel.name} closed: it left, was silent, or {rules}"
+            text = (
+                f"the connection of {channel.name} closed: it left, was silent, or {broken_rules}"
+            )
             self._transport_context.limited_log.info("ended", text)
 
     def _warn(self, kind: str, text: str) -> None:
