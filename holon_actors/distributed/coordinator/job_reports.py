@@ -31,6 +31,8 @@ from holon_actors.jobs import JobInfo
 
 # A search lets other work run after this many jobs, which take about 2 ms.
 _SEARCHED_MAX = 5_000
+# Of the ended jobs that were not submitted, this many failed ones and as many others are kept.
+_RECENT_MAX = 100
 
 
 class _Ended(NamedTuple):
@@ -60,9 +62,9 @@ class JobReports:
     _clock: Callable[[], float]
     _wall: Callable[[], float]
     # The failed jobs that were not submitted, oldest first.
-    _failed: deque[_Ended] = field(default_factory=deque)
+    _failed: deque[_Ended] = field(default_factory=lambda: deque(maxlen=_RECENT_MAX))
     # The done and cancelled jobs that were not submitted, oldest first.
-    _others: deque[_Ended] = field(default_factory=deque)
+    _others: deque[_Ended] = field(default_factory=lambda: deque(maxlen=_RECENT_MAX))
 
     def note_end(self, job: RunningJob, end: JobEnded) -> None:
         """Remember a job that the store does not keep, for a while."""

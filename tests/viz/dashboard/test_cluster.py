@@ -75,6 +75,21 @@ async def test_jobs_are_searched_and_paged_the_newest_first(
         await cluster.job(Request({"id": "other"}))
 
 
+async def test_only_the_last_jobs_that_were_not_submitted_are_kept(
+    coordinator: Coordinator, cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(cluster_api, "PAGE_SIZE", 200)
+    with pytest.raises(ZeroDivisionError):
+        await coordinator.execute(invert, 0)
+    for _ in range(110):
+        await coordinator.execute(invert, 1)
+
+    done, _ = await ids(cluster, status="done")
+    failed, _ = await ids(cluster, status="failed")
+
+    assert (len(done), len(failed)) == (100, 1)
+
+
 def test_a_search_for_failed_jobs_skips_those_that_are_done_and_jobs_may_change_meanwhile() -> None:
     jobs = stored_jobs.StoredJobs()
     for name, status in {"a": "failed", "b": "failed", "c": "done", "d": "failed"}.items():
