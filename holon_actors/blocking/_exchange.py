@@ -1,8 +1,9 @@
 """Carries the input and the results of a map between a blocking caller and the event loop.
 
-The input is read in the caller's thread, because reading may block, and a database cursor may be
-bound to that thread. The map runs on the loop, and sends the caller *events*: it needs input, it
-has results, or it has ended.
+A *map* is an async generator that turns input items into results, such as `Coordinator.map`. Its
+input is read in the caller's thread, because reading may block, and a database cursor may be bound
+to that thread. The map runs on the loop, and sends the caller *events*: it needs input, it has
+results, or it has ended.
 
 Items and results cross between the threads in batches, because one crossing takes longer than a
 short task.
@@ -22,11 +23,13 @@ from holon_actors.util.values.item_copies import snapshot
 _INPUT_BATCH_MAX = 1_000
 # A batch ends after this time, so that the items of a slow source are passed on one by one.
 _INPUT_BATCH_S = 0.01
-# The map pauses when this many results wait for the caller, or when the first has waited this long.
-# A slow caller must not let results pile up, because they may be large.
+# The map pauses when this many results wait for the caller, because results may be large and
+# must not pile up behind a slow caller.
 _UNREAD_RESULTS_MAX = 1_000
+# The map also pauses when the oldest unread result has waited this long.
 _UNREAD_RESULTS_S = 0.01
 
+# Starts a map: takes its input, and returns the generator of its results.
 Mapped = Callable[[AsyncIterator[Any]], AsyncGenerator[Any, None]]
 
 
@@ -34,7 +37,7 @@ def exchanged(loop: Loop, begin: Mapped, items: Iterable[Any]) -> Iterator[Any]:
     """Yield the results of `begin(source)`, which runs on the loop. `source` yields `items`."""
     exchange = _Exchange(begin)
     source = iter(items)
-    failure = None
+    failure = None  # the error that reading `items` has raised
     loop.call(exchange.start)
     try:
         while (event := exchange.next_event(loop)) is not exchange.ended:
@@ -76,7 +79,7 @@ class _Exchange:
         self._begin = begin
         self._results: list[Any] = []
         self._results_taken = asyncio.Event()
-        self._input: asyncio.Future[list[Any]] | None = None
+        self._input: asyncio.Future[list[Any]] | None = None  # the batch that the map waits for
         self._map_task: asyncio.Task[None] | None = None
 
     def next_event(self, loop: Loop) -> object:
@@ -107,6 +110,7 @@ class _Exchange:
             await results.aclose()
 
     async def _source(self) -> AsyncIterator[Any]:
+        """Yield the input of the map, and ask the caller's thread for each batch."""
         while True:
             self._input = asyncio.get_running_loop().create_future()
             self.events.put(self.input_wanted)

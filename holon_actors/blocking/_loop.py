@@ -29,7 +29,7 @@ T = TypeVar("T")
 # Seconds that the remaining tasks of user code have to end when the loop is closed.
 _LAST_GRACE_S = 0.2
 
-_END = object()
+_END = object()  # marks the end of a generator in `Loop.iterate`
 
 
 @wire_named("holon_actors.blocking._loop.BlockedLoop")
@@ -66,6 +66,7 @@ class Loop:
         self._thread_id = self._thread.ident
 
     def _serve(self) -> None:
+        """Run the event loop until it is closed, and then wake the callers that still wait."""
         while self._closing_task is None or not self._closing_task.done():
             # An actor that raises SystemExit has already failed: its supervisor and the caller
             # know. In this thread SystemExit would only end the loop, and all callers would hang.
@@ -87,6 +88,8 @@ class Loop:
         except HolonError:
             coroutine.close()
             raise
+        # The caller may be an actor's constructor, for which `spawn` blocks the event loop. End
+        # that wait, or the loop could not run the coroutine.
         release_loop()
         start = partial(self._start, coroutine)
         future = start() if Loop.while_waiting is None else Loop.while_waiting(start)
@@ -207,14 +210,17 @@ class Loop:
             self._closing_task.add_done_callback(lambda _: self._loop.stop())
 
 
-# Both tables are keyed by process id, because a forked process inherits neither the thread of a
-# loop nor the thread that holds a lock.
+# The loop of `client_loop`, and the lock that guards its creation. Both tables are keyed by process
+# id, because a forked process inherits neither the thread of a loop nor the thread that holds a
+# lock.
 _client_loops: dict[int, Loop] = {}
 _locks: dict[int, threading.Lock] = {}
 
 
 def client_loop() -> Loop:
-    """Return the loop that all clients of this process share."""
+    """Return the loop that all clients of this process share. A *client* is a blocking
+    `DurableEngine` that runs no jobs, and so has no loop of its own.
+    """
     pid = os.getpid()
     with _locks.setdefault(pid, threading.Lock()):
         if pid not in _client_loops:

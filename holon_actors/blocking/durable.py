@@ -4,6 +4,9 @@ Each class wraps the class of the same name in `holon_actors.durable`, and passe
 event loop in a background thread. An engine that runs jobs has its own loop, or uses that of the
 `system` it was given. A *client*, which only submits and reads jobs, uses the loop that all clients
 of the process share.
+
+In a test, the async engine may have a *driver*, which runs the jobs of a store in memory while a
+caller waits. A `connection=` is then ignored.
 """
 
 from __future__ import annotations
@@ -128,7 +131,8 @@ class DurableEngine:
         self._engine = durable.DurableEngine(
             store, flows, schedules, async_system, *settings, **options
         )
-        self._given_loop = None if system is None else system._loop
+        self._given_loop = None if system is None else system._loop  # the loop of `system`
+        # The loop on which this engine runs jobs, which may be the given one. None for a client.
         self._own_loop: Loop | None = None
         if self._engine._has_work:
             loop = self._own_loop = self._given_loop or Loop("durable")
@@ -161,6 +165,9 @@ class DurableEngine:
         return self._loop.run(call())
 
     def _call_with(self, connection: Any, call: Callable[..., Coroutine[Any, Any, T]]) -> T:
+        """Run `call(connection=...)`: in this thread if the caller has passed a database
+        connection, and otherwise on the loop.
+        """
         return call_with(
             connection,
             lambda blocking_connection: call(connection=blocking_connection),
@@ -240,6 +247,7 @@ class DurableEngine:
     def ref(self, entity: type[durable.Entity[Any]] | str, key: str) -> EntityRef:
         """Return the reference to an entity, by its class or the name of that, and its key."""
         ref = blocking.EntityRef.of(self._engine.ref(entity, key))
+        # The reference looks the loop up for each call, as it changes after a fork or a shutdown.
         vars(ref)["_find_loop"] = lambda: self._loop
         return ref
 

@@ -128,7 +128,7 @@ class Engine(EndedByBlock):
 
     def __init__(self, **options: Any) -> None:
         self._engine = runtime.Engine(**options)
-        self._stats: runtime.EngineStats | None = None
+        self._stats: runtime.EngineStats | None = None  # the final statistics, set by `shutdown`
         self._loop = Loop(self._engine.name)
         try:
             self._loop.run(self._engine.start())

@@ -1,7 +1,11 @@
 """A reference to an entity, for code without `await`.
 
+An *entity* is an actor whose state is kept in a store, and a *turn* is its handling of one message.
+A *host* is a process that runs entities, and a *client* is an engine that only calls them.
+
 Each call runs on the loop of the blocking engine that made the reference, or else on the loop that
-all clients of the process share. The attribute `_find_loop` of a reference returns that loop.
+all clients of the process share. The attribute `_find_loop` of a reference is a function that
+returns that loop.
 """
 
 from __future__ import annotations
@@ -35,7 +39,7 @@ R = TypeVar("R")
 _EVENTS_PER_PAGE = 200
 
 # The actor system on the clients' loop. It is keyed by loop, because a forked process gets a new
-# one.
+# loop.
 _systems: dict[Loop, ActorSystem] = {}
 
 
@@ -61,6 +65,8 @@ class EntityRef(durable.EntityRef):
         return blocking_ref
 
     def _run(self, call: Callable[[], Coroutine[Any, Any, R]]) -> R:
+        """Run `call()` on the reference's loop, and return its result."""
+        # A `Recorder` is active while the code of a durable function runs.
         if isinstance(active_probe.get(), Recorder):
             raise ConfigError(
                 f"{self._name}: a blocking call in a durable function would not be a step; await"
@@ -118,8 +124,8 @@ class EntityRef(durable.EntityRef):
             stage = partial(self._stage, message, id)
             call_with(connection, stage, lambda work: self._run(lambda: work), None)
             return
-        # The send is registered in the calling thread, so that the thread's later asks come after
-        # it.
+        # Register the send in the calling thread, so that later asks of this thread reach the
+        # entity after this message.
         sent = start_send_of_task(self._name)
         self._run(lambda: self._send(message, id, sent))
 
@@ -149,7 +155,9 @@ class EntityRef(durable.EntityRef):
 
 
 def _client_system() -> ActorSystem | None:
-    """Return the system that all clients share, so that a client needs no `shutdown`."""
+    """Return the actor system that all clients share, so that a client needs no `shutdown`. Returns
+    None on any other loop than that of the clients.
+    """
     loop = client_loop()
     if loop._loop is not asyncio.get_running_loop():
         return None

@@ -40,7 +40,7 @@ class ActorSystem(EndedByBlock):
 
     def __init__(self, name: str = "holon", **options: Any) -> None:
         self._system = actors.ActorSystem(name, **options)
-        self._report: ShutdownReport | None = None
+        self._report: ShutdownReport | None = None  # set by `shutdown`
         self._loop = Loop(name)
         try:
             self._loop.run(self._system.__aenter__())
@@ -182,6 +182,7 @@ class ActorSystem(EndedByBlock):
 
 
 def _ordinary(ref: ActorRef[Any] | actors.ActorRef[Any]) -> actors.ActorRef[Any]:
+    """Return the async reference behind a blocking one. An async reference stays as it is."""
     return ref.ref if isinstance(ref, ActorRef) else ref
 
 

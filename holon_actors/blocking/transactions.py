@@ -1,7 +1,9 @@
 """Runs async methods that take `connection=` for a blocking caller.
 
-A sync database connection belongs to the caller's thread. So a method that gets one runs in that
-thread, and `BlockingCall` passes only the parts that need an event loop to the loop.
+With `connection=`, a method such as `submit` writes within the application's own database
+transaction. A sync connection belongs to the caller's thread, so the method's coroutine is run in
+that thread, without an event loop. The connection is wrapped in a `BlockingCall`, through which the
+method can still run on a loop those parts that need one.
 """
 
 from __future__ import annotations
