@@ -5,6 +5,9 @@ user's Thespian actor, is held by the adapter or lives in a process of its own (
 second case the adapter forwards each message to the process, and carries out the *orders* that come
 back: to send a message, create a child or start a timer. An order is the name of one of the
 adapter's methods, with its arguments. Orders arrive in the sequence in which they were made.
+
+A Thespian actor ends by handling an `ActorExitRequest`. Its adapter then *leaves*: it passes the
+request on to the children, and stops once they have ended.
 """
 
 from __future__ import annotations
@@ -56,15 +59,16 @@ class Adapter(actors.Actor):
         *,
         begin: bool = True,
     ) -> None:
-        self.requirements = requirements
+        self.requirements = requirements  # the `targetActorRequirements` of `createActor`
+        # The name by which any actor of the system can find this one.
         self.global_name = global_name
         self.alarms: list[float] = []  # when wake-ups are due, on the system's clock
         self.shared = SharedState.of(self.system)
-        self._instance: Actor | None = None
+        self._instance: Actor | None = None  # None if the instance is in a process
         self._process: ActorRef[Any] | None = None  # the `Worker`, if the instance is in a process
         # The global names that were last sent to the process.
         self._known_names: dict[str, ActorRef[Any]] = {}
-        self._has_started = False
+        self._has_started = False  # the process has created the instance
         self._started: asyncio.Future[None] | None = None  # for the caller of `wait_started`
         # The living children, and whether each is an adapter.
         self._living_children: dict[ActorRef[Any], bool] = {}
@@ -118,16 +122,19 @@ class Adapter(actors.Actor):
     # --- messages ---
 
     def receive(self, message: Any, sender: ActorRef[Any] | None) -> None:
+        # An order from the process names a method of this class.
         if self._process is not None and sender == self._process:
             name, data = message
             getattr(self, name)(*unpacked(data))
         elif isinstance(message, Terminated):
             if message.ref in self._living_children:
-                # Signals come ahead of messages. The child's last messages must be handled first.
+                # Holon delivers `Terminated` ahead of the messages in the mailbox. Queue the news
+                # as an ordinary message, so that the child's last messages come first.
                 self.ref.tell(ChildActorExited(address_of(message.ref)), message.ref)
         elif isinstance(message, ChildFailed):
             if sender != self.ref:
-                # Queue the signal as a message, so that the process's last orders come first.
+                # `ChildFailed` also overtakes the mailbox. Send it to this actor again as an
+                # ordinary message, so that the process's last orders come first.
                 self.ref.tell(message, self.ref)
             elif message.ref == self._process:
                 self._process_died(message.error)
@@ -155,11 +162,13 @@ class Adapter(actors.Actor):
 
     def _hand_over(self, message: Any, sender: ActorRef[Any] | None) -> None:
         """Give the instance a message."""
+        # A Thespian handler always gets a sender. `_nobody` is an address without an actor.
         source = address_of(sender or self.system._nobody)
         if isinstance(message, WakeupMessage) and self.alarms:
             self.alarms.remove(min(self.alarms))
         exits = isinstance(message, ActorExitRequest)
         self._exit_requested = self._exit_requested or exits
+
         try:
             if self._process is not None:
                 parcel = Parcel(packed(source, self._new_names()), packed(message))
@@ -181,7 +190,9 @@ class Adapter(actors.Actor):
             self.leave(message.isRecursive)
 
     def _new_names(self) -> dict[str, ActorAddress] | None:
-        """Return the global names, or None if they are those that the process has."""
+        """Return the global names, or None if they have not changed since they were last sent to
+        the process.
+        """
         names = self.shared.names
         if names == self._known_names:
             return None
@@ -231,6 +242,7 @@ class Adapter(actors.Actor):
         self._stop_if_alone()
 
     def _stop_if_alone(self) -> None:
+        """Stop the adapter if its instance has exited and no child is left."""
         if self._exited and not self._living_children:
             self._tell_parent()  # do not wait for the process, which may be slow to end
             self.stop()
@@ -271,6 +283,7 @@ class Adapter(actors.Actor):
                 return self.bring_up(kind, requirements, global_name, address)
             except Exception as error:  # raised by the child's constructor
                 self.log.warning("createActor(%s) failed", kind, exc_info=error)
+        # There is no child, but `createActor` must return an address. Give it one without an actor.
         child = address_of(self.system.ref(address or self._unused_address()))
         if not self._exiting:
             self._living_children[child] = False
@@ -301,6 +314,7 @@ class Adapter(actors.Actor):
             if address is not None and named.address != address:
                 _assign_uid(self.spawn(Forwarder, named, name=address.name), address)
             return address_of(named)
+
         cls: Any = actor_class(kind)
         is_adapter = issubclass(cls, Actor)
         name = None if address is None else address.name
@@ -354,4 +368,5 @@ def adapted(kind: type[Actor]) -> type[actors.Actor]:
 
 @cache
 def _adapted(kind: Any) -> type[actors.Actor]:
+    """Return the subclass of `Adapter` for a Thespian actor class, with the name of that class."""
     return type(kind.__name__, (Adapter,), {"kind": kind, "__module__": kind.__module__})

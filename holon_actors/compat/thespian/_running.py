@@ -4,6 +4,11 @@ With "simpleSystemBase" all actors run in this thread. Thespian runs the actors 
 calls `tell`, `ask` or `listen`, until all actors are idle. Programs rely on two consequences: the
 work is done when `tell` returns, and an `ask` without a reply returns at once. `settle` therefore
 waits until the actors are idle.
+
+A *base* is Thespian's name for a way to run actors: in one thread, or each in its own process. Each
+Thespian actor is wrapped in an `Adapter`, which is a Holon actor. A system is *mixed* if it may
+also have ordinary Holon actors. A *convention* is Thespian's cluster of systems, which is not
+supported.
 """
 
 from __future__ import annotations
@@ -43,8 +48,8 @@ _END_S = 10.0  # the time for all actors to exit at a shutdown, as in Thespian
 # Systems of one process have different names, so that an address belongs to one of them.
 _numbers = count(1)
 
-_ADMIN_PORT = 1900
-_CONVENTION = "Convention Address.IPv4"
+_ADMIN_PORT = 1900  # Thespian's default port
+_CONVENTION = "Convention Address.IPv4"  # the capability that names the leader of a convention
 
 
 class _Root(Actor):
@@ -81,10 +86,12 @@ class Running:
         self.closed = False
 
     def _begin(self, base: object, processes: bool, capabilities: dict[str, Any]) -> Adapter:
+        """On the loop, set up the shared state and start the parent of the top-level actors."""
         self.shared = shared = SharedState.of(self.system)
         shared.mixed = shared.mixed or not isinstance(base, str)
         shared.capabilities.update(capabilities)
         root = self.system.spawn(adapted(_Root))
+        # This is set only after the spawn, so that the root never gets a process of its own.
         shared.processes = processes
         adapter = root.instance  # type: ignore[attr-defined]
         assert isinstance(adapter, Adapter)
@@ -151,9 +158,10 @@ class Running:
     async def _settled(self, inbox: queue.SimpleQueue[Any]) -> None:
         system = self.system
         dispatcher = system._dispatcher
-        # Actors of Holon may have tasks that never end.
+        # Wait for the system's tasks too, unless it is mixed: Holon actors may have tasks that
+        # never end.
         tasks = () if self.shared.mixed else system._tasks
-        # No event reports that the dispatcher is idle, as that would cost each message.
+        # Poll, because an event for an idle dispatcher would add work to every message.
         while inbox.empty() and (dispatcher.awake or dispatcher.ready or tasks):  # noqa: ASYNC110
             await asyncio.sleep(0)
 

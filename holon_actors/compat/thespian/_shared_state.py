@@ -1,5 +1,9 @@
 """The state that the Thespian actors of a system share: capabilities, global names, dead letters.
 
+A *capability* is a named property of the system, which an actor class can require. A *global name*
+lets any actor find one actor by that name. A *dead letter* is a message that could not be
+delivered. An *adapter* is the Holon actor that runs a Thespian actor.
+
 Used only on the system's event loop.
 """
 
@@ -35,12 +39,13 @@ class SharedState:
         self.processes = False  # true if each Thespian actor has a process of its own
         # This is true if there may be Holon actors too. The layer cannot tell when those are idle.
         self.mixed = False
-        self.names: dict[str, ActorRef[Any]] = {}
+        self.names: dict[str, ActorRef[Any]] = {}  # the actors by their global names
         self.adapters: dict[ActorRef[Any], Adapter] = {}
+        # Asks all actors to exit; set by `Running`.
         self.shut_down: Callable[[], None] = lambda: None
-        self._dead_letters: ActorRef[Any] | None = None
+        self._dead_letters: ActorRef[Any] | None = None  # the actor that handles dead letters
         self._system = system
-        self._subscribed = False
+        self._subscribed = False  # whether `_forward` gets the system's dead letters
 
     @classmethod
     def of(cls, system: ActorSystem) -> SharedState:
@@ -82,6 +87,7 @@ class SharedState:
             self._dead_letters = None
 
     def _forward(self, dead_letter: DeadLetter) -> None:
+        """Pass a dead letter of Holon to the Thespian handler of dead letters, if there is one."""
         handler = self._dead_letters
         if handler is None:
             return

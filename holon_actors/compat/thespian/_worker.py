@@ -1,8 +1,11 @@
 """Creates and runs the *instance*, which is the user's Thespian actor.
 
-`build` and `attempt` run wherever the instance lives. With a multiprocess base that is a `Worker`,
-a Holon actor in its own process. It gets each message from its adapter in a `Parcel`, and sends the
-instance's calls back as orders (see `_adapter`).
+Each instance has an *adapter*, the Holon actor that owns its mailbox and its children (see
+`_adapter`). `build` and `attempt` run wherever the instance lives: in the adapter, or with a
+multiprocess base in a `Worker`, a Holon actor in its own process.
+
+A `Worker` gets each message from the adapter in a `Parcel`. It sends the instance's calls, such as
+`send`, back as *orders*: the name of a method of the adapter, with its arguments.
 """
 
 from __future__ import annotations
@@ -81,6 +84,7 @@ def attempt(actor: Actor, message: Any, sender: ActorAddress) -> Exception | Non
 
 
 def _handle(actor: Actor, message: Any, sender: ActorAddress) -> Exception | None:
+    """Call the actor's handler once. Returns its exception, or None."""
     try:
         result = actor.receiveMessage(message, sender)
         if isinstance(result, ThespianWatch) and result.filenos:
@@ -112,6 +116,7 @@ def packed(*values: Any) -> bytes:
         data = pickle.dumps(values)
     except (pickle.PicklingError, AttributeError, TypeError):
         return code_dumps(values)
+    # Pickle refers to a class by its module, and the other process has a different `__main__`.
     return code_dumps(values) if b"__main__" in data else data
 
 
@@ -127,8 +132,9 @@ class Worker(HolonActor):
     def __init__(self, kind: type[Actor], arguments: bytes) -> None:
         ActorSystem._inside_actor = True
         requirements, self.global_name, capabilities = unpacked(arguments)
-        self._names: dict[str, ActorAddress] = {}
-        self._numbers = count(1)
+        self._names: dict[str, ActorAddress] = {}  # the actors by their global names
+        self._numbers = count(1)  # for the names of children
+        # The instance has got an exit request, or has raised SystemExit.
         self._knows_of_exit = False
         self._instance = build(kind, self, capabilities, requirements)
         self._order("ready")
@@ -168,6 +174,7 @@ class Worker(HolonActor):
         self.tell(self.parent, (name, packed(*arguments)))
 
     def _order_with_error(self, name: str, *arguments: Any, error: Exception) -> None:
+        """Like `_order`, with an exception as the last argument."""
         try:
             self._order(name, *arguments, error)
         except Exception:  # noqa: BLE001  # an exception that cannot be pickled

@@ -41,11 +41,13 @@ def initializing_messages(
                 return handle(self, msg, sender)
             held_back = vars(self).setdefault("_before_init", [])
             if "_init_missing" not in vars(self):
+                # The attributes whose initializing messages have not arrived yet.
                 self._init_missing = {name for name, *_ in initset if vars(self).get(name) is None}
             arrived = _store(self, initset, msg, sender)
             is_handled = init_passthru or isinstance(msg, ActorSystemMessage)
             if is_handled:
                 handle(self, msg, sender)
+            # If this was the last missing message, the initialization is complete.
             if self._init_missing <= arrived:
                 self._initialized = True
                 try:
@@ -70,7 +72,9 @@ def initializing_messages(
 def _handle_held_back(
     actor: Actor, handle: Callable[..., Any], msg: Any, sender: ActorAddress
 ) -> None:
-    """Attempt a message twice, like any other. Its failure is not that of the current message."""
+    """Attempt a held-back message twice, like any other. A failure is reported here and not raised,
+    or it would count as a failure of the message that has completed the initialization.
+    """
     for is_retry in (False, True):
         try:
             handle(actor, msg, sender)

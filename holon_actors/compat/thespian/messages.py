@@ -42,7 +42,7 @@ class _Fields:
     process of each actor.
     """
 
-    _compared: ClassVar[tuple[str, ...]]
+    _compared: ClassVar[tuple[str, ...]]  # the attributes that `==` and `repr` use
 
     def _values(self) -> list[Any]:
         return [getattr(self, name) for name in self._compared]

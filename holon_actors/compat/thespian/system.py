@@ -35,7 +35,7 @@ class ActorSystem:
     Raises `ActorSystemStartupFailure`, and `UnsupportedByHolon` for a convention of systems.
     """
 
-    _shared: ClassVar[Running | None] = None
+    _shared: ClassVar[Running | None] = None  # the system of all handles without `transientUnique`
     _inside_actor: ClassVar[bool] = False  # true in the process of an actor
 
     def __init__(

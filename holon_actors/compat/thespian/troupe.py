@@ -28,8 +28,8 @@ __all__ = ["UpdateTroupeSettings", "troupe"]
 
 C = TypeVar("C", bound=type[Actor])
 
-_DISMISS_AFTER = timedelta(seconds=2)
-_DISMISS = "holon_actors.compat.thespian.troupe"
+_DISMISS_AFTER = timedelta(seconds=2)  # the delay before surplus idle members are asked to exit
+_DISMISS = "holon_actors.compat.thespian.troupe"  # the payload of the wakeup for that
 # A message goes back to its sender once this many members have exited while handling it.
 _TRIES_MAX = 2
 
@@ -47,9 +47,11 @@ class UpdateTroupeSettings:
 
 @dataclass(eq=False)
 class _Work:
+    """A message for the troupe, as the manager passes it to a member."""
+
     message: Any
     sender: ActorAddress
-    tries: int = 0
+    tries: int = 0  # the number of members that have exited while handling it
 
 
 class _Done:
@@ -100,6 +102,7 @@ class _Manager:
         self._assign()
 
     def _assign(self) -> None:
+        """Give waiting work to idle members, and to new members up to the limit."""
         while self._waiting:
             if self._idle:
                 member = self._idle.pop()
@@ -111,6 +114,7 @@ class _Manager:
             self._actor.send(member, work)
 
     def _free(self, member: ActorAddress) -> None:
+        """Note that a member is idle, and schedule a dismissal if too many members are."""
         if self._busy.pop(member, None) is None:
             return
         self._idle.append(member)
@@ -125,6 +129,7 @@ class _Manager:
             self._actor.send(self._idle.pop(0), ActorExitRequest())
 
     def _lose(self, member: ActorAddress) -> None:
+        """Forget a member that has exited. Its work is queued again, or returned to the sender."""
         if member in self._idle:
             self._idle.remove(member)
         work = self._busy.pop(member, None)
@@ -173,8 +178,8 @@ def troupe(max_count: int = 10, idle_count: int = 2) -> Callable[[C], C]:
 
         def receiveMessage(self: Any, msg: Any, sender: ActorAddress) -> Any:
             state = vars(self)
-            # The actor is a member if it has had work, and else becomes the manager at its first
-            # message.
+            # An actor that gets `_Work` is a member, and has `_troupe_manager`. Any other actor
+            # becomes the manager at its first message from outside, and has `_troupe`.
             if isinstance(msg, _Work):
                 state["_troupe_manager"] = sender
                 state["_troupe_working"] = True
