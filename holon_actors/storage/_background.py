@@ -1,4 +1,7 @@
-"""Threads for background work, and futures whose waiters may be cancelled."""
+"""Threads for the slow work of a disk, and futures whose waiters may be cancelled.
+
+A *job* is the future of one function that runs in such a thread.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,8 @@ from holon_actors.util.loops.asyncio_private import quiet_shield, retrieve_excep
 
 T = TypeVar("T")
 
-_NICE = 10  # niceness: about a tenth of a processor that other threads want as well
+# At this niceness a thread gets about a tenth of a CPU for which other threads compete.
+_NICE = 10
 
 
 def background_thread(name: str) -> ThreadPoolExecutor:
@@ -31,8 +35,11 @@ def _lower_priority() -> None:
 
 
 def run_in_thread(threads: ThreadPoolExecutor, work: Callable[[], T]) -> asyncio.Future[T]:
-    """Like `run_in_executor`, but the future is never done at once, as it can be from Python 3.15
-    on. So the work of a thread finishes in order, and callbacks run before a caller continues.
+    """Start `work` in a thread, and return the future of its result.
+
+    From Python 3.15 on, the future of `run_in_executor` may already be done when it is returned.
+    This future never is. So the jobs of one thread complete in order, and the callbacks of a job
+    run before its caller continues.
     """
     loop = asyncio.get_running_loop()
     job: asyncio.Future[T] = loop.create_future()

@@ -4,6 +4,9 @@ Linux accepts a flush as an asynchronous operation and signals its end on a file
 thread would have to be woken and would take the interpreter's lock twice, which costs more than a
 flush of a fast device. Threads are used where the kernel, the container or the file system does not
 support asynchronous flushes.
+
+To *flush* a file is to wait until its data is on the device (`fsync`). `os_disk.py` uses a
+`Flusher` for that. A *turn* is one iteration of the event loop.
 """
 
 from __future__ import annotations
@@ -28,9 +31,8 @@ if TYPE_CHECKING:
 # Called when a flush has ended, with its `errno`, or 0 if it succeeded.
 Ended: TypeAlias = Callable[[int], None]
 
-# The most flushes that run at the same time in threads, and in the kernel.
-_THREADS_MAX = 4
-_QUEUED_MAX = 64
+_THREADS_MAX = 4  # the most flushes that run at the same time in threads
+_QUEUED_MAX = 64  # the most flushes that run at the same time in the kernel
 # The result is masked to get an errno, as some versions of caio return it without its sign.
 _ERRNO_MASK = 0xFFFF
 
@@ -85,10 +87,11 @@ class KernelFlusher:
     def __init__(self, loop: asyncio.AbstractEventLoop, context: Context) -> None:
         self.loop = loop
         self._context: Context | None = context
+        # The flushes in the kernel, by their ids.
         self._running: dict[int, tuple[AbstractOperation, Ended]] = {}
         self._last_id = 0
         self._finished: deque[tuple[Ended, int]] = deque()  # callbacks to call, with the errno
-        self._threads: ThreadFlusher | None = None
+        self._threads: ThreadFlusher | None = None  # made when the kernel first rejects a flush
         self._closed = False
         loop.add_reader(context.fileno, self._wake)
 
@@ -124,6 +127,7 @@ class KernelFlusher:
         self._threads.begin(fd, names, ended)
 
     def _wake(self) -> None:
+        """Collect the flushes that the kernel has finished, and call their callbacks."""
         if self._context is None:
             return
         try:
@@ -137,18 +141,20 @@ class KernelFlusher:
         self._call_back()
 
     def _ended(self, number: int, result: int) -> None:
+        """Note the result of the flush with the id `number`. This is the callback of caio."""
         # `_call_back` calls `ended` later: caio would swallow its exception and drop the results
         # of other flushes.
         _, ended = self._running.pop(number)
         self._finished.append((ended, -result & _ERRNO_MASK))
 
     def _call_back(self) -> None:
+        """Call the callbacks of finished flushes. If one raises, the rest follow a turn later."""
         if self._closed:
             self._release()
         try:
             while self._finished:
-                ended, number = self._finished.popleft()
-                ended(number)
+                ended, error_number = self._finished.popleft()
+                ended(error_number)
         finally:
             if self._finished:
                 self.loop.call_soon(self._call_back)

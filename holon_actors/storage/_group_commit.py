@@ -1,6 +1,7 @@
 """Group commit: callers that ask for a sync while another runs share the next one.
 
-A sync covers only data written before it starts, so a later caller cannot join a running sync.
+A *sync* makes written data survive a crash. It covers only data written before it starts, so a
+later caller cannot join a running sync. A *turn* is one iteration of the event loop.
 """
 
 from __future__ import annotations
@@ -65,10 +66,12 @@ class SharedSync:
             _call_all(iter(waiting), error)
 
     def _ended(self, waiting: list[Told], error: BaseException | None) -> None:
+        """Report the end of a sync to the callers in `waiting`, and start the next sync."""
         self.busy = False
         if error is not None:
-            # The system may report the error only once, and call a sync that starts now a success.
-            # So the callers of the next sync get this error as well.
+            # The operating system may report a write error only once, so the next sync could
+            # succeed although data was lost. The callers that wait for the next sync get this error
+            # as well.
             waiting = waiting + self._waiting
             self._waiting = []
         try:

@@ -3,6 +3,13 @@
 Each operation is one call of a function. The server caches the plans of a function without prepared
 statements, and its settings apply without session state, so both work through a connection pooler.
 The settings force index scans: a plan that was made for an empty table has to suit a large one.
+
+The terms are those of `store.py`:
+
+- A row's *stamp* is a random number that changes with each write to the row.
+- A write's *guard* is the row that must have an expected stamp, or else the write is not applied.
+- A write's *changes* are its puts and deletes, and its *clears* are ranges of keys to delete.
+- The *owner* of a change or a clear is the position of its write in the batch, from 1.
 """
 
 from __future__ import annotations
@@ -17,7 +24,8 @@ from holon_actors.storage.store import FORMAT
 _STATE = f"""boolsend(current_setting('transaction_read_only')::bool)
     || boolsend(current_setting('default_transaction_isolation') <> 'read committed')
     || {DATABASE_IDENTITY}"""
-# A changed function needs a new number, as engines of two versions may share a store.
+# The number in a function's name is its version. A changed function needs a new number, as engines
+# of two versions may share a store. The first row of a read also has `_STATE`.
 READ = f"SELECT *, CASE place WHEN 0 THEN {_STATE} END FROM holon_read_1($1, $2, $3, $4)"  # noqa: S608
 COMMIT = "SELECT holon_commit_1($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)"
 COMMIT_MANY = "SELECT holon_commit_many_1($1, $2, $3, $4, $5, $6, $7)"
@@ -39,10 +47,12 @@ SELECT CASE WHEN EXISTS (SELECT FROM guard) THEN 't' ELSE 'f' END,
 PREPARED = {READ: "holon_read", COMMIT: "holon_commit", CREATE_WITH_TIME: "holon_create"}
 PREPARE = "SET lock_timeout = '8s'; SET default_transaction_isolation = 'read committed';"
 PREPARE += "".join(f"PREPARE {name} AS {statement};" for statement, name in PREPARED.items())
-# This runs in a transaction of its own. Within a commit, its lock would be held during the sync.
+# A notification is sent in a transaction of its own. As part of a commit, it would hold
+# PostgreSQL's lock for notifications while the commit waits for the disk.
 NOTIFY = "NOTIFY holon_1, '{signals:d}'"
 LISTEN = "LISTEN holon_1"
-# A commit for writes with `requires`. It is rejected unless it can lock all rows in $12.
+# A commit for writes that require other rows to exist (`Write.requires`). $12 has the keys of those
+# rows. The result is NULL, and nothing is applied, unless all of them can be locked at once.
 COMMIT_IF_PRESENT = f"""
 SELECT CASE WHEN cardinality($12::bytea[]) = (
     SELECT count(*) FROM (SELECT FROM holon_rows WHERE key = ANY ($12) FOR UPDATE SKIP LOCKED) r
@@ -94,11 +104,14 @@ SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
 SET plan_cache_mode = force_generic_plan SET lock_timeout = '8s'
 """
 
+# Makes the transaction durable even if the session has turned `synchronous_commit` off.
 _SYNC = """
     IF current_setting('synchronous_commit') = 'off' THEN
         PERFORM set_config('synchronous_commit', 'on', true);
     END IF;
 """
+# Writes each guarded row that has its expected stamp (0: no such row), and appends to `applied`
+# whether it had.
 _APPLY_GUARDS = """
     FOR g IN SELECT * FROM unnest(guards, expected, stamps, guard_values) u (k, was, s, v) LOOP
         IF g.v IS NULL THEN
@@ -112,10 +125,12 @@ _APPLY_GUARDS = """
     END LOOP;
 """
 
-# `holon_read_1` is STABLE, so its queries share one snapshot. It returns the time in microseconds
-# as the stamp of place 0, and then the rows or the count of each range, from place 1.
-# In `holon_commit_1`, the guards arrive in key order, and owners are positions among the guards. A
-# null value deletes a row.
+# `holon_read_1` is STABLE, so its queries share one snapshot. The `kind` of a range is 0 to read
+# it, 1 to read it in reverse, and 2 to count it. The `place` of a result row is the position of
+# its range, from 1. Place 0 has the time in microseconds. `found_stamp` holds the time and counts.
+#
+# In `holon_commit_1`, the guards arrive in key order. A null value deletes a row, and `kept` has
+# the keys that no clear may delete. The result has "t" for each applied write, and else "f".
 CREATE_FUNCTIONS = f"""
 CREATE FUNCTION holon_read_1(starts bytea[], ends bytea[], limits bigint[], kinds bigint[])
 RETURNS TABLE (place bigint, found_key bytea, found_stamp bigint, found_value bytea)

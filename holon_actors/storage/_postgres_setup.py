@@ -1,5 +1,8 @@
 """Finds a store in PostgreSQL, and creates it if that is allowed.
 
+A store is two tables and some functions in one schema. A *client* is one `PostgresStore` with its
+connections. A *pooler*, such as PgBouncer, lets many clients share the server's connections.
+
 Only the first connection of a client looks at the search path. From then on every statement names
 the schema, as a pooler's connection keeps the search path that another client has set.
 """
@@ -70,7 +73,7 @@ class KnownServer:
     """The server that all connections of one client use."""
 
     def __init__(self) -> None:
-        self.table: SharedTable | None = None
+        self.table: SharedTable | None = None  # as the newest connection has found it
         # The time of the last read, by the server's clock.
         self.last_read_at: float | None = None
         self.is_read_only = False
@@ -90,9 +93,11 @@ class KnownServer:
         self._timeline = timeline
 
     def _is_copy(self, table: SharedTable, timeline: int | None) -> bool:
-        """Return whether the server of `table` has a copy of the store: it took writes at another
-        address while the known server did too. A store that an administrator has moved is no copy,
-        as it keeps its address, or is made read-only first.
+        """Return whether the server of `table` has a separate copy of the store: it runs at another
+        address, and was already running while this client still read from the known server.
+
+        A promoted replica is no copy: it has a later timeline. Nor is a store that an administrator
+        has moved, as that keeps its address, or the old server is made read-only first.
         """
         assert self.table is not None
         if self.is_read_only or table.address == self.table.address:
@@ -105,9 +110,9 @@ class KnownServer:
 class _Place(NamedTuple):
     """Where a store is within its database. The schemas are empty until they are known."""
 
-    tables: str = ""
-    functions: str = ""
-    has_policies: bool = False  # of row-level security
+    tables: str = ""  # the schema of the tables
+    functions: str = ""  # the schema of the functions
+    has_policies: bool = False  # whether row-level security applies to the tables
 
 
 class Setup:
@@ -117,7 +122,7 @@ class Setup:
         self._name = name
         self._may_create_tables = create
         self._is_copy_target = is_copy_target
-        self._options = {"create": "true"}
+        self._options = {"create": "true"}  # the options of the URL that are Holon's own
         self._place = _Place()
 
     def take_options(self, url: str) -> str:
@@ -151,7 +156,8 @@ class Setup:
 
     def open(self, connection: _Connection) -> bool:
         """Check or create the store. Return whether the role can call `holon_commit_many_1`."""
-        # This is read first, because another connection clears it when it sees the new store.
+        # Read this flag before the inspection: another connection of this client clears it as soon
+        # as it sees the new store.
         may_create = self._may_create_tables
         report = self._inspect(connection)
         if not (report["tables"] and report["functions"]):
@@ -175,6 +181,7 @@ class Setup:
         return report["functions"] in report["with_commit_many"]
 
     def _inspect(self, connection: _Connection) -> dict[str, Any]:
+        """Return the report of `_INSPECT`, after checking any tables that it has found."""
         known_schema = self._place.tables
         statement = _INSPECT.format(
             schema=literal(known_schema) if known_schema else "NULL",
@@ -196,6 +203,7 @@ class Setup:
         return report
 
     def _check(self, connection: _Connection, report: dict[str, Any]) -> None:
+        """Note the place of the tables in a report. Raises `ConfigError` if they are unusable."""
         if len(report["tables"]) == 1:
             raise ConfigError(
                 f"{self._name} is not a Holon store, or is damaged: it has only some of the tables "
@@ -224,8 +232,9 @@ def _qualified(statement: str, tables: str, functions: str, has_policies: bool) 
     tables, functions = ('"' + name.replace('"', '""') + '"' for name in (tables, functions))
     path = f"concat_ws(',', {literal(tables)}, nullif(current_setting('search_path'), ''))"
     is_set = f"set_config('search_path', {path}, true) IS NOT NULL"
-    # If row-level security has been turned on since, the cast of the text to a boolean fails. The
-    # next connection then checks the new policies.
+    # Row-level security that is turned on later could hide rows silently. So the statement is made
+    # to fail in that case, by casting a text that is no boolean. The next connection then checks
+    # the new policies.
     if not has_policies:
         is_set += f""" AND CASE WHEN row_security_active({literal(f"{tables}.holon_rows")})
             THEN 'row-level security was turned on' END::boolean IS NULL"""

@@ -2,6 +2,10 @@
 
 A store has one thread that commits and one that reads, so that a read never waits for a commit.
 Each starts on first use, and ends with its connection when it has been idle for a minute.
+
+This is the common part of the SQLite and PostgreSQL stores. Such a thread with its connection is a
+*worker*, and its *role* is "writer" or "reader". Threads are *green* if gevent has replaced them
+with greenlets.
 """
 
 from __future__ import annotations
@@ -41,7 +45,7 @@ T = TypeVar("T")
 FORMAT_SINCE = "0.2.0"  # the first version of Holon that reads `FORMAT`
 # An operation fails after this long without progress.
 TIMEOUT_S = 10.0
-_IDLE_S = 60.0
+_IDLE_S = 60.0  # a worker ends after this long without a request
 _CLOSE_S = 0.5  # the longest wait for a thread to end
 
 
@@ -116,7 +120,7 @@ class ThreadedStore:
         self.name = name
         self._connect = connect
         self._close_before_fork = close_before_fork
-        self._workers: dict[str, _Worker] = {}
+        self._workers: dict[str, _Worker] = {}  # by role
         weakref.finalize(self, _stop, self._workers.values()).atexit = False
         self._open_channel = open_channel
         self._listeners: dict[int, Listener] = {}  # by process id
@@ -152,12 +156,14 @@ class ThreadedStore:
         worker = self._workers.get("writer")
         if worker is None or _process.pid != os.getpid() or _process.is_green:
             return None
+        # This thread may already hold a connection, if a signal handler has interrupted it.
         if locked_stores.get():
             return None
         locked: list[object] = []
         try:
             locked_stores.set(locked)
-            # SQLite locks its file, so any store object with the same name is locked too.
+            # Only SQLite closes before a fork. It locks its whole file, so all store objects with
+            # the same name count as locked.
             locked.append(self.name if self._close_before_fork else self)
             return worker.run_here(run)
         finally:
@@ -177,6 +183,8 @@ class ThreadedStore:
         """See `NotifyingStore`."""
         # An idle reader sends it, so that the next commit need not wait for it.
         reader = self._workers.get("reader")
+        # Prefer an idle reader for the notification, so that the next commit need not wait behind
+        # it.
         role = "reader" if reader is not None and reader.is_idle else "writer"
         with suppress(RuntimeError):  # no thread can start, as at the exit
             self._enqueue(role, _Request(lambda connection: connection.notify(signals), None))
@@ -194,10 +202,11 @@ class ThreadedStore:
         return future
 
     def _enqueue(self, role: str, request: _Request) -> _Worker:
-        # The process was forked by C code that runs no fork handlers, such as uWSGI.
+        """Queue a request for the worker of a role, started if needed, and return the worker."""
+        # C code such as uWSGI forks without running Python's fork handlers, so catch up on that.
         if _process.pid != os.getpid():
             _process.after_fork_in_child()
-        # gevent has patched the threads after this module was imported.
+        # gevent may have patched the threads after this module was imported.
         if not _process.is_green and threads_are_green():
             _process.is_green = True
             _process.lock = threading.Lock()
@@ -259,8 +268,9 @@ class _Worker:
             return None
         acquired: list[bool] = []
         try:
-            # One call in C acquires the lock and notes it. A Ctrl-C between the two would leave it
-            # locked, and on Python 3.14 one can even come between the two in a `with` statement.
+            # This is `acquired.append(self.in_use.acquire(True))` as a single call into C, which
+            # Ctrl-C cannot interrupt. A Ctrl-C between taking the lock and noting that would leave
+            # it locked. On Python 3.14 even a `with` statement has such a gap.
             acquired.extend(map(self.in_use.acquire, [True]))
             self._was_lent = True
             connection = self._connection if self._complete_sent is None else None
@@ -277,8 +287,10 @@ class _Worker:
                 self.in_use.release()
 
     def send_commit(self, request: _Request, writes: Sequence[Write]) -> None:
-        """Start the commit of a request in the calling thread, if it is the next one. A busy event
-        loop keeps the GIL, so this worker would send it only when the loop has nothing left to do.
+        """Start the commit of a request in the calling thread, if no other request is ahead of it.
+
+        A busy event loop keeps the GIL, so this worker's thread could send the commit only when the
+        loop has nothing left to do. The thread still waits for the result.
         """
         assert request.future is not None
         if _process.is_green or not self.in_use.acquire(blocking=False):
@@ -309,6 +321,7 @@ class _Worker:
         _process.workers.discard(self)
 
     def _next_request(self) -> _Request | None:
+        """Wait for a request, doing maintenance meanwhile. Returns None if the worker must end."""
         while True:
             due_s = self._maintain()
             try:
@@ -321,6 +334,7 @@ class _Worker:
                 halt_if_forked(self._pid)
 
     def _serve(self, request: _Request) -> None:
+        """Run a request, or complete the commit that `send_commit` has started, and respond."""
         started = time.monotonic()
         with self.in_use:
             self._taken = request.number + 1
@@ -340,8 +354,10 @@ class _Worker:
         _respond(request.future, result, None)
 
     def _call(self, function: Callable[[], T]) -> T:
-        """Call a function that uses the connection. Under gevent, SQLite would block all greenlets,
-        so it is called in a native thread. A socket has to stay in its own thread.
+        """Call a function that uses the connection.
+
+        Under gevent, SQLite (the store with `close_before_fork`) would block all greenlets, so it
+        is called in a native thread. PostgreSQL's socket has to stay in its own thread.
         """
         return call_in_native_thread(function) if self.close_before_fork else function()
 
@@ -396,8 +412,10 @@ def _stop(workers: Iterable[_Worker | Listener]) -> None:
 
 
 def _stop_in_turn(workers: Iterable[_Worker]) -> None:
-    """Stop workers and wait for them, one after the other. The last connection to a SQLite file
-    moves the WAL into it, and of two that close at once neither may be the last.
+    """Stop workers and wait for them, one after the other.
+
+    The last connection that closes a SQLite file moves the write-ahead log into the file. If two
+    connections close at once, each may see the other as still open, and neither does that.
     """
     ends = time.monotonic() + _CLOSE_S
     for worker in tuple(workers):
@@ -419,7 +437,7 @@ class _Process:
         self.is_green = threads_are_green()
         self._fork_locks: dict[int, threading.Lock] = {}  # by process id
         self.workers: set[_Worker] = set()
-        self._suspended: list[_Worker] = []
+        self._suspended: list[_Worker] = []  # the workers whose `in_use` is held during a fork
         # The parent's workers. They are kept, because collecting them would close its connections.
         self._inherited: list[_Worker] = []
 

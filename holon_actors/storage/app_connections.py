@@ -5,6 +5,10 @@ Holon uses such a connection to write within the application's transaction: for 
 
 No library is imported here: if the application has an object of one, it has imported it. The
 coroutines of a sync connection never wait, so one piece of code serves both kinds.
+
+A *step* is a call of a flow within a durable job. The application's code could commit or roll back
+a step's transaction, so `start_step` marks the transaction with the setting `holon.step`, by which
+Holon can tell afterwards. The mark is a *stamp*, a random number.
 """
 
 from __future__ import annotations
@@ -33,12 +37,14 @@ _ASYNC = (
     " of SQLAlchemy"
 )
 _IDLE = 0  # libpq's status of a connection outside of a transaction
-# Two keys in the `info` of a SQLAlchemy session: the callbacks for its next commit, and the
-# transaction of a step, which the session must not commit yet.
+# The key in the `info` of a SQLAlchemy session for the callbacks of its next commit.
 _CALLBACKS = "holon_after_commit"
+# The key in that `info` for the transaction of a step, which the session must not commit yet.
 _STEP = "holon_step"
-_NO_ROWS = ("SET ", "ROLLBACK ")
+_NO_ROWS = ("SET ", "ROLLBACK ")  # statements that start like this return no rows
 _RULE = "a function with transaction= must not commit or roll back: use flush() or begin_nested()"
+# The server's codes for a serialization failure, a deadlock, a connection error, a server that
+# shuts down or starts, and a read-only transaction.
 _TRANSIENT_STATES = re.compile("40001|40P01|08...|57P0[1235]|25006")
 # The drivers have no error codes for a lost connection, so it is recognized by the text.
 _LOST = re.compile(
@@ -59,12 +65,13 @@ class AppConnection(ABC):
     """A connection that Holon neither commits nor closes."""
 
     is_async = False
-    # Whether this is the first connection to its address, and so has run a query that later ones
-    # will not.
+    # Whether this is the first connection to its address. Holon has then run a query on it to check
+    # its database, which it will not do on later connections.
     is_first_at_address = False
 
     def __init__(self, wrapped: Any) -> None:
-        self._wrapped = wrapped
+        self._wrapped = wrapped  # the application's object
+        # The connection of psycopg, psycopg2 or asyncpg behind it.
         self._driver_connection = wrapped
 
     async def open(self) -> str:
@@ -79,8 +86,9 @@ class AppConnection(ABC):
 
     async def start_step(self, stamp: int) -> None:
         """Start the transaction, if the library would wait for the first statement, and mark it."""
-        # These statements take no snapshot, so SET TRANSACTION can still follow. The first setting
-        # outlasts the transaction only if that is committed, and the second one never does.
+        # These statements take no snapshot, so the step can still run SET TRANSACTION. Within the
+        # transaction the setting reads 'on'. After a commit it reads the stamp, and after a
+        # rollback it has its earlier value.
         await self.execute(f"SET holon.step = '{stamp}'")
         await self.execute("SET LOCAL holon.step = 'on'")
 
@@ -193,6 +201,7 @@ class _SqlAlchemy(AppConnection):
         return await self._run(self._open)
 
     async def _run(self, function: Callable[[Any], T]) -> T:
+        """Call a function with the sync form of the wrapped connection or session."""
         return function(self._wrapped)
 
     def _open(self, wrapped: Any) -> str:
@@ -257,6 +266,7 @@ def _first_values(statement: str, cursor: Any) -> list[Any]:
 
 
 def _reject_commit(session: Any) -> None:
+    """Keep a session from committing the transaction of a step. Savepoints are allowed."""
     if session.info.get(_STEP) is session.get_transaction() and not session.in_nested_transaction():
         raise ConfigError(_RULE)
 
@@ -267,6 +277,7 @@ def _session_has_committed(session: Any) -> None:
         callbacks.pop()()
 
 
+# The module and the name of each supported class, and its wrapper.
 _KINDS: list[tuple[str, str, type[AppConnection]]] = [
     ("psycopg", "Connection", _Psycopg),
     ("psycopg", "AsyncConnection", _AsyncPsycopg),

@@ -1,4 +1,8 @@
-"""What a copy of a whole store needs of SQLite and PostgreSQL, beyond the interface of a store."""
+"""What a copy of a whole store needs of SQLite and PostgreSQL, beyond the interface of a store.
+
+`holon store copy` uses these queries. A row's *stamp* is a random number that changes with each
+write to the row.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +22,7 @@ class Format(NamedTuple):
     """The row of the table `holon_format`."""
 
     number: int
-    since: str
+    since: str  # the first version of Holon that reads this format
 
 
 class Totals(NamedTuple):

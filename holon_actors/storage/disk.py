@@ -12,6 +12,9 @@ Operations that the system's cache can serve are plain calls; operations that wa
 are awaited. `store` and `fetch` are for large amounts of data and work outside of the event loop;
 `offload` is for processing such data before or after. All methods are called on the loop's thread.
 For simulations there is `holon_actors.testing.SimDisk`.
+
+A *journal* is a log in files, such as that of a Raft group. A *turn* is one iteration of the event
+loop.
 """
 
 from __future__ import annotations

@@ -1,6 +1,9 @@
 """A store in the memory of one process, for tests.
 
 `Table` is also the shortest exact statement of what the operations of any store mean.
+
+A row's *stamp* changes with each write to it. A write *holds* if its *guarded* row, `write.key`,
+has the stamp that the write expects. Only such writes are applied (see `store.py`).
 """
 
 from __future__ import annotations
@@ -56,6 +59,7 @@ class Table:
         return write.expected == stamp
 
     def _positions(self, key_range: Range) -> range:
+        """Return the indexes in `_keys` of the rows in a range, in the range's order."""
         inside = range(
             bisect_left(self._keys, key_range.start), bisect_left(self._keys, key_range.end)
         )
@@ -64,6 +68,7 @@ class Table:
         return inside[: key_range.limit]
 
     def _set(self, key: bytes, stamp: int, value: bytes | None) -> None:
+        """Put a row, or delete it if `value` is None."""
         if value is not None:
             if key not in self.rows:
                 insort(self._keys, key)
@@ -76,6 +81,7 @@ class LoopClock:
     """The seconds since 1970, which follow the running event loop if that has virtual time."""
 
     def __init__(self) -> None:
+        # For each loop with virtual time, the seconds since 1970 at which its clock was zero.
         self._origins: weakref.WeakKeyDictionary[object, float] = weakref.WeakKeyDictionary()
         # The latest virtual time, from which the next loop with virtual time continues.
         self._latest = 0.0
@@ -83,11 +89,13 @@ class LoopClock:
     def __call__(self) -> float:
         loop = asyncio.get_running_loop()
         kind = type(loop)
+        # These loops run on real time.
         if kind.time is asyncio.BaseEventLoop.time or kind.__module__.startswith("uvloop"):
             return time.time()
         if loop not in self._origins:
             self._origins[loop] = max(time.time(), self._latest) - loop.time()
-        # In a simulation, `time()` is the skewed clock of a node.
+        # In a simulation, `loop.time()` is the skewed clock of one node, and `now_ns` the true
+        # time.
         elapsed_s = loop.now_ns / 1e9 if hasattr(loop, "now_ns") else loop.time()
         self._latest = self._origins[loop] + elapsed_s
         return self._latest

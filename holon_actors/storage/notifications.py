@@ -1,5 +1,8 @@
 """Notifications between the processes of a store. They only save time: any may be lost, late or
 repeated. A notification has eight bits, its *signals*, whose meaning is up to its users.
+
+A *channel* is where notifications arrive: a connection to PostgreSQL, or a watched file for SQLite.
+A `Listener` reads the channel in a thread, and calls its callbacks.
 """
 
 from __future__ import annotations
@@ -20,12 +23,12 @@ from holon_actors.util.loops.green_threads import halt_if_forked
 # missed any notification.
 MISSED = 1 << 8
 
-_RETRY_S = 0.5
+_RETRY_S = 0.5  # the delay before a lost channel is opened again
 # A silent channel is checked at this interval, so that it can report that the store has moved.
 _CHECK_S = 2.0
 # After this long without a callback, the thread ends and closes its channel.
 _UNUSED_S = 30.0
-_CLOSE_S = 0.5
+_CLOSE_S = 0.5  # the longest wait for the thread to end
 
 Callback = Callable[[int], None]
 
@@ -71,11 +74,13 @@ class Listener:
         self.is_listening = False
         self._open_channel = open_channel
         self._callbacks: dict[object, Callback] = {}
-        self._used_at = 0.0
+        self._used_at = 0.0  # when a callback was last removed
         self._lock = threading.Lock()
         self._thread: threading.Thread | None = None
-        self._stopper: socket.socket | None = None  # the thread ends when this is shut down
-        self._has_channel = True
+        # One end of a socket pair. Shutting it down wakes the thread, which waits at the other end.
+        # A thread runs only for as long as this is the socket that it was started with.
+        self._stopper: socket.socket | None = None
+        self._has_channel = True  # False once the store has turned out to have no channel
         # Whether `close` was called since the last `add`.
         self._is_closed = False
 
@@ -127,6 +132,7 @@ class Listener:
             thread.join(_CLOSE_S)
 
     def _run(self, stopper: socket.socket, stopped: socket.socket) -> None:
+        """Open the channel and listen, again after each failure, until the thread is not needed."""
         with stopper, stopped:
             while self._is_needed(stopper):
                 with suppress(OSError, HolonError):
@@ -153,6 +159,9 @@ class Listener:
                 self._deliver(MISSED)
 
     def _is_needed(self, stopper: socket.socket) -> bool:
+        """Return whether the thread with this `stopper` should go on. Stops it if it has had no
+        callbacks for a while.
+        """
         with self._lock:
             is_unused = not self._callbacks and time.monotonic() - self._used_at >= _UNUSED_S
             if is_unused and self._stopper is stopper:

@@ -51,9 +51,10 @@ _Sync: TypeAlias = Callable[[int, Told], None]
 
 T = TypeVar("T")
 
-# If a file has this many stores and fetches running, its next store is written while the previous
-# one is flushed. Syncs of other files have to wait for such writes too, so they overlap only when
-# the caller is evidently in a hurry.
+# A store is normally flushed before the next one is written. If a file already has this many stores
+# and fetches running, its caller is evidently in a hurry, and a new store is flushed separately,
+# while the next one is written. That is not the default, because such overlapping writes delay the
+# syncs of other files.
 _OVERLAPPING_FROM = 2
 
 
@@ -175,7 +176,7 @@ class DirectoryLock:
             self._fd = None
 
 
-# The locks of this process. Only forked processes read this.
+# The locks that this process holds, so that a forked child can close its copies of them.
 _held: set[DirectoryLock] = set()
 
 
@@ -249,7 +250,7 @@ class OsDisk:
         with _storage_errors(str(folder), "open"):  # the current directory may have been removed
             self.folder = Path(folder).absolute()  # the program may go to another directory
         self._closed = False
-        self._files: dict[OsFile, None] = {}
+        self._files: dict[OsFile, None] = {}  # the open files, as an ordered set
         # The `_identity` of each poisoned file.
         self._poisoned: set[tuple[int, int]] = set()
         self._flusher: Flusher | None = None
@@ -259,6 +260,7 @@ class OsDisk:
         self._background_thread = background_thread("holon-background")
         self._work_thread = ThreadPoolExecutor(1, thread_name_prefix="holon-work")
         self._writer = DirectWriter()
+        # The syncs of the directory.
         self._names = SharedSync(self._start_names_sync, self._names_synced)
         with _storage_errors(str(self.folder), "open"):
             # The parents of new directories, which the first `sync_names` has to sync too.
@@ -353,8 +355,10 @@ class OsDisk:
         return self.folder / checked_name(name)
 
     def _unlinked(self, gone: tuple[int, int]) -> None:
-        """Handle the removal of a file's last name: its inode number may be given to a new file.
-        Open files that were poisoned then carry the mark themselves.
+        """Handle the removal of the last name of the file with the identity `gone`.
+
+        Its inode number may be given to a new file, which must not count as poisoned. So the mark
+        moves from the disk's set to the `OsFile` objects that still have the old file open.
         """
         if gone in self._poisoned:
             self._poisoned.discard(gone)
@@ -396,7 +400,7 @@ class OsFile:
         self._closed = False
         self._path = str(disk.folder / name)
         self.identity = _identity(os.fstat(fd))
-        self.poisoned = False  # see `OsDisk._unlinked`
+        self.poisoned = False  # set only for a removed file: see `OsDisk._unlinked`
         self._sync = SharedSync(self._start_sync, self._synced)
         self._jobs = 0  # stores and fetches that have not ended
 
@@ -442,6 +446,7 @@ class OsFile:
         check_range(offset, 0)
         with self._operation("store"):
             self._check_usable("store")
+            # Whether the store's thread also flushes the data. Otherwise a sync follows the store.
             flushes = self._jobs < _OVERLAPPING_FROM
             writer = self._disk._writer
             work = partial(_store, writer, self._fd, self._path, offset, data, keep, flushes)

@@ -2,10 +2,11 @@
 
 It is one statement, so it is atomic with any client, both inside and outside of a transaction.
 
-Besides the tables and functions it creates the view `holon_jobs`, which decodes the rows by which
-Holon lists its jobs. Such a row has the key `l STATUS FLOW TIME ID`, and the id and nonce in
-MessagePack: see `durable.rows.keys`. The view calls no function of the store, so a dump of the
-tables restores it.
+Besides the tables and functions it creates the view `holon_jobs`, which lets people query jobs in
+SQL. The view decodes the index rows by which Holon lists its jobs (see `durable.rows.keys`). The
+key of such a row is the letter `l`, then the job's status, flow, time and id. Its value has the
+job's id and a random nonce, in MessagePack. The view calls no function of the store, so it can be
+restored from a dump that has only the tables.
 """
 
 from __future__ import annotations
@@ -21,6 +22,8 @@ _NAME_BYTES_MAX = 63
 
 def _string_in(data: str) -> str:
     """Return the SQL for the bytes of the MessagePack string with which `data` starts."""
+    # After a first byte of 217, 218 or 219, the length follows in 1, 2 or 4 bytes. Otherwise the
+    # first byte is 160 plus the length.
     return f"""CASE get_byte({data}, 0)
         WHEN 217 THEN substr({data}, 3, get_byte({data}, 1))
         WHEN 218 THEN substr({data}, 4, get_byte({data}, 1) * 256 + get_byte({data}, 2))
@@ -29,8 +32,10 @@ def _string_in(data: str) -> str:
 
 
 def _text_of(data: str) -> str:
-    """Return the SQL for UTF-8 as text. What the database may reject, such as NUL or half a
-    surrogate pair, is escaped, or one job would fail every query.
+    """Return the SQL that decodes the UTF-8 bytes `data` as text.
+
+    Bytes that the database may reject, such as NUL or half a surrogate pair, are escaped instead.
+    Otherwise a single job with such a name would make every query of the view fail.
     """
     return f"""CASE WHEN getdatabaseencoding() IN ('UTF8', 'SQL_ASCII')
             AND encode({data}, 'hex') !~ '^(..)*(00|ed[ab])'

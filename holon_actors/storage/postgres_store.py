@@ -1,12 +1,13 @@
 """A store in PostgreSQL, for the processes of any number of machines.
 
 Each read and each commit is one call of a function from `_postgres_schema.py`, with arrays as its
-parameters. Statements go through psycopg's libpq layer, where a wait can end after a time without
-progress. A connection is *direct* unless it leads to a pooler, such as PgBouncer. Only a direct one
-prepares statements and receives notifications.
+parameters. A commit applies a *batch* of writes, and a write's *clears* are ranges of keys that it
+deletes (see `store.py`). Statements go through psycopg's libpq layer, where a wait can end after a
+time without progress. A connection is *direct* unless it leads to a pooler, such as PgBouncer. Only
+a direct one prepares statements and receives notifications.
 
-Errors of psycopg refer to their connection and its password. So ours are raised outside of the
-`except` block, where those would become their context.
+An error of psycopg refers to its connection, and so to the password. Holon's errors are therefore
+raised after the `except` block: within it, psycopg's error would become their `__context__`.
 """
 
 from __future__ import annotations
@@ -45,7 +46,7 @@ _SENT_BYTES_MAX = 1024 * 1024
 _BYTES_PER_S = 4 * 1024 * 1024  # the slowest rate at which a working server stores a statement
 # From this many writes on, a batch uses `COMMIT_MANY`.
 _MANY = 8
-_POLL_MS = 200
+_POLL_MS = 200  # how often a wait checks whether the store was closed
 # A read-only connection is replaced after this long, because the primary may have moved.
 _READ_ONLY_S = 5.0
 _READ_COMMITTED = b"SET transaction_isolation = 'read committed'"
@@ -56,7 +57,7 @@ _TOTALS_S = 3_600.0
 # The ids of PostgreSQL's types.
 _BYTEA = 17
 _BIGINT = 20
-_NULL = struct.pack("!i", -1)
+_NULL = struct.pack("!i", -1)  # a NULL in a binary array
 _pack_length = struct.Struct("!i").pack
 _pack_bigint = struct.Struct("!iq").pack
 # The kind of a range that is counted. A range that is read has 0, or 1 in reverse.
@@ -71,8 +72,10 @@ _READ_ONLY = "25006"
 _CANNOT_NOTIFY = ("0A000", "54000")  # it is not supported, or the queue is full
 # A provider may withhold the functions that show the timeline.
 _NO_TIMELINE = ("0A000", "42501", "42883", "55000")
+# Errors that a retry cannot fix, such as a failed login, a missing database or corrupt data.
 _PERMANENT = ("28", "3D", "3F", "42501", "42703", "42809", "54", "XX001", "XX002")
-# libpq has no codes for failed connections, and PgBouncer has one code for all its errors.
+# The texts of permanent errors. They are matched by text, because libpq has no codes for failed
+# connections, and PgBouncer has one code for all its errors.
 _REFUSED = re.compile(
     r"authentication failed|no password supplied|(database|role) \".*\" does not exist"
     r"|no such (database|user)|pg_hba\.conf|permission denied for|not permitted to log in"
@@ -100,7 +103,8 @@ class PostgresStore(ThreadedStore):
             try:
                 return _Connection(name, chosen, setup, server, is_closing)
             except StoreFailure as error:
-                # A service or a host name may stand for several servers, one of them the primary.
+                # A service or a host name may stand for several servers. If this attempt has
+                # reached a standby, ask libpq for the one that takes writes.
                 if "standby" in str(error):
                     chosen = _Options(chosen, target_session_attrs="read-write")
                     with suppress(StoreFailure):
@@ -149,6 +153,7 @@ class _Options(dict[str, Any]):
 
 
 def _options_of(url: str) -> _Options:
+    """Return the options of libpq in a URL, with Holon's defaults. Raises `ConfigError`."""
     options = None
     # The message of the error would repeat a part of the URL.
     with suppress(psycopg.Error, ValueError):
@@ -238,7 +243,7 @@ class _Connection:
         self._is_strict = False  # The default isolation is stricter than "read committed".
         failed = None
         try:
-            self._owner = psycopg.connect(autocommit=True, **options)
+            self._owner = psycopg.connect(autocommit=True, **options)  # owns the libpq connection
         except (psycopg.Error, ValueError) as error:
             failed = _Failed("", str(error))
         if failed is not None:
@@ -265,9 +270,12 @@ class _Connection:
         self._has_commit_many = self._setup.open(self)
 
     def _identify(self, *, has_other_hosts: bool) -> None:
-        """Find out to which server and table the connection leads, and tell the other ones."""
+        """Find out to which server and table the connection leads, and note that in the
+        `KnownServer` that all connections of the store share.
+        """
         name, state = self.first_row(schema.LOCATE)
         self._state = bytes.fromhex(state.decode())
+        # The state is two booleans and the identity of the database: see `schema._STATE`.
         is_read_only, is_strict, database = struct.unpack(f"??{len(self._state) - 2}s", self._state)
         self._is_strict = is_strict and psycopg.Pipeline.is_supported()
         lifetime_s = _READ_ONLY_S if is_read_only else math.inf
@@ -281,6 +289,7 @@ class _Connection:
         self._known.is_read_only = is_read_only
 
     def _is_current(self) -> bool:
+        """Return whether this connection leads to the same server as the newest one."""
         return (self._known.table or self.table).database == self.table.database
 
     def first_row(self, statement: str, ignored: tuple[str, ...] = ()) -> list[bytes]:
@@ -324,6 +333,7 @@ class _Connection:
             sorted(places[index], reverse=key_range.reverse)
             for index, key_range in enumerate(ranges, 1)
         ]
+        # A count, like the time, arrives in the column for stamps.
         counts = [count.stamp for (count,) in places[1 + len(ranges) :]]
         now = self._known.last_read_at = places[0][0].stamp / 1e6
         return Snapshot(now, rows, counts)
@@ -480,8 +490,9 @@ class _Connection:
             if failed.code in ignored:
                 return None
             if failed.code == _READ_ONLY and statement == schema.COMMIT_IF_PRESENT:
-                # A client that may only read also tries to apply staged calls, and must not keep
-                # retrying.
+                # Calls that an application has written in its own transaction are applied with this
+                # statement, even by a client that may only read. Make its error permanent, so that
+                # it does not keep retrying.
                 failed.code = _NOT_ALLOWED
             # The server has lost the prepared statements, so the connection leads to a pooler after
             # all.
@@ -511,6 +522,7 @@ class _Connection:
             libpq.send_query(self._setup.qualified(statement))
 
     def _receive(self, timeout_s: float) -> PGresult:
+        """Send the rest of the statement, and return its last result. Raises `_Failed`."""
         libpq = self._libpq
         while libpq.flush():
             self._wait(select.POLLIN | select.POLLOUT, TIMEOUT_S)
@@ -534,6 +546,7 @@ class _Connection:
             _raise_first_error(results)
 
     def _wait(self, events: int, timeout_s: float) -> None:
+        """Wait until the socket is ready for `events`. Raises `_Failed` at a timeout or a close."""
         self._poll.modify(self._libpq.socket, events)
         for _ in range(round(timeout_s * 1000 / _POLL_MS)):
             is_ready = self._poll.poll(_POLL_MS)

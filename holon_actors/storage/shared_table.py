@@ -2,6 +2,11 @@
 
 None of them reads the store's rows, and none touches a row that an engine may wait for. So they
 cause no serialization failure, and an open transaction holds up nobody.
+
+With `connection=` or `transaction=`, Holon writes to the store's table through the application's
+own connection to PostgreSQL. This module checks that such a connection leads to the store's
+database, and inserts or replaces rows. A row's *stamp* is its version: a number that changes with
+each write.
 """
 
 from __future__ import annotations
@@ -14,12 +19,13 @@ from holon_actors.errors import ConfigError
 from holon_actors.storage.app_connections import Address, AppConnection
 from holon_actors.storage.store import FORMAT
 
-# A physical copy has all that is stored, even the system identifier, but not the time at which the
-# server has started. These are bytes, which no setting or encoding of a session changes.
+# Identifies a database by the start time of its server and its name. Nothing that is stored would
+# do: a physical copy of the server has all of that, even the system identifier. The result is
+# bytes, which no setting or encoding of a session changes.
 DATABASE_IDENTITY = (
     "timestamptz_send(pg_postmaster_start_time()) || convert_to(current_database(), 'UTF8')"
 )
-_SERVER_BYTES = 8
+_SERVER_BYTES = 8  # the length of the start time in that identity
 _EPOCH_S = 946_684_800  # PostgreSQL counts from the year 2000
 
 
@@ -39,7 +45,8 @@ def first_store_in(path: str) -> str:
 )"""  # noqa: S608 - constants
 
 
-# The table in the schema $1, or else in the search path of a new session of the role $2.
+# The search path in which to look for the store: the schema $1, or else the path that a new session
+# of this role would have.
 _PATH = """coalesce(nullif($1::text, ''), (
     SELECT substr(setting, 13) FROM pg_db_role_setting, unnest(setconfig) setting
     WHERE starts_with(setting, 'search_path=')
@@ -50,6 +57,8 @@ _PATH = """coalesce(nullif($1::text, ''), (
     SELECT reset_val FROM pg_settings
     WHERE name = 'search_path' AND (reset_val = boot_val OR source = 'configuration file')
 ))"""
+# Returns the database's identity, a zero byte and the store's schema, but only if the session has
+# the role $2 and may read the store.
 _FIND = f"""
 SELECT {DATABASE_IDENTITY} || decode('00', 'hex') || convert_to(quote_ident(nspname), 'UTF8')
 FROM pg_namespace n JOIN pg_class c ON relnamespace = n.oid AND relname = 'holon_format'
@@ -60,19 +69,22 @@ WHERE nspname = {first_store_in(_PATH)} AND current_user = session_user AND NOT 
 
 # The server's time as 8 bytes. As a subquery without references to the rows, it runs only once.
 _NOW = "(SELECT int8send((date_part('epoch', clock_timestamp()) * 1e6)::bigint))"
+# Inserts rows only if the connection leads to the database whose identity is $4.
 _IF_SAME = f"WHERE {DATABASE_IDENTITY} = $4::bytea RETURNING 1"
 _APPEND_ONE = f"INSERT INTO {{}} SELECT $1::bytea || {_NOW} || $2::bytea, 1, $3::bytea {_IF_SAME}"
 _APPEND = f"""
 INSERT INTO {{}} SELECT prefix || {_NOW} || suffix, 1, value
 FROM unnest($1::bytea[], $2::bytea[], $3::bytea[]) AS given (prefix, suffix, value) {_IF_SAME}
 """  # noqa: S608 - constants
-# Unlike an UPDATE it takes no predicate lock, which would make SERIALIZABLE transactions fail.
+# Replaces a row whose stamp is $3. It returns true if it has, false if the row was missing, and
+# nothing for another stamp. Unlike an UPDATE it takes no predicate lock, which would make
+# SERIALIZABLE transactions fail.
 _REPLACE = """
 INSERT INTO {} AS stored VALUES ($1::bytea, 1, $2::bytea)
 ON CONFLICT (key) DO UPDATE SET stamp = 2, value = excluded.value WHERE stored.stamp = $3::bigint
 RETURNING stamp = 2, set_config('idle_in_transaction_session_timeout', $4::text, true)
 """
-_STATEMENT_BYTES = 32 << 20
+_STATEMENT_BYTES = 32 << 20  # `append` sends a statement once its values are larger than this
 
 _NewRow = tuple[bytes, bytes, bytes]  # the prefix and the suffix of its key, and its value
 
@@ -80,7 +92,7 @@ _NewRow = tuple[bytes, bytes, bytes]  # the prefix and the suffix of its key, an
 class SharedTable(NamedTuple):
     """The table of a store, as other connections to its database find it."""
 
-    store: str
+    store: str  # the name of the store, for messages
     name: str  # with its schema, and quoted
     database: bytes  # the result of `DATABASE_IDENTITY`
     address: Address | None  # of the store's own connections
@@ -103,6 +115,7 @@ class SharedTable(NamedTuple):
             connection.is_first_at_address = connection.address is not None
 
     async def _compare(self, where: str, connection: AppConnection) -> None:
+        """Ask the connection for its database, and raise `ConfigError` if it is not the store's."""
         (identity,) = map(bytes, await connection.execute(f"SELECT {DATABASE_IDENTITY}"))
         if identity != self.database:
             server = identity[:_SERVER_BYTES]

@@ -7,6 +7,10 @@ A second file, `PATH-lock`, is the writers' lock. It also carries the notificati
 random bytes for each signal. A sender replaces the bytes of its signals, and Linux reports the
 write to all listeners. That leaves nothing behind after a kill, and works between containers that
 share a volume.
+
+A *signal* is one of the eight bits of a notification. A commit applies a *batch* of writes. Each
+write has a *guard*: a row that must have an expected *stamp*, or version (see `store.py`). The
+*WAL* is SQLite's write-ahead log, and a *checkpoint* moves it into the file.
 """
 
 from __future__ import annotations
@@ -33,11 +37,12 @@ from holon_actors.storage.store import FORMAT, Range, Row, Snapshot, StoreFailur
 _SIGNALS = range(8)
 # The bytes of the lock file for each signal.
 _WIDTH = 4
+# Two events of inotify.
 _IN_MODIFY = 0x2
 _IN_ATTRIB = 0x4  # includes the deletion of the file
 
-# A statement with more rows than this has a multiple of it, so that few different statements are
-# cached.
+# SQLite caches a statement for each number of rows. So that there are few of them, a statement with
+# more rows than this always has a multiple of this number.
 _ROWS_STEP = 128
 # The most rows in one statement. Older versions of SQLite take only 999 parameters.
 _ROWS_MAX = 512 if sqlite3.sqlite_version_info >= (3, 32) else 256
@@ -55,7 +60,8 @@ _WAL_BYTES_MAX = 8 * 1024 * 1024
 _MAINTAIN_WAIT_S = 0.1
 _MAINTAIN_RETRY_S = 2.0
 
-# The table has a rowid, because a search in one without loads the large values that it passes.
+# The table is not WITHOUT ROWID, because a search in such a table loads the large values that it
+# passes.
 _CREATE = f"""
 PRAGMA auto_vacuum = INCREMENTAL;
 PRAGMA journal_mode = WAL;
@@ -74,7 +80,8 @@ PRAGMA cache_size = -8192;
 PRAGMA journal_size_limit = {_WAL_BYTES_MAX};
 """
 
-# In these statements, {rows} is a list of rows of parameters.
+# In these statements, {rows} is a list of rows of parameters, whose columns SQLite calls `column1`,
+# `column2` and so on. A row of `wanted` is the index, the start and the end of a range.
 _INSIDE = "FROM holon_rows WHERE key >= wanted.column2 AND key < wanted.column3"
 _READ = f"""
 SELECT group_concat(
@@ -88,10 +95,12 @@ WITH wanted AS (VALUES {{rows}})
 SELECT group_concat(column1 || ' ' || (SELECT count(*) FROM (SELECT 1 {_INSIDE} LIMIT ?)))
 FROM wanted
 """  # noqa: S608 - constants
+# Takes the index, the key and the expected stamp of each write. Returns the indexes that fail.
 _FAILED_GUARDS = """
 SELECT group_concat(column1) FROM (VALUES {rows})
 WHERE column3 != coalesce((SELECT stamp FROM holon_rows WHERE key = column2), 0)
 """
+# Takes keys, and returns an item for each key that has no row.
 _MISSING = """
 SELECT group_concat(1) FROM (VALUES {rows})
 WHERE NOT EXISTS (SELECT 1 FROM holon_rows WHERE key = column1)
@@ -160,7 +169,7 @@ class FileChannel:
             opened.callback(os.close, self._events)
             if libc.inotify_add_watch(self._events, os.fsencode(path), _IN_MODIFY | _IN_ATTRIB) < 0:
                 raise OSError(ctypes.get_errno(), "inotify_add_watch")
-            self._seen = self._read()
+            self._seen = self._read()  # the latest bytes of each signal
             self._opened = opened.pop_all()
 
     def fileno(self) -> int:
@@ -221,7 +230,7 @@ class _Connection:
         self._is_copy_target = is_copy_target
         self._is_closing = is_closing
         self._lock_fd: int | None = None
-        self._maintain_at: float | None = None
+        self._maintain_at: float | None = None  # when `maintain` next has work, by `time.monotonic`
         with self._translated():
             self._path = Path(os.path.realpath(path))  # the same lock through every symlink
             self._check_path(create)
@@ -360,6 +369,7 @@ class _Connection:
         return counts
 
     def _row(self, key: bytes, stamp: int, value: str) -> Row:
+        """Return a row from the result of `_READ`, whose `value` is hexadecimal."""
         # The query has left out a large value.
         if value == "-":
             return Row(key, stamp, self._value("SELECT value FROM holon_rows WHERE key = ?", key))

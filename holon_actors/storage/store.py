@@ -22,8 +22,8 @@ FORMAT = 1
 ABSENT = 0  # the stamp of a row that does not exist
 
 # The store whose connection the calling thread holds. A signal handler that interrupts the thread
-# can see here that it must not wait for that connection. The value is a list that is emptied when
-# the connection is released, because copies of the context may still refer to it.
+# can see here that it must not wait for that connection. The value is a list, which is emptied
+# when the connection is released. Resetting the variable would not reach copies of the context.
 locked_stores: ContextVar[Sequence[object]] = ContextVar("holon_locked_stores", default=())
 
 
