@@ -1,8 +1,8 @@
 """The measurements of `holon bench`: Holon against the plainest code that does the same work.
 
-That code is called the *limit*, as Holon cannot be faster. The two are timed in turns, and the
-median counts. Ratios from one run can be compared, but not figures from different machines.
-Comparisons with other libraries are in the repository's benchmarks.
+That code is called the *limit*, as Holon cannot be faster. Holon and the limit are timed
+alternately, and the median of each counts. Ratios from one run can be compared, but not figures
+from different machines. Comparisons with other libraries are in the repository's benchmarks.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from holon_actors.runtime import Engine
 Timed = Callable[[int], Awaitable[float]]
 
 REPEATS = 3
-QUICK_SHARE = 10
+QUICK_SHARE = 10  # `--quick` divides the work by this
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -34,9 +34,9 @@ class Work:
 
     name: str
     count: int
-    ours: Timed
+    ours: Timed  # does the work with Holon
     limit_name: str
-    limit: Timed
+    limit: Timed  # does the work with plain code
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -109,7 +109,8 @@ def nothing() -> None:
 async def tell(count: int) -> float:
     done = asyncio.get_running_loop().create_future()
     async with ActorSystem("bench") as system:
-        # All messages are queued first, so a warning would be wrong.
+        # All messages are queued before the first is handled. Raise the size at which the mailbox
+        # warns, as that backlog is intended.
         mailbox = Unbounded(high_water=count)
         counter = system.spawn(Countdown, count, done, mailbox=mailbox)
         started = time.perf_counter()
@@ -160,7 +161,8 @@ async def spawn(count: int) -> float:
         for number in range(count):
             last = system.spawn(Echo)
             last.tell(number)
-        await last.ask(0, math.inf)  # actors run in the order in which they got a message
+        # Actors run in the order in which they got a message, so this waits for all of them.
+        await last.ask(0, math.inf)
         return time.perf_counter() - started
 
 

@@ -2,6 +2,8 @@
 
 A cluster is a set of coordinators, or for `holon run --on` also Dask or Ray. Commands that use a
 store import this module too, so the modules that only a cluster needs are imported on use.
+
+A *coordinator* accepts jobs, splits them into tasks, and gives those to its workers.
 """
 
 from __future__ import annotations
@@ -62,6 +64,7 @@ async def cluster_at(
                 security=security_of(access),
                 insecure=access.insecure,
             )
+    # Ask for results as plain data, because this process may lack the flow's classes.
     cluster._plain = True
     with only_errors("holon_actors.remote"):  # the final error explains why a link was lost
         async with cluster:

@@ -31,8 +31,8 @@ async def time_limit(activity: str, timeout_s: float | None) -> AsyncIterator[No
 
 
 class _AlarmRaised(BaseException):
-    """Raised by the alarm. Not an Exception, since the file that is being loaded may catch
-    those.
+    """Raised by the alarm. It is a `BaseException`, so that an `except Exception` in the file that
+    is being loaded does not catch it.
     """
 
 

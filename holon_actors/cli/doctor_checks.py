@@ -41,7 +41,7 @@ REQUIREMENTS = {
     "rich": "rich",
 }
 
-# The same for the distributions of each extra.
+# For each extra, its distributions and the module to import for each of them.
 EXTRAS = {
     "raft": {"caio": "caio", "xxhash": "xxhash", "zstandard": "zstandard"},
     "mesh": {"zeroconf": "zeroconf", "dnspython": "dns.resolver"},
@@ -180,7 +180,7 @@ def _version(distribution: str) -> str:
 
 
 def _age_problem(distribution: str) -> str:
-    """Compare the version with the lowest that the installed Holon asks for."""
+    """Return an error text if a distribution is older than Holon requires, and else ""."""
     try:
         requirements = metadata.requires("holon-actors") or []
     except metadata.PackageNotFoundError:  # run from source
@@ -196,7 +196,7 @@ def _age_problem(distribution: str) -> str:
 
 
 def _numbers(version: str) -> list[int]:
-    """Return the numbers of a version, as far as they are numbers, without zeros at the end."""
+    """Return the leading numbers of a version, without zeros at the end: [2, 1] for "2.1.0rc1"."""
     release = re.split(r"[^\d.]", version.strip())[0]
     numbers = [int(part) for part in release.split(".") if part]
     while numbers and not numbers[-1]:
@@ -228,6 +228,7 @@ def _dot_version(path: str) -> str:
 
 
 def _guarded(name: str, check: Callable[[], str], *, required: bool) -> Finding:
+    """Run a check that returns its detail text. An exception makes the finding "broken"."""
     try:
         return Finding(name=name, status="ok", detail=check(), required=required)
     except Exception as error:  # noqa: BLE001 - whatever goes wrong is the finding

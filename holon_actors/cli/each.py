@@ -3,6 +3,9 @@
 Items run concurrently, and their results are collected in order. Without `--keep-going`, a failed
 item cancels the items after it, while those before it finish. So the error that is reported is
 always that of the first failing item.
+
+With `--keep-going`, each item has an *outcome*: `{"value": result}`, or a description of its
+failure.
 """
 
 from __future__ import annotations
@@ -70,6 +73,7 @@ async def run_each(
         return {"value": result} if keep_going else result
 
     def cancel_from(index: int) -> None:
+        """Start no more items, and cancel the tasks of the items from `index` on."""
         unstarted.close()
         later_tasks = list(islice(in_flight, index - len(results), None))
         # Cancel the queued tasks first, or they would start as the running ones end.
@@ -77,6 +81,8 @@ async def run_each(
             task.cancel()
 
     results: list[Any] = []
+    # Taking a task from this generator starts it. `in_flight` has the started tasks whose results
+    # are not in `results` yet, in the order of the items.
     unstarted = (loop.create_task(run(index, item)) for index, item in enumerate(items))
     in_flight = deque(islice(unstarted, IN_FLIGHT))
     try:

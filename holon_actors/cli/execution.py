@@ -3,6 +3,8 @@
 `RunOptions` holds the user's options. A run returns a `FinishedRun` or raises one error:
 `FlowTimedOut`, `FlowFailed` with the flow's own error as its cause, or the `ConfigError` of a
 setting.
+
+A *span* is the record of one node's run in a trace.
 """
 
 from __future__ import annotations
@@ -25,7 +27,7 @@ from holon_actors.runtime import Engine, ErrorRecovery, Execution, FlowExited, R
 from holon_actors.runtime.outcomes import CallOutcome, is_stop_request, outcome_of_error
 from holon_actors.util.values.secret_errors import without_secrets
 
-LIBRARY = str(Path(holon_actors.__path__[0]))
+LIBRARY = str(Path(holon_actors.__path__[0]))  # the directory of Holon's own code
 _TRACEBACK_LINE = re.compile(r'^ *File "(.+)", line (\d+)', re.MULTILINE)
 
 
@@ -40,7 +42,8 @@ class RunOptions:
     retries: int = 0
     timeout_s: float | None = None
     trace: bool = False
-    # If true, a generator's items are read, and a trace has one span for the whole flow.
+    # Whether a generator flow is run to its end by reading its items. Its trace then has only one
+    # span, for the whole flow.
     reads_items: bool = True
     resources: tuple[Resource[Any], ...] = ()
 

@@ -1,7 +1,9 @@
 """Maps errors to exit codes.
 
-Scripts rely on the codes, so they must not change. The error of a call gets the code of its
-outcome. Any other error without a row here gives 1: the command did not do what was asked.
+Scripts rely on the codes, so they must not change. If a call of a flow has failed, the code depends
+on its *outcome*, such as invalid input or a failure (see `runtime.outcomes`). Other errors are
+looked up by their class in `_table`. An error that is not listed gives 1: the command did not do
+what was asked.
 """
 
 from __future__ import annotations
@@ -28,7 +30,7 @@ class ExitCode(IntEnum):
     INTERRUPTED = 130
 
 
-SIGNAL_BASE = 128
+SIGNAL_BASE = 128  # after a signal, the code is this plus the signal's number
 
 # By the `kind` of a `Refused` response; other kinds are plain failures.
 _DECLINED = {
@@ -45,10 +47,13 @@ def exit_code_of(error: BaseException) -> int:
             return SIGNAL_BASE + signal_number
         case errors.FlowFailed(error=cause):
             return _code_of_call(cause)
+        # An error with this mark was raised within a flow, so its class says nothing about the
+        # command.
         case Exception(in_flow=True):  # type: ignore[misc]
             return _code_of_call(error)
         case attach_errors.Declined(kind=kind):
             return _DECLINED.get(kind, ExitCode.FAILED)
+        # An error with this mark comes from an ask or a send to an entity.
         case Exception(of_entity=True):  # type: ignore[misc]
             return _code_of_entity(error)
         case _:

@@ -59,10 +59,10 @@ class _Interrupts(ParentHandler):
         self._write = write
         self._notice = notice
         self._is_supervised = is_supervised
-        self.signal_number: int | None = None
+        self.signal_number: int | None = None  # of the first signal, once it has come
         self._loop: asyncio.AbstractEventLoop | None = None
         self._task: asyncio.Task[Any] | None = None
-        self._previous: dict[signal.Signals, Any] = {}
+        self._previous: dict[signal.Signals, Any] = {}  # the handlers to restore
 
     def __enter__(self) -> None:
         if threading.current_thread() is threading.main_thread():

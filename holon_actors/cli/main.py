@@ -24,6 +24,7 @@ from holon_actors.cli.settings import Settings
 
 __all__ = ["cli", "main"]
 
+# The commands with `--log-format`.
 _SERVERS = ("serve", "node", "consume", "coordinator", "worker", "dashboard")
 
 COMPLETION_VARIABLE = "_HOLON_COMPLETE"
@@ -120,8 +121,8 @@ def _suggestion(name: str) -> str:
 
 
 def _final_flush() -> None:
-    """Flush stdout and stderr, or replace them if that fails: the interpreter would flush them
-    again on exit, and change the exit code.
+    """Flush stdout and stderr. If that fails, point the stream at the null device. Otherwise the
+    interpreter's own flush at the exit would fail again, and change the exit code.
     """
     for stream in (sys.stdout, sys.stderr):
         try:
@@ -167,8 +168,9 @@ def cli(ctx: click.Context) -> None:
 def _end_on_term() -> None:
     """Make SIGTERM end this process at once.
 
-    The kernel drops the signal for process 1 of a container unless there is a handler for it, as
-    `run_interruptible` has. Without this one, `holon` would go on importing a flow file and run it.
+    For process 1 of a container, the kernel drops a signal that has no handler. `run_interruptible`
+    installs one only later. Without the handler here, a SIGTERM during the import of a flow file
+    would be lost, and `holon` would go on to run the flow.
     """
     import signal  # noqa: PLC0415 - only for process 1
 

@@ -2,6 +2,9 @@
 
 An ordinary call goes to that node, which routes it to a node that has the flow. A stream needs a
 `Router` in this process, which connects to the flow's nodes directly.
+
+A *mesh* is a set of nodes that serve flows and call each other's. `Access` holds the keys and the
+timeout for reaching a system.
 """
 
 from __future__ import annotations
@@ -26,7 +29,7 @@ from holon_actors.mesh.node_actor import ACTOR_NAME
 from holon_actors.serving import Code, OutcomeUnknown
 
 _ACTOR = f"/user/{ACTOR_NAME}"
-# Seconds for the way to the node and back, in addition to the timeout of the call.
+# Seconds for a request and its response to travel, added to the timeout that the call gets.
 _TRANSIT_S = 1.0
 
 
@@ -73,7 +76,7 @@ async def stream_flow(endpoint: str, call: CallFlow, access: Access) -> AsyncGen
     options = {
         "timeout": access.timeout_s,
         "version": call.version,
-        "plain": True,
+        "plain": True,  # results as plain data, as this process lacks the flow's classes
         "json": call.json,
         "named": call.named,
     }

@@ -1,6 +1,9 @@
 """The verbs of `holon entities`, and the part of `holon dlq` that works on a store.
 
 Each verb reads or changes the store directly, and prints its output. Only `ask` needs a host.
+
+An *entity* is an actor whose state is kept in a store, and a *host* is a process that runs
+entities. A *reminder* is a stored timer, and a *dead letter* is a message that was set aside.
 """
 
 from __future__ import annotations
@@ -98,6 +101,7 @@ class StoredEntities:
             click.echo(text())
 
     async def _check_type(self, entity_type: str) -> None:
+        """Raise `EntityTypeNotFound` unless the type is stored or hosted."""
         types = await entity_queries.entity_types(self._connection, limit=1)
         names = [info.type for info in types]
         if entity_type not in names:
@@ -149,6 +153,7 @@ class StoredEntities:
                 connection, entity_type, key, after, size
             ):
                 if self._as_json:
+                    # The JSON list is printed piece by piece, as the pages arrive.
                     separator = ", " if printed else "["
                     click.echo(f"{separator}{json_line(event)}", nl=False)
                 else:
@@ -169,7 +174,7 @@ class StoredEntities:
         """Ask an entity, and print its reply. Raises as `EntityRef.ask` does."""
         async with client_system(self._access) as system:
             self._engine._given_system = system
-            system._only_asks = True
+            system._only_asks = True  # its shutdown need not wait for messages to be delivered
             # Each attempt to reach a host would log a warning. The ask's error names the cause.
             with only_errors("holon_actors.remote", "holon_transports"):
                 ref = self._engine.ref(entity_type, key)

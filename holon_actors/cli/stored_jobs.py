@@ -3,6 +3,10 @@
 `StoredJobs` has the verbs that list jobs or take one job or flow. `Selection` has those that apply
 to all jobs that match some filters. Values are read as plain data, so only `check` needs the user's
 classes.
+
+A *verb* is the first word after the command, such as `show`. A job's *head* is its main record in
+the store, with its flow and its status. `responding` limits the wait for the store, and
+`time_limit` the wait for a job.
 """
 
 from __future__ import annotations
@@ -51,13 +55,14 @@ if TYPE_CHECKING:
 
 
 RESUMABLE = ("paused", "failed")
-_PAGE = 1_000
+_PAGE = 1_000  # the most jobs in one read of the store
 
 
 async def print_output(jobs: JobStore, job_id: str, after: int, *, as_json: bool) -> None:
     """Print a line of JSON for each value, until the job has finished or paused. With `as_json` the
     line has the whole `Output`. Raises `JobNotFound`, and `BrokenPipeError`.
     """
+    # The steps and attempts for which the note about a new start was printed.
     announced_attempts: set[tuple[str | None, int]] = set()
     async with until_stdout_closes():
         async for update in jobs.streams.follow(job_id, after, plain_value):
@@ -306,6 +311,7 @@ class StoredJobs:
 
 
 def _require_not_finished(job: JobInfo) -> None:
+    """Raise `JobError` if a job has finished in another way than by being cancelled."""
     if job.status in FINISHED and job.status != "cancelled":
         raise JobError(f"job {job.id!r} has already finished: {job.status}")
 
@@ -352,6 +358,7 @@ class Selection:
         async with time_limit("deleting the jobs", self.wait_timeout_s):
             count = await store.selections.delete_all(self.selected, dry_run=self.dry_run)
             matching = await store.listed.count(self.selected)
+        # After a real deletion, only the skipped jobs still match.
         skipped = max(matching - count, 0) if self.dry_run else matching
         verb = "would delete" if self.dry_run else "deleted"
         self._print(jobs, verb, count, {"skipped": skipped})

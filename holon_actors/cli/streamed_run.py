@@ -31,7 +31,7 @@ from holon_actors.typed_values.to_json import plain
 AnyFlow = Flow[Any, Any]
 Show = Callable[[Any], Awaitable[None]]
 
-_LENGTH = struct.Struct("!Q")
+_LENGTH = struct.Struct("!Q")  # precedes each pickled item on the socket
 
 
 class StreamedRun:
@@ -51,10 +51,12 @@ class StreamedRun:
     ) -> Execution[Any]:
         """Queue the flow, with the options and errors of `Engine.submit`."""
         self._may_retry = engine._retries
+        # The placement says where the flow runs. `is_in_process` is true for a worker process.
         placement = engine._isolations.placement_of(streamed, options.get("isolation"), True)
         if not is_in_process(streamed, placement):
             self._execution = submit_stream(engine, streamed, value, self._put, **options)
             return self._execution
+
         address = None if self._show is None else await self._listen(stack)
         reader = _reader_of(streamed)
         placement = engine._isolations.placement_of(streamed, "process", True).of_wrapper(reader)
@@ -75,6 +77,7 @@ class StreamedRun:
         return self._execution.result() or (self._items if is_last else [])
 
     async def _put(self, item: Any) -> None:
+        """Show an item, or add it to the list. A new attempt of the flow starts a new list."""
         attempt = self._execution.attempts
         if attempt != self._attempt:
             self._attempt = attempt
@@ -92,12 +95,14 @@ class StreamedRun:
         await asyncio.sleep(0)  # lets a flow that never waits be cancelled
 
     async def _listen(self, stack: AsyncExitStack) -> str:
+        """Listen for the reader's items until `stack` closes. Returns the socket's path."""
         address = f"{stack.enter_context(TemporaryDirectory(prefix='holon-'))}/items"
         server = await asyncio.start_unix_server(self._receive, address)
         stack.callback(server.close)
         return address
 
     async def _receive(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        """Show each item that the reader sends, and confirm it with one byte."""
         # asyncio would log the cancellation at the end of the command as an error.
         ends = asyncio.IncompleteReadError, OSError, asyncio.CancelledError
         with closing(writer), suppress(*ends):
@@ -123,7 +128,11 @@ def _copy_of(item: Any) -> Any:
 
 @contextmanager
 def _outlet(address: str | None, items: list[Any]) -> Iterator[Callable[[Any], None]]:
-    """Yield a function that adds an item to `items`, or returns once `address` has shown it."""
+    """Yield the function to which the reader passes each item.
+
+    Without an `address`, it adds the item to `items`. Otherwise it sends the item to that socket,
+    and waits until the command has shown it.
+    """
     if address is None:
         yield lambda item: items.append(_copy_of(item))
         return

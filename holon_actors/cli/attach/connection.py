@@ -3,6 +3,9 @@
 There are two kinds of *link*. A local link uses the Unix socket that a system offers on its own
 machine. A thread serves that socket, so it responds even while the event loop is blocked. A remote
 link joins the system as a node, and falls back to the local socket if the node does not respond.
+
+A *node* is an actor system that other systems can reach over the network. `Access` holds the keys
+and the timeout for reaching a system.
 """
 
 from __future__ import annotations
@@ -31,7 +34,7 @@ from holon_actors.cli.output.reporting import note
 from holon_actors.errors import ConfigError, HolonError
 
 _ADMIN = "/system/admin"
-_CLIENT = "holon-cli"
+_CLIENT = "holon-cli"  # the name of this command's own node, unless it has a key
 # The shortest timeout for a local link: the system needs this long to detect a blocked loop.
 _LOCAL_MIN_S = 2.0
 
@@ -84,8 +87,9 @@ class Attached:
         return answer
 
     async def _ask_locally(self, request: Any, limit: float) -> Any:
-        """Ask again through the local socket, if the node is on this machine: a thread responds
-        there even while the node's event loop is blocked.
+        """Repeat a request that has timed out through the node's local socket, which responds even
+        while its event loop is blocked. Raises `NodeNotAnswering` if that fails too, or if the node
+        is on another machine.
         """
         endpoint = self._target.endpoint
         local = None if endpoint is None else _local_system_at(endpoint)
@@ -226,6 +230,8 @@ async def _local_link(system: LocalSystem) -> AsyncIterator[_LocalLink]:
 
 
 class _RemoteLink:
+    """A connection to one actor of another node, through this command's own actor system."""
+
     def __init__(self, admin: ActorRef[Any], label: str, sender: ActorRef[Any]) -> None:
         self._admin = admin
         self._label = label
@@ -260,6 +266,9 @@ async def linked(endpoint: str, path: str, access: Access) -> AsyncIterator[Admi
 async def _remote_link(
     system: ActorSystem, target: AttachTarget, timeout_s: float, path: str = _ADMIN
 ) -> _RemoteLink:
+    """Return a link to the actor at `path`. If the target does not name its system, connect first
+    to learn the name, which is a part of the actor's address.
+    """
     assert target.endpoint is not None
     name = target.peer
     try:

@@ -24,7 +24,7 @@ from holon_actors.typed_values.json_values import exact_json
 
 F = TypeVar("F", bound=Callable[..., Any])
 
-# Seconds for the way to the actor and back, in addition to the time that the actor has.
+# Seconds for a request and its response to travel, added to the timeout that the actor gets.
 _TRANSIT_S = 2.0
 
 

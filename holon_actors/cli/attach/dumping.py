@@ -19,9 +19,9 @@ from holon_actors.cli.attach.targets import Access, AttachTarget
 from holon_actors.cli.attach.views import as_data
 from holon_actors.errors import HolonError
 
-_FORMAT = 1
+_FORMAT = 1  # the version of the dump's layout
 _ACTORS_MAX = 10_000
-_DETAILS_MAX = 100
+_DETAILS_MAX = 100  # the most busy actors whose details are fetched
 
 # The sections of a node's dump, and the request that fetches each.
 _QUESTIONS: dict[str, Any] = {
@@ -77,6 +77,7 @@ async def _add_node(dump: Dump, system: Attached) -> dict[str, Any]:
     for section, question in _QUESTIONS.items():
         answer = await _response_to(dump, system, section, question)
         if system.blocked is not None and "blocked" not in sections:
+            # Note once what blocks the loop. The response within it has its own section.
             sections["blocked"] = as_data(system.blocked) | {"answer": None}
         if answer is not None:
             sections[section] = answer if isinstance(answer, dict) else as_data(answer)
@@ -117,6 +118,7 @@ async def _details(dump: Dump, system: Attached, page: admin.ActorPage) -> list[
 
 
 async def _response_to(dump: Dump, system: Attached, section: str, question: Any) -> Any:
+    """Return the response to a request. If it fails, note that in the dump and return None."""
     loop = asyncio.get_running_loop()
     started = loop.time()
     try:

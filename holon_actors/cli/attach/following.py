@@ -19,8 +19,8 @@ from holon_actors.cli.attach.errors import NodeNotReached
 from holon_actors.cli.attach.targets import Access, AttachTarget, find_target
 from holon_actors.errors import HolonError
 
-_PAUSE_S = 1.0
-_SMALL_REQUEST = ListActors("/system", "path", 0, 1, 1)
+_PAUSE_S = 1.0  # between two attempts to connect, and between two checks
+_SMALL_REQUEST = ListActors("/system", "path", 0, 1, 1)  # lists at most one actor
 
 
 class FollowedSystem:
@@ -30,7 +30,7 @@ class FollowedSystem:
         self.label = target.label
         self._target = target
         self._access = access
-        self._system: Attached | None = None
+        self._system: Attached | None = None  # None while there is no connection
         self._first_connection: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._lost = asyncio.Event()
         self._last_error: Exception = NodeNotReached(target.label, "not connected yet")

@@ -4,6 +4,8 @@ Each line is a command with a connection of its own, so the prompt goes on worki
 is restarted. On a terminal, the prompt has a history and completes verbs and paths, and an error
 ends only its line. Without a terminal, as in a script, the first error ends the prompt with its
 exit code.
+
+A *verb* is the first word of a line, which names the command.
 """
 
 from __future__ import annotations
@@ -27,8 +29,9 @@ from holon_actors.cli.settings import Settings
 # Verbs that are also commands of `holon`.
 VERBS = ("ls", "tree", "ps", "top", "tell", "ask", "stop", "trace", "dump")
 LEAVE = ("quit", "exit")
-_WITH_JSON = ("tell", "ask")
+_WITH_JSON = ("tell", "ask")  # the verbs whose message may be JSON without quotes
 
+# Takes the path of an actor, and returns the paths of its children.
 Complete = Callable[[str], Sequence[str]]
 
 
@@ -117,6 +120,7 @@ class Prompt:
         return ExitCode.OK
 
     def _completions(self, before: str, text: str) -> list[str]:
+        """Complete the word `text`: as a verb if nothing is `before` it, and else as a path."""
         return _paths(text, self.complete) if before.strip() else _verbs(text)
 
 

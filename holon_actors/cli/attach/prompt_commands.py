@@ -24,7 +24,7 @@ from holon_actors.cli.output.rows import rows_of
 from holon_actors.cli.output.table import table_text
 from holon_actors.cli.output.terminal_text import json_line
 
-# Seconds for the way to the actor and back, in addition to the time that the actor has.
+# Seconds for a request and its response to travel, added to the timeout that the actor gets.
 _TRANSIT_S = 2.0
 
 

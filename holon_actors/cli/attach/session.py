@@ -3,6 +3,9 @@
 `run_attached` finds the system, connects to it, and runs the command's coroutine until it ends or
 the user presses Ctrl-C. `confirmed` first asks the user, for commands that change a system which
 the command line does not name.
+
+`Words` are the positional arguments of the command, of which the endpoint names the system.
+`Access` holds the keys and the timeout for reaching a system.
 """
 
 from __future__ import annotations

@@ -22,15 +22,15 @@ if TYPE_CHECKING:
 
 _SOCKET = "unix://"
 _HOST_AND_PORT = re.compile(r"[^/\s]+:\d+")
-_JSON_STARTS = frozenset('{["-0123456789')
+_JSON_STARTS = frozenset('{["-0123456789')  # a word that starts like this is a message
 
 
 @dataclass(frozen=True, kw_only=True)
 class Access:
     """The keys for reaching a node, and the seconds to wait for each response."""
 
-    key: str | None = None
-    authorized: str | None = None
+    key: str | None = None  # the file with the secret key, from `--security`
+    authorized: str | None = None  # the directory with the public keys of trusted nodes
     insecure: bool = False  # allows connections to other machines without keys
     timeout_s: float = 5.0
 
@@ -50,7 +50,7 @@ class AttachTarget:
     expected name of the system; None accepts any.
     """
 
-    label: str
+    label: str  # names the system in messages
     local: LocalSystem | None = None
     endpoint: str | None = None
     peer: str | None = None
@@ -88,6 +88,7 @@ def actor_in(words: tuple[str, ...]) -> tuple[Words, str]:
 
 
 def _is_endpoint(word: str) -> bool:
+    """Return whether the first word names a system, and not an actor's path or a JSON message."""
     if "://" in word or word.isdigit():
         return True
     return not (word.startswith("/") or word[:1] in _JSON_STARTS)
@@ -128,6 +129,7 @@ def _check(endpoint: str) -> None:
 
 
 def _of_address(text: str) -> AttachTarget:
+    """Return the system of `holon://name@host:port`, or the local system of `holon://name`."""
     name, at_sign, endpoint = text.removeprefix("holon://").partition("@")
     if not at_sign:
         return _local(name)
@@ -144,6 +146,7 @@ def _local(word: str | None) -> AttachTarget:
     systems = local_systems()
     matches = [system for system in systems if word in _names_of(system)]
     if not matches:
+        # Look in the other directories in which systems of this user may have their sockets.
         systems += systems_elsewhere()
         matches = [system for system in systems if word in _names_of(system)]
     if not matches:

@@ -24,6 +24,7 @@ from holon_actors.errors import HolonError
 Ask = Callable[[Any], Awaitable[Any]]
 
 _ROWS_MAX = 500
+# The keys of any row.
 _COLUMNS = tuple(row_cells(ActorRow("", "", "", 0, 0, 0, None, None, None, 0)))
 
 

@@ -2,6 +2,9 @@
 
 A *trial* is one run of the job on a store in memory. The first trial has no crash. With
 `--crashes`, each further trial crashes one commit later, until the job ends before the crash.
+
+A durable job saves its progress in *commits* to its store. After a crash, a new engine takes the
+job over from the last commit. A *step* is one call of a flow within the job.
 """
 
 from __future__ import annotations
@@ -52,6 +55,7 @@ class JobTrial:
     async def run(self, case: Case, value: Any) -> JobEnd:
         """Submit the job, send the events of the case, and run the job to its end."""
         flow = self._flow
+        # A flow without a name of its own is called like its combinator, such as `map`.
         name = "flow" if flow.meta.name == flow.body.kind else flow.meta.name
         try:
             async with CaseEngine({name: flow}, self._steps) as engine:
@@ -114,6 +118,7 @@ async def try_as_job(
 
 
 async def _end_of(trial: JobTrial, flow: Flow[Any, Any], case: Case) -> JobEnd:
+    """Run a trial within the case's timeout. A timeout or missing input becomes the error."""
     try:
         value = input_when_none_given(flow) if case.input is MISSING else case.input
         async with time_limit(f"flow {flow.meta.name!r}", case.timeout_s):

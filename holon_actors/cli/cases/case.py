@@ -1,6 +1,9 @@
 """Test cases: reads them from parsed JSON, and decides whether a result or error satisfies a case.
 
 Pure: JSON in, `Case` records and reasons out. Flows are run elsewhere, in `suite.py`.
+
+A cell of a CSV file can have two *readings*: `5` is a number or a string. Its `Document` has the
+first reading as `value`, and the second as `other`.
 """
 
 from __future__ import annotations
@@ -128,7 +131,8 @@ def _parse(entry: Any, index: int, where: str) -> Case:
     if not isinstance(entry, dict):
         raise CaseFileError(place, f"expected an object, got {_kind(entry)}")
     _check_keys(entry, place)
-    # The input keeps its marks for bytes and exact numbers, as it is fitted to the flow later.
+    # The parser has marked bytes and exact numbers in the values. Only the input keeps these marks,
+    # which are needed later to convert it to the flow's types.
     case_input = entry.get("input", MISSING)
     entry = without_marks({**entry, "input": None})
     return Case(
@@ -214,6 +218,7 @@ def _is_event(event: Any) -> bool:
 
 
 def _kind(value: Any) -> str:
+    """Describe a JSON value for an error message."""
     match value:
         case None:
             return "null"
@@ -248,6 +253,7 @@ def case_entries(document: Document, where: str) -> Any:
 
 
 def _entry(row: Mapping[str, str], where: str) -> dict[str, Any]:
+    """Return a row of a CSV file as the object that describes a case."""
     entry: dict[str, Any] = {key: cell for key, cell in row.items() if cell}
     for key in entry.keys() & _JSON_CELLS:
         parsed = inline_document(row[key], f"{where}, key {key!r}", exact=True)

@@ -18,7 +18,7 @@ from holon_actors.flows.signatures.json_input import UnknownKey
 
 Status = Literal["passed", "failed", "skipped"]
 
-VALUE_LIMIT = 300
+VALUE_LIMIT = 300  # the most characters of a value or reason in the text report
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -29,9 +29,9 @@ class CaseOutcome:
     flow: str
     status: Status
     duration_s: float = 0.0
-    reason: str = ""
-    places: list[Difference] = field(default_factory=list)
-    unknown_keys: tuple[UnknownKey, ...] = ()
+    reason: str = ""  # why the case has failed
+    places: list[Difference] = field(default_factory=list)  # where the result differs
+    unknown_keys: tuple[UnknownKey, ...] = ()  # keys of the input that no field takes
     crashes: int | None = None  # with `--crashes`, the number of runs that had a crash
     notes: tuple[str, ...] = ()
 

@@ -33,10 +33,10 @@ Finding = tuple[str, list[Difference]]
 class Suite:
     """Test cases with their flows, and the options for running them."""
 
-    trials: list[tuple[Flow[Any, Any], Case]]
+    trials: list[tuple[Flow[Any, Any], Case]]  # each case, with the flow that it tests
     plan: RunOptions
     fail_fast: bool = False
-    crashes: bool = False
+    crashes: bool = False  # run each case as a job, with a crash after each commit
 
 
 async def run_suite(suite: Suite, advance: Callable[[], None]) -> list[CaseOutcome]:
@@ -83,13 +83,16 @@ async def _run_case(engine: Engine, flow_input: FlowInput, case: Case, suite: Su
 
 
 def _fitted(flow_input: FlowInput, case_input: Any) -> FittedInput:
+    """Convert the input of a case to the flow's types."""
     document = case_input if isinstance(case_input, Document) else Document(case_input)
+    # The parser's marks for bytes and exact numbers are only for flows that take such values.
     if not flow_input.types.exact:
         document = replace(document, value=without_marks(document.value))
     return flow_input.fit(document)[0]
 
 
 async def _finding(engine: Engine, flow: Flow[Any, Any], case: Case, plan: RunOptions) -> Finding:
+    """Run a case as an ordinary execution, and judge its result or error."""
     try:
         value = input_when_none_given(flow) if case.input is MISSING else case.input
         run = await run_flow(engine, flow, value, replace(plan, timeout_s=case.timeout_s))

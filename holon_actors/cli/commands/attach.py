@@ -19,7 +19,7 @@ from holon_actors.cli.output.terminal_text import json_line
 from holon_actors.cli.settings import Settings
 from holon_actors.errors import HolonError
 
-COMPLETION_S = 1.0
+COMPLETION_S = 1.0  # the longest wait for the paths that Tab completes
 COMPLETIONS_MAX = 1_000
 
 _EPILOG = """
@@ -128,6 +128,7 @@ def _endpoint_word(target: AttachTarget) -> str:
 
 
 def _options(access: Access, timeout: float | None, as_json: bool) -> list[str]:
+    """Return the options of this command as arguments, for the command of each line."""
     options = ["--json"] if as_json else []
     if timeout is not None:
         options += ["--timeout", str(timeout)]

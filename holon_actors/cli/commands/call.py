@@ -70,13 +70,14 @@ def command(
     flow_input = untyped_input_of(sources, max_input, input_format, as_json=as_json)
     data = None if flow_input.value is NO_INPUT else flow_input.value
     call = CallFlow(
-        1,
+        1,  # the number of the call; this command makes only one
         service,
         without_marks(data),
         version,
         access.timeout_s,
         idempotency_key,
-        route=True,
+        route=True,  # the node passes the call on if it does not serve the flow
+        # Bytes and numbers with many digits are also sent as JSON text, which keeps them.
         json=exact_json(data) if is_exact(data) else "",
         named=flow_input.is_named,
         no_input=flow_input.value is NO_INPUT,

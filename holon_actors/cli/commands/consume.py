@@ -121,7 +121,9 @@ def command(
 
 
 def _drain_s(default_s: float, flow_timeout: float) -> float:
-    """Return a drain timeout that lets a flow finish which has just started."""
+    """Return a drain timeout that is long enough for a message whose flow has only just started
+    when the shutdown begins.
+    """
     from holon_actors.integrations.consuming import settings  # noqa: PLC0415  # keeps startup fast
 
     return max(default_s, min(flow_timeout + settings.WRITE_S, settings.GRACE_MAX_S))

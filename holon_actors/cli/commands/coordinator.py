@@ -17,8 +17,9 @@ from holon_actors.cli.servers.serving import ServingOptions, serve, serving_opti
 from holon_actors.distributed import Consensus, Coordinator
 from holon_actors.mesh.balancing import StrategyName
 
-# The number of allocations between two garbage collections. A job's objects outlive the default of
-# 700, and would be examined again and again. Raising it is safe, as no user code runs here.
+# The number of allocations between two garbage collections. With Python's default of 700, a job's
+# objects would survive many collections, and be examined again and again. Raising the number is
+# safe, as no user code runs in a coordinator.
 _YOUNG_OBJECTS = 50_000
 
 

@@ -123,8 +123,10 @@ def command(
 
 
 def _has_implicit_system(ctx: click.Context) -> bool:
-    """Return whether the only local system is shown beside the store. HOLON_STORE is usually set
-    for other commands, so it does not hide that system.
+    """Return whether to show a local system beside the store, although no ENDPOINT names it.
+
+    That needs exactly one local system, and a store that does not come from `--store`. HOLON_STORE
+    is usually set for other commands, so it does not mean that the user wants only the store.
     """
     from holon_actors.actors.admin import local_systems  # noqa: PLC0415  # keeps startup fast
 

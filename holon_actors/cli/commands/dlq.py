@@ -1,7 +1,9 @@
 """`holon dlq`: manage the messages in a dead-letter queue.
 
-The queue is a topic or stream of a broker, or the dead letters of a store's entities. Both kinds
-are turned into the same JSON form, a `Letter`, before they are printed.
+A *dead letter* is a message that was set aside because it kept failing. The queue is a topic or
+stream of a broker (Kafka or Redis), or the dead letters of a store's *entities*, which are actors
+with a stored state. Both kinds are turned into the same JSON form, a `Letter`, before they are
+printed.
 """
 
 from __future__ import annotations
@@ -34,7 +36,7 @@ if TYPE_CHECKING:
 Letter = dict[str, Any]
 
 _VERBS = dict.fromkeys(("list", "show", "replay", "drop"), Verb("[ID...]"))
-_PAST_TENSE = {"replay": "replayed", "drop": "dropped"}
+_PAST_TENSE = {"replay": "replayed", "drop": "dropped"}  # the verbs that change the queue
 
 _EPILOG = """
 With --store, `replay` removes a dead letter and puts its message behind those that wait for the
@@ -105,11 +107,13 @@ def command(
             selected = await stored_dead_letters(store, action, ids, limit)
             return [letter | {"time": _time(letter["time"])} for letter in selected]
 
+    # With `acts`, the selected dead letters are replayed or dropped. Otherwise they are only read.
     acts = verb in _PAST_TENSE and not dry_run
     may_ask = acts and verb == "drop" and not yes and not as_json
     must_confirm = may_ask and _is_terminal()
     selected = run_interruptible(ask(ids, acts=acts and not must_confirm))
-    # The question comes between two runs of the event loop: within one, Ctrl-C would not end it.
+    # To confirm, the first run has only read the dead letters, and a second run drops them. The
+    # question is asked between the two, because Ctrl-C could not interrupt it within a run.
     if must_confirm and selected:
         click.confirm(f"drop {counted(len(selected), 'dead letter')}?", abort=True, err=True)
         selected = run_interruptible(ask([letter["id"] for letter in selected], acts=True))

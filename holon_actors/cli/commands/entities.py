@@ -2,6 +2,9 @@
 
 This module checks the command line and reads the files that it names. `stored_entities.py` does the
 work of each verb.
+
+An *entity* is an actor whose state is kept in a store, and a *host* is a process that runs
+entities. A *verb* is the first word after the command, such as `show`.
 """
 
 from __future__ import annotations

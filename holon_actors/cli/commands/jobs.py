@@ -2,6 +2,9 @@
 
 This module checks the command line, and holds the verbs for a coordinator. `stored_jobs.py` holds
 those for a store. `_VERBS` says which arguments and options each verb takes.
+
+A *verb* is the first word after the command, such as `show`. A *coordinator* distributes the tasks
+of its jobs to the workers of a cluster. A *store* is the database of durable jobs.
 """
 
 from __future__ import annotations
@@ -65,7 +68,8 @@ BAR_S = 0.2  # between two updates of the progress bar
 @dataclass(frozen=True)
 class _JobVerb(Verb):
     of: tuple[str, ...] = ("store",)  # the verb works with a "store", a "coordinator" or both
-    # Scripts written for 0.2.0 repeat these options, and the last value counts.
+    # The options that may be given several times, of which the last value counts. Scripts written
+    # for 0.2.0 rely on that.
     repeatable: tuple[str, ...] = ()
 
 
@@ -281,6 +285,7 @@ def _check_words(verb: str, rest: list[str], options: dict[str, Any], *, has_sto
     if not has_store and "coordinator" not in _VERBS[verb].of:
         raise click.UsageError(f"`holon jobs {verb}` {durable.NEEDS_STORE}")
     if not has_store:
+        # With a coordinator, only the list (the empty verb) has filters, and only these two.
         filters = [name for name in FILTERS if verb or name not in ("status", "flow")]
         durable.reject([*filters, "dry_run"], durable.NEEDS_STORE)
     if "dry_run" in _VERBS[verb].options:
@@ -294,6 +299,7 @@ def _check_words(verb: str, rest: list[str], options: dict[str, Any], *, has_sto
 def _check_selection(
     verb: str, rest: list[str], options: dict[str, Any], *, has_store: bool
 ) -> None:
+    """Raise UsageError unless the jobs are selected by either one ID or filters."""
     has_filter = any(options[name] is not None for name in FILTERS)
     id_count = 0 if has_filter else 1
     if len(rest) != id_count:
@@ -312,6 +318,7 @@ def wait_timeout_of(timeout_s: float) -> float | None:
 def _with_store(
     address: str, verb: str, rest: list[str], timeout_s: float, options: dict[str, Any]
 ) -> None:
+    """Carry out a verb on a store, and exit with its code if that is not 0."""
     from holon_actors.cli.store_client import client_at
     from holon_actors.cli.stored_jobs import StoredJobs
 
@@ -382,6 +389,7 @@ def _action(verb: str, rest: list[str], timeout_s: float, options: dict[str, Any
 async def _ask_coordinator(
     where: str, verb: str, rest: list[str], access: Access, options: dict[str, Any]
 ) -> str:
+    """Carry out a verb on a coordinator. Returns the text that is still to be printed."""
     as_json = options["as_json"]
     follow = options["follow"]
     async with cluster_at(where, access) as cluster:

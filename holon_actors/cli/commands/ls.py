@@ -64,6 +64,8 @@ def command(words: tuple[str, ...], systems: bool, access: Access, as_json: bool
 
     async def look(system: Attached) -> None:
         path = parsed.path or TOP
+        # The roots are not actors, so their level 0 already has the top-level actors. For any other
+        # path, level 0 is the actor itself.
         levels = 0 if path.strip("/") in ("", "user", "system") else 1
         page: admin.ActorPage = await system.ask(admin.ListActors(path, "path", 0, LIMIT, levels))
         _show(page, path, as_json)

@@ -1,4 +1,8 @@
-"""`holon mesh`: show the services of a mesh, as one of its nodes sees them."""
+"""`holon mesh`: show the services of a mesh, as one of its nodes sees them.
+
+A *mesh* is a set of nodes that serve flows and call each other's. A *service* is a flow by its
+name, and its *endpoints* are the nodes that serve it.
+"""
 
 from __future__ import annotations
 

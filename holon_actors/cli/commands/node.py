@@ -1,4 +1,8 @@
-"""`holon node`: serve the flows of a file to the mesh, and host its actors for other nodes."""
+"""`holon node`: serve the flows of a file to the mesh, and host its actors for other nodes.
+
+The *mesh* is the set of nodes that serve flows and call each other's. A *seed* is the address of a
+system through which this node joins a cluster of actor systems.
+"""
 
 from __future__ import annotations
 
@@ -34,6 +38,7 @@ JSON of `node`: as for `holon serve`, and `actors` and `labels` if it has any.
 
 
 def _seeds(_context: click.Context, _option: click.Parameter, values: Any) -> tuple[str, ...]:
+    """Return the addresses of all `--join` options, split at commas. Raises BadParameter."""
     parts = [part.strip() for part in ",".join(values).split(",")]
     seeds = tuple(part for part in parts if part)
     if values and not seeds:

@@ -2,6 +2,9 @@
 
 A member is an actor, `/user/raft:GROUP`, and is asked through `/system/admin`. So local systems,
 keys, time limits and exit codes work as for `holon ask`.
+
+A Raft *group* keeps one log on several members, of which the elected *leader* decides on all
+changes.
 """
 
 from __future__ import annotations
@@ -33,13 +36,13 @@ from holon_actors.distributed.consensus.wire.requests import objection_to
 T = TypeVar("T")
 Words: TypeAlias = tuple[str, ...]
 
-# Seconds for the way to the member and back, in addition to the time that the member has.
+# Seconds for a request and its response to travel, added to the timeout that the member gets.
 _TRANSIT_S = 2.0
 _ACTORS_MAX = 20_000
-_PAUSE_S = 0.1
+_PAUSE_S = 0.1  # between two attempts while there is no leader
 # Rejections that end when a leader has been elected.
 _TEMPORARY = frozenset({reasons.NO_LEADER, reasons.NOT_LEADER, reasons.NOT_READY})
-# Rejections that would only be repeated.
+# Rejections that no retry can change.
 _PERMANENT = frozenset(
     {reasons.DUPLICATE_MEMBER, reasons.LAST_VOTER, reasons.NOT_A_MEMBER, reasons.TOO_LARGE}
 )
@@ -85,6 +88,7 @@ class MemberAddress:
             await asyncio.sleep(_PAUSE_S)
 
     async def _ask_once(self, request: Any) -> Any:
+        """Ask this member. If it rejects the request because another member leads, ask that one."""
         answers = await self.ask(request)
         rejection = _rejection(answers)
         leader = answers["leader"]
@@ -98,6 +102,7 @@ class MemberAddress:
     def _declined(self, rejection: dict[str, Any], leader: str) -> Declined:
         reason = rejection["reason"]
         text = str(ChangeRefused(self.group, reason, rejection["detail"]))
+        # `unknown` means that the member cannot tell whether the request was carried out.
         if rejection["unknown"]:
             text += "; the change may still have been applied"
         if reason == reasons.NOT_LEADER and leader:
@@ -117,6 +122,7 @@ def _target(member: str, url: str) -> AttachTarget:
 
 
 def _rejection(answers: dict[str, Any]) -> dict[str, Any] | None:
+    """Return the `Refusal` in a member's response, as plain data, or None if it has accepted."""
     outcome = answers["outcomes"][0]
     refused = isinstance(outcome, dict) and outcome.get("type") == wire_name(Refusal)
     return outcome if refused else None

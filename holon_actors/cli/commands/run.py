@@ -150,6 +150,7 @@ def command(
     check_writable(output)
     files = RunFiles(report, trace_file)
     files.check()
+
     with load_limit(f"loading {target!r}", timeout):
         flow = load_one(target)
     value = input_of(flow, sources, max_input, input_format, as_json=as_json, each=each)
@@ -159,6 +160,7 @@ def command(
     plan = RunOptions(trace=trace or report is not None, timeout_s=timeout, **limits)
     if caller is not None:
         click.get_current_context().with_resource(as_caller(caller))
+
     form = "json" if as_json else form
     prints_items = is_generator(flow) and not each and output is None and form != "table"
     if cluster is None and prints_items:

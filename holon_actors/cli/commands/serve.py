@@ -85,6 +85,7 @@ def command(
     if proto:
         _print_proto(target, protocols)
         return
+
     mesh_options = strongest(click.get_current_context(), "port", "bind")
     if len(mesh_options) > 1:
         raise click.UsageError("specify either --mesh or --bind")
@@ -94,17 +95,20 @@ def command(
         raise click.UsageError(
             "--processes does not work with --mesh or --bind: start several nodes instead"
         )
+
     dashboard = dashboard_of(options, protocols.tokens)
     if dashboard is not None and dashboard.tokens and not (protocols.http or protocols.grpc):
         protocols = replace(protocols, tokens=None)  # the tokens are for the dashboard alone
     protocols.check()
     settings = settings_of(options)
     check_shared_store(processes, settings)
+    # `process` is None unless this is a child of a supervisor for `--processes`.
     process = ServedProcess.of_environment()
     node = NodeOptions.of(target, options)
     serving = ServingOptions.of(options)
     if dashboard and not process:  # with --processes, the supervising process has the dashboard
         serving = replace(serving, dashboard=dashboard.with_store(settings))
+
     if reload and process is None:
         run_reloading(target, (), ["inspect", target], dashboard)
     elif processes is not None and process is None:
@@ -122,6 +126,7 @@ def _supervise(
     node: NodeOptions,
     serving: ServingOptions,
 ) -> None:
+    """Run `count` child processes that serve the flows, until a signal ends them."""
     from holon_actors.cli.servers import process_group  # noqa: PLC0415  # keeps startup fast
 
     settings = process_group.GroupSettings(

@@ -11,7 +11,7 @@ from holon_actors.cli.attach.targets import Access, actor_in
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.terminal_text import json_line
 
-# Seconds for the way to the actor and back, in addition to the time that the actor has.
+# Seconds for a request and its response to travel, added to the timeout that the actor gets.
 TRANSIT_S = 2.0
 
 

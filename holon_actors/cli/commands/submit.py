@@ -144,6 +144,7 @@ def command(
 
 
 def _flow_and_items(target: str, options: dict[str, Any]) -> tuple[Flow[Any, Any], Any]:
+    """Load the flow of a file, and return it with its input, which is a list with `--each`."""
     each = options["each"]
     keep_going = options["keep_going"]
     check_each(each, keep_going, partition=options["partition"], reduce=options["reduce"])
@@ -205,6 +206,8 @@ async def _submit_to_store(
     settings = _submit_options(options)
     job = new_job(options["job_id"] or uuid4().hex, uuid4().bytes, flow, value)
     settings.apply_to(job.head)
+    # With `--if-queued skip` or `replace`, an existing job may take the place of this one, so the
+    # id is not known yet.
     own_id = job.head.id if settings.if_queued == "append" else None
     async with client_at(address, timeout_s, create=True) as engine:
         jobs = StoredJobs(engine, timeout_s, options["as_json"])

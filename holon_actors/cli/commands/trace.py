@@ -27,7 +27,7 @@ from holon_actors.cli.output.terminal_text import json_line
 from holon_actors.errors import HolonError
 
 READ_EVERY_S = 0.1
-END_S = 1.0
+END_S = 1.0  # the longest wait for the node to end the trace
 TOP = "/user"
 
 _EPILOG = """
@@ -88,10 +88,10 @@ class _Follower:
 
     def __init__(self, path: str, count: int | None, as_json: bool) -> None:
         self._path = path
-        self._left = count
+        self._left = count  # the number of records still to print, or None without a limit
         self._as_json = as_json
-        self._untraced: set[str] = set()
-        self.has_gaps = False
+        self._untraced: set[str] = set()  # actors whose children were reported as not traced
+        self.has_gaps = False  # some messages are missing from the output
 
     async def follow(self, system: Attached) -> None:
         """Print records until `count` is reached or the task is cancelled."""

@@ -3,6 +3,10 @@
 Without a store, the process runs a `CommandWorker`, which replaces itself after `--max-tasks`. With
 `--store` it runs a `StoreWorker`, or with `--reload` or `--processes` it supervises child processes
 that do.
+
+A *coordinator* splits jobs into tasks for its workers. A *store* is the database of durable jobs,
+from which workers take jobs themselves. A `Handover` is what a worker passes to the process that
+replaces it, such as its ports.
 """
 
 from __future__ import annotations
@@ -144,8 +148,9 @@ def command(
     if store is not None:
         _run_jobs(target, packages, store, options | {"name": name or "worker", "bind": bind})
         return
+
     launch = Launch()
-    received = Handover.receive()
+    received = Handover.receive()  # None unless this process has replaced an earlier one
     serving = replace(ServingOptions.of(options), captures_info=True)
     handover = received or Handover(bind=bind, health=serving.health)
     # Choose the dashboard's port now, so that it stays the same after each restart.
@@ -195,6 +200,7 @@ def _reject_options_of_store(options: dict[str, Any]) -> None:
 def _run_jobs(
     target: str | None, packages: Sequence[str], store: StoreSettings, options: dict[str, Any]
 ) -> None:
+    """Run the jobs of a store: in this process, or in child processes that it supervises."""
     from holon_actors.cli.servers.durable_file import load_durable  # noqa: PLC0415  # keeps startup fast
     from holon_actors.cli.servers.reloading import is_load_check  # noqa: PLC0415
     from holon_actors.cli.servers.served_process import ServedProcess  # noqa: PLC0415
@@ -213,6 +219,7 @@ def _run_jobs(
     if options["exclusive"] and not options["labels"]:
         raise click.UsageError("--exclusive requires --label")
     process = ServedProcess.of_environment()
+    # With `--reload`, a process is started only to check that the changed code can be loaded.
     if is_load_check():
         load_durable(target, packages)
     elif process is None and options["reload"]:
@@ -245,6 +252,7 @@ def _supervise(
 def _run_engine(
     file: DurableFile, store: StoreSettings, process: ServedProcess | None, options: dict[str, Any]
 ) -> None:
+    """Run the jobs in this process. `process` is its link to the supervisor, if it has one."""
     from holon_actors.cli.servers.store_worker import StoreWorker, SupervisedWorker  # noqa: PLC0415
 
     overrides = {"max_concurrency": options["concurrency"], "isolation": options["isolation"]}
@@ -271,7 +279,10 @@ def _run_engine(
 
 
 def _load(target: str | None, packages: Sequence[str], handover: Handover) -> list[Flow[Any, Any]]:
-    """Return the flows, and note their sources for the processes that start later."""
+    """Return the flows, and note their source code in the handover.
+
+    A process that replaces this one imports that code, even if the files have changed since.
+    """
     pin_sources(handover.sources)
     flows = flows_of_worker(target, packages, has_store=False)
     if target is not None:

@@ -2,6 +2,9 @@
 
 `LiveRun` translates the prompt's words into calls of a blocking `Debugger`. `RecordedFlow` in
 `stops.py` offers the same moves for a recording.
+
+A *node* is one part of the flow's graph. A *move* is a command that lets the flow go on, such as
+`step`, and a `Stop` is the place where it pauses or ends.
 """
 
 from __future__ import annotations
@@ -43,7 +46,8 @@ class LiveRun:
         return self
 
     def __exit__(self, *exc_info: object) -> None:
-        # A function that blocks cannot be cancelled. It ends with the process.
+        # A function that blocks cannot be cancelled, and `stop` would wait for it. So `stop` gets a
+        # thread and a time limit, and such a function ends with the process.
         ending = threading.Thread(target=self._debugger.stop, name="debugger stop", daemon=True)
         ending.start()
         ending.join(_END_S)
@@ -113,6 +117,7 @@ class LiveRun:
         return self._debugger.run(value, stop_first=True)
 
     def _go(self, way: Callable[[], DebugState]) -> Stop:
+        """Make a move, and return where the flow has stopped. Raises FlowTimedOut."""
         try:
             return self._stop(way())
         except TimeoutError as error:

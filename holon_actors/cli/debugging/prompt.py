@@ -109,8 +109,10 @@ def _help() -> str:
 
 @contextmanager
 def _responses_only(is_terminal: bool) -> Iterator[TextIO]:
-    """Yield the stream for responses. What the flow prints goes to stderr, also between commands,
-    unless a person reads both.
+    """Yield the stream for the responses to commands.
+
+    Without a terminal, a program reads stdout, so everything that the flow prints goes to stderr
+    for the whole session. On a terminal nothing is redirected.
     """
     if is_terminal:
         yield sys.stdout

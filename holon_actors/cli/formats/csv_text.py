@@ -20,7 +20,7 @@ _NUMBER = re.compile(r"\s*[-+]?\d+([.,]\d+)?\s*", re.ASCII)
 _UNCLEAR = re.compile(
     r"""(?:^|[;\t|])[ "]*([-+]?\d{1,3}\.\d{3})[ "]*(?=[;\t|\r\n]|$)""", re.MULTILINE
 )
-_SAMPLE_ROWS = 50
+_SAMPLE_ROWS = 50  # the number of rows from which the delimiter is detected
 
 Row = tuple[int, list[str]]  # the number of the row's first line, and its cells
 
@@ -32,7 +32,7 @@ def parse_csv(text: str, where: str) -> tuple[list[dict[str, str]], tuple[str, .
     """
     sep_line = _SEP_LINE.match(text)
     if sep_line:
-        skipped = sep_line.group().count("\n")
+        skipped = sep_line.group().count("\n")  # lines before `body`, for line numbers in errors
         body = text[sep_line.end() :]
         delimiter = sep_line.group(1)
     else:
@@ -60,9 +60,11 @@ def _note_on(unclear: re.Match[str], skipped: int) -> str:
 
 
 def _has_blanks_after_delimiters(text: str, rows: list[Row]) -> bool:
-    """Return whether the file has a blank after each delimiter, which is no part of the cell.
+    """Return whether the file has a space after each delimiter, as in `a, b`, which is no part of
+    the cell.
 
-    The signs are that all names in the header start with a blank, or that a quote follows one.
+    The signs are that all names in the header but the first start with a space, or that some cell
+    starts with a space and then a quote.
     """
     if not rows:
         return False
@@ -100,6 +102,7 @@ def _rows(
 
 
 def _with_lines(reader: Iterator[list[str]], skipped: int) -> Iterator[Row]:
+    """Yield each row that is not blank, with the number of its first line."""
     line = skipped + 1
     for row in reader:
         # Blank rows are skipped. `[""]` is not blank: the reader returns it only for a quoted empty

@@ -2,6 +2,9 @@
 
 The format follows from the ending of the file's name, and is JSON without a known ending. A `.gz`
 at the end is left aside, as compression is recognized by the content.
+
+With `exact`, numbers keep all their digits, and strings that stand for bytes are marked.
+`InputTypes.fit` later *fits* such a value: it converts it to the types of a flow.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Parses JSON, JSON Lines and TOML, and makes numbers for all formats.
 
-With `exact`, numbers keep all their digits, and texts that stand for bytes are marked, until
-`InputTypes.fit` has fitted the value to a flow.
+With `exact`, numbers keep all their digits, and base64 strings that stand for bytes are marked.
+`InputTypes.fit` later converts both to the types that a flow takes, such as `Decimal` or `bytes`.
+In all functions, `where` names the source of the text for errors.
 """
 
 from __future__ import annotations
@@ -71,6 +72,7 @@ def _decoder(*, exact: bool) -> json.JSONDecoder:
 
 
 def _parse(text: str, where: str, decoder: json.JSONDecoder, line: int | None) -> Any:
+    """Parse one JSON value. `line` is its number in JSON Lines, or None for a whole document."""
     format_name = "JSON" if line is None else "JSON Lines"
     if not text.strip():
         raise InputRejected(where, f"not {format_name}: empty")

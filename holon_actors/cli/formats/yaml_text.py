@@ -4,6 +4,8 @@ YAML 1.1 and 1.2 read some plain scalars differently: `no` is false or a string,
 Such a scalar stays a string, and a note reports that; the types of a flow make a number or a truth
 value of it. Keys are always text, as written. The values are built from the parser's events,
 without recursion.
+
+An *anchor* (`&name`) names a value, and an *alias* (`*name`) repeats it.
 """
 
 from __future__ import annotations
@@ -27,6 +29,7 @@ _INTEGER = re.compile(r"[-+]?(0|[1-9][0-9]*)")
 _HEXADECIMAL = re.compile(r"0x[0-9a-fA-F]+")
 _FLOAT = re.compile(r"[-+]?(?=\.?[0-9])(0|[1-9][0-9]*)?\.([0-9]+([eE][-+][0-9]+)?)?")
 _NOT_FINITE = re.compile(r"[-+]?\.(inf|Inf|INF)|\.(nan|NaN|NAN)")
+# Plain scalars on which YAML 1.1 and 1.2 disagree.
 _UNCLEAR = re.compile(
     r"yes|no|on|off|[-+]?(0[0-9_]+|0o[0-7]+|0b[01_]+|[0-9][0-9_]*(\.[0-9_]*)?([eE][-+]?[0-9]+)?)",
     re.IGNORECASE,
@@ -86,10 +89,10 @@ class _Builder:
         self.values_max = values_max
         self._where = where
         self._parse_float = parse_float
-        self._open: list[_OpenCollection] = []
+        self._open: list[_OpenCollection] = []  # the outermost comes first
         # For each anchor: its value, and the number of values within that.
         self._anchors: dict[str, tuple[Any, int]] = {}
-        self._unclear: list[tuple[int, str]] = []
+        self._unclear: list[tuple[int, str]] = []  # the line and the text of each unclear scalar
 
     def notes(self) -> Iterator[str]:
         """Yield a line for each of the first unclear values."""
@@ -125,6 +128,7 @@ class _Builder:
                 raise self._rejected(event, f"duplicate key {event.value!r}")
             return
         self._check_tag(event, "str")
+        # `implicit[0]` is true for a plain scalar, whose type follows from its text.
         value = self._plain(event) if event.implicit[0] else event.value
         self._count(event, 1)
         self._add(event, value, 1, event.anchor)

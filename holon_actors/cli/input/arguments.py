@@ -10,6 +10,8 @@ A value is read as the first of these that it can be:
 
 A value can have two *readings*: `2024` is valid as an `int` and as a `str`. The second reading is
 used if the flow rejects the first. To *fit* a value is to convert it to the flow's types.
+
+A flow's parameters have the *shape* "many" if its input is unpacked into several arguments.
 """
 
 from __future__ import annotations
@@ -40,7 +42,7 @@ class FlowInput:
         self.types = InputTypes(flow)
         self.parameters = parameters_of(flow.signature)
         self._limit = limit
-        self._form = form
+        self._form = form  # the format of `--input-format`, if it was given
 
     def read(self, source: str) -> tuple[FittedInput, tuple[str, ...]]:
         """Return the input, and notes on what could be read in two ways. An invalid value
@@ -96,10 +98,10 @@ class FlowInput:
         become null, then are left out so that the field's default applies, and last are empty text
         again.
         """
-        # The columns that have reached each stage.
-        nulls: set[Any] = set()
-        left_out: set[Any] = set()
-        texts: set[Any] = set()
+        # The columns that have reached each stage. A column stays in the sets of earlier stages.
+        nulls: set[Any] = set()  # stage 1: null
+        left_out: set[Any] = set()  # stage 2: left out
+        texts: set[Any] = set()  # stage 3: empty text again
         filled = document
         fields = self.types.field_names()
         # This takes several rounds, as a flow that runs for each row reports one column at a time.
@@ -132,6 +134,7 @@ class FlowInput:
         return [document.value] if would_unpack else document.value
 
     def _document(self, source: str) -> Document:
+        """Read one value of `--input`: stdin, a file, JSON or plain text."""
         if not source:
             raise InputRejected(
                 _INLINE, """empty: pass a file, -, JSON or text; for an empty string, pass '""'"""
@@ -147,6 +150,7 @@ class FlowInput:
         return inline_document(source, _INLINE, exact=self.types.exact) or self._text(source)
 
     def _file(self, source: str) -> Document:
+        """Read an existing file. If its name could also be meant as text, say how to pass that."""
         names = self.parameters.inputs
         hint = ""
         if not looks_like_file(source) and names and self._accepts(Document(source)):
@@ -173,6 +177,9 @@ class FlowInput:
             raise InputMissing(error.what, error.path, reason) from error
 
     def _text(self, source: str) -> Document:
+        """Read a value that is neither a file nor JSON as text. If the flow rejects the text, raise
+        the error for what the user has probably meant: a number or a file.
+        """
         text = Document(source)
         if self._accepts(text):
             if not self._takes_anything():
@@ -259,6 +266,7 @@ def data_of(source: str | None, limit: int, form: Format | None) -> Any:
 
 def _names_list_item(error: FlowInputError) -> bool:
     """Return whether a flow takes a list, and has rejected one of its items."""
+    # The cause may be a `ValidationError` of pydantic, whose `loc` has an integer for a list item.
     details: list[Any] = getattr(error.__cause__, "errors", list)()
     if ", in item " in error.reason:
         return True

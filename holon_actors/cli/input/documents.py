@@ -1,6 +1,9 @@
 """Reads documents from files and from stdin.
 
 The size is limited: a file or stream beyond the limit is rejected before it is parsed.
+
+A `Document` is the parsed value of a text. It may have a second *reading*, which is used if the
+flow rejects the first.
 """
 
 from __future__ import annotations

@@ -21,6 +21,7 @@ from holon_actors.flows.inputs import NO_INPUT, parameters_of
 from holon_actors.flows.loading import _load, load_function
 from holon_actors.flows.resources import Resource
 
+# The modules of a package that `modules_in` leaves out.
 _NOT_IMPORTED = re.compile(r"__main__|tests|test_.*|conftest")
 
 

@@ -3,6 +3,11 @@
 `input_of` is for a loaded flow, whose types decide how a value is read. `untyped_input_of` is for a
 flow of which only the name is known, so the worker or node converts the values. With `--each`, the
 input is a list of *items*, and each item is the input of one run.
+
+To *fit* a value is to convert it to the flow's types, and `misfit` returns the error if the flow
+rejects it. A document may have a second *reading*, `other`: one line of JSON Lines is a value, or a
+list of that value. The *shape* of a flow's parameters is "one" if it takes its input whole, and
+"many" if the input is unpacked into several arguments.
 """
 
 from __future__ import annotations
@@ -44,8 +49,8 @@ def read_items(
     """
     if len(sources) != 1:
         raise InputRejected("--each", f"needs exactly one input: {_EXPECTED}")
-    item_input = FlowInput(flow, limit)
-    list_input = FlowInput(flow.map(), limit)
+    item_input = FlowInput(flow, limit)  # reads a single item
+    list_input = FlowInput(flow.map(), limit)  # reads a list of items
     document = _document(sources[0], limit, form, exact=item_input.types.exact)
     document = _reading(document, item_input)
     if type(document.value) is not list:
@@ -102,6 +107,7 @@ def _row(row: dict[str, str], item_input: FlowInput, list_input: FlowInput) -> F
     the column with that name. Columns that no parameter takes are ignored.
     """
     names = item_input.parameters.inputs
+    # If the flow's only parameter rejects the whole row, try the cell with its name.
     if (
         item_input.parameters.shape == "one"
         and names[0] in row
@@ -113,6 +119,8 @@ def _row(row: dict[str, str], item_input: FlowInput, list_input: FlowInput) -> F
             return FittedInput(None)
         if fits or len(row) == 1 or not item_input.types.field_names():
             return item_input.types.fit(cell)
+
+    # Drop the columns that no parameter takes, and note the name that each may have meant.
     ignored: list[UnknownKey] = []
     if item_input.parameters.shape == "many" and not item_input.parameters.takes_any_keyword:
         unmatched_names = {name.lower(): name for name in names if name not in row}
@@ -124,6 +132,7 @@ def _row(row: dict[str, str], item_input: FlowInput, list_input: FlowInput) -> F
         row = {
             column: cell for column, cell in row.items() if column in item_input.parameters.names
         }
+
     if "" not in row.values():
         fitted = item_input.types.fit(row)
         return FittedInput(fitted.value, (*ignored, *fitted.unknown_keys))
@@ -184,7 +193,8 @@ def read_untyped(
     if named is None:
         return UntypedInput(data_of(last, limit, form)), notes
     if len(sources) == 1 and _BASE64.fullmatch(last):
-        # As a named value, base64 would not reach a flow on a worker or node of 0.2.0.
+        # Base64 such as `aGk=` looks like NAME=VALUE. It is sent as plain text, because as a named
+        # value it would not reach a flow on a worker or node of 0.2.0.
         name, text = named.groups()
         hint = f"""to set a parameter, write {shortened(name)}='"{text}"'"""
         return UntypedInput(last), (f"{shortened(last)!r} is read as text; {hint}",)
@@ -198,6 +208,7 @@ def _note_on_unused(sources: Sequence[str]) -> tuple[str, ...]:
 
 
 def _is_named(source: str, flow_input: FlowInput) -> bool:
+    """Return whether a value of `--input` has the form NAME=VALUE."""
     match = _NAMED.fullmatch(source)
     if match is None:
         return False

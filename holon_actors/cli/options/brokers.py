@@ -40,9 +40,9 @@ class Broker:
     options: tuple[AddOption, ...]  # for both `holon consume` and `holon dlq`
     consumer_options: tuple[AddOption, ...]  # for `holon consume` only
     own_flags: tuple[str, ...] = ()  # parameters that are an error with any other broker
-    # Takes the keyword arguments that all consumers share.
+    # Makes the consumer. Its second argument has the keyword arguments that all consumers share.
     consumer: Callable[[Source, dict[str, Any]], AbstractAsyncContextManager[Server]]
-    # Takes the name of the dead-letter topic or stream.
+    # Opens the dead-letter queue. Its second argument is the name of that topic or stream.
     dead_letters: Callable[[Source, str], DeadLetters]
 
 
@@ -226,6 +226,7 @@ def source_of(options: Mapping[str, Any]) -> Source:
 
 
 def _selected(options: Mapping[str, Any]) -> Broker:
+    """Return the broker whose server and topic or stream are given. Raises UsageError."""
     servers = strongest(
         click.get_current_context(), *(candidate.server_option for candidate in BROKERS)
     )

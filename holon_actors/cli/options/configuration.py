@@ -17,9 +17,10 @@ from holon_actors.cli.errors import InputRejected
 
 F = TypeVar("F", bound=Callable[..., Any])
 
-# The variables are listed by hand, to avoid those that Kubernetes sets: for a service called
-# "holon-node", HOLON_NODE_PORT and others with _PORT_ or _SERVICE_HOST. So `--port` has no
-# variable, and HOLON_BIND has the whole endpoint.
+# The environment variable of each option. They are listed by hand, so that none clashes with those
+# that Kubernetes sets: for a service called "holon-node", it sets HOLON_NODE_PORT and other names
+# with _PORT_ or _SERVICE_HOST. That is why `--port` has no variable, and HOLON_BIND has the whole
+# endpoint.
 VARIABLES = {
     "--advertise": "HOLON_ADVERTISE",
     "--authorized": "HOLON_AUTHORIZED",
@@ -60,11 +61,11 @@ VARIABLES = {
     "--watchdog-timeout": "HOLON_WATCHDOG_TIMEOUT",
     "--workers": "HOLON_WORKERS",
 }
-# These values may contain a password, so each can also come from the file that `VARIABLE_FILE`
-# names.
+# These values may contain a password, so each can also come from a file. For example,
+# HOLON_STORE_FILE names the file with the value of HOLON_STORE.
 SECRETS = frozenset({"--redis", "--tokens", "--discovery", "--idempotency-store", "--store"})
 
-_SIZE_MAX = 1_000_000
+_SIZE_MAX = 1_000_000  # bytes of a configuration file or a file with a secret
 
 
 def option(flag: str, *names: str, **settings: Any) -> Callable[[F], F]:
@@ -79,7 +80,7 @@ def option(flag: str, *names: str, **settings: Any) -> Callable[[F], F]:
 
 
 class _Option(click.Option):
-    """Reads secrets from a file, too."""
+    """An option that, if it is one of `SECRETS`, can also get its value from a file."""
 
     def resolve_envvar_value(self, ctx: click.Context) -> str | None:
         value = super().resolve_envvar_value(ctx)
@@ -89,7 +90,8 @@ class _Option(click.Option):
         path = os.environ.get(variable)
         if not path:
             is_empty = value is None and os.environ.get(str(self.envvar)) == ""
-            # An empty secret must not open a server to everybody.
+            # click treats an empty variable as unset, and a server without tokens is open to
+            # everybody. So an empty HOLON_TOKENS is passed on, to be rejected later.
             return "" if is_empty and "--tokens" in self.opts else value
         if value is not None:
             raise click.UsageError(f"set either {self.envvar} or {variable}, not both", ctx)
@@ -139,6 +141,7 @@ def _read_config(ctx: click.Context, _parameter: click.Parameter, path: str | No
             )
         if not isinstance(table, dict):
             raise InputRejected(where, f"{name!r} is not a table: write [{name}]")
+
     command = ctx.info_name or ""
     parameters = {_key_of(parameter): parameter for parameter in ctx.command.params}
     values = {}

@@ -19,7 +19,9 @@ from holon_actors.cli.options.params import DURATION
 F = TypeVar("F", bound=Callable[..., Any])
 StoreSettings = dict[str, Any]  # keyword arguments of `DurableEngine`
 
+# The parameters for the keys of encrypted connections.
 KEY_OPTIONS = ("key", "authorized", "insecure")
+# Two reasons for `reject`. Each follows the name of an option in the error.
 NOT_WITH_STORE = "is for a coordinator, and has no effect with a store"
 NEEDS_STORE = "requires --store"
 
@@ -55,8 +57,10 @@ def store_or_coordinator(address: str | None, where: str | None) -> str | None:
 
 
 def _chosen_store(address: str | None, coordinator: str | None) -> str | None:
-    """Return the address of the store, unless the parameter `coordinator` comes from a stronger
-    source, such as the command line over the environment. Raises UsageError if they are equal.
+    """Return the address of the store, or None if the coordinator counts instead.
+
+    `coordinator` is the name of the parameter that has its address. Of the two parameters, the one
+    from the stronger source wins. Raises UsageError if both come from the same source.
     """
     if address is None or coordinator is None:
         return address

@@ -1,4 +1,8 @@
-"""The option that names a store for idempotency keys: Redis, or a Raft group with a `KeyValue`."""
+"""The option that names a store for idempotency keys: Redis, or a Raft group with a `KeyValue`.
+
+Calls with the same *idempotency key* run only once, and later ones get the stored result.
+`KeyValue` is a dictionary that the members of a Raft group replicate.
+"""
 
 from __future__ import annotations
 

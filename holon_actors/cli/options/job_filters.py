@@ -60,6 +60,7 @@ class _PastType(_DelayType):
     ) -> datetime:
         from holon_actors.typed_values.units import may_mean_months  # noqa: PLC0415  # keeps startup fast
 
+        # Only note the doubt here. `filter_of` knows whether it calls for a warning or an error.
         if ctx is not None and param is not None and may_mean_months(str(value)):
             ctx.meta[_MONTHS] = f'"M" in {param.opts[0]} {value} could mean minutes or months'
             value = str(value).lower()

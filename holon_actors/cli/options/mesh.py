@@ -1,4 +1,7 @@
-"""The options of a mesh node: where it listens, its keys, and how it discovers other nodes."""
+"""The options of a mesh node: where it listens, its keys, and how it discovers other nodes.
+
+A *mesh* is a set of nodes that serve flows and call each other's.
+"""
 
 from __future__ import annotations
 
@@ -111,7 +114,7 @@ class NodeOptions:
     """The values of `node_options`, and the port. Only `holon node` has seeds and labels."""
 
     name: str
-    instance: str | None
+    instance: str | None  # the name of this replica of the service
     port: int | None
     bind: str | None
     advertise: str | None
@@ -126,8 +129,9 @@ class NodeOptions:
     discovery_key: str | None
     max_concurrency: int
     drain_delay: float
+    # `--idempotency-store`: Raft members, or a Redis URL.
     store_members: dict[str, str] | str | None
-    seeds: tuple[str, ...] = ()
+    seeds: tuple[str, ...] = ()  # the addresses of `--join`
     labels: tuple[str, ...] = ()
 
     @classmethod
@@ -236,6 +240,7 @@ def _ssl_of(ca: str | None, cert: str | None, key: str | None) -> SSLContext | N
     from holon_actors.cli.servers import certificates  # noqa: PLC0415  # rarely needed
 
     try:
+        # Load the CA file alone first, so that the error can name the option that is wrong.
         certificates.client_context(None, None, ca)
     except OSError as error:
         raise click.UsageError(f"--discovery-ca {ca!r}: no PEM certificates found") from error

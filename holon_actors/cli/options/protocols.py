@@ -93,7 +93,7 @@ _KEEPALIVE = {
     "grpc_min_client_keepalive": "min_client_interval",
     "grpc_max_connection_age": "max_connection_age",
 }
-# Options that would have no effect without one of these protocols.
+# For each group of protocols, the options that have an effect only with one of them.
 _NEEDS = {
     ("http",): ("root_path", "trusted_proxies"),
     ("grpc",): ("proto_lock", *_KEEPALIVE),

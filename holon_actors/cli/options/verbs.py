@@ -2,6 +2,8 @@
 
 Such a command is one click command that declares the options of all its verbs. A `Verb` says which
 words and options belong to it, and `parse_verb` rejects the rest.
+
+The verb with the empty name is the command without any verb.
 """
 
 from __future__ import annotations
@@ -34,10 +36,12 @@ def parse_verb(
         *leading, last = filter(None, verbs)
         raise click.UsageError(f"unknown verb: expected one of {', '.join(leading)} or {last}")
     verb = verbs[name]
+    # Reject the options that belong only to other verbs.
     for any_verb in verbs.values():
         for option in any_verb.options:
             if option not in verb.options:
                 reject([option], f"is an option of {_verbs_with(option, command, verbs)}")
+
     placeholders = verb.words.split()
     required = [word for word in placeholders if not word.startswith("[")]
     is_too_many = len(rest) > len(placeholders) and "..." not in verb.words

@@ -1,4 +1,7 @@
-"""Formats the jobs of a store as text, for `holon jobs`: the list, the details and the check."""
+"""Formats the jobs of a store as text, for `holon jobs`: the list, the details and the check.
+
+A *store* is the database of durable jobs, and a *step* is one call of a flow within such a job.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,9 @@
 """Formats the entities of a store for `holon entities`.
 
 A function that ends in `_text` returns what people read, and one in `_data` the form for `--json`.
+
+An *entity* is an actor whose state is kept in a store. A *host* is an engine that runs entities,
+and an entity's *owner* is the host on which it is active. A *reminder* is a stored timer.
 """
 
 from __future__ import annotations

@@ -19,7 +19,7 @@ class GraphSummary:
     nodes: int
     edges: int
     depth: int
-    kinds: dict[str, int]
+    kinds: dict[str, int]  # the number of nodes of each kind
 
 
 @dataclass(frozen=True, kw_only=True)

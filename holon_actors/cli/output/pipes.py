@@ -69,6 +69,7 @@ async def until_stdout_closes(stdout: TextIO | None = None) -> AsyncIterator[Non
         yield
         return
     loop = asyncio.get_running_loop()
+    # This timeout has no deadline. `on_closed` makes it expire, which cancels the block.
     limit = asyncio.timeout(None)
 
     def on_closed() -> None:

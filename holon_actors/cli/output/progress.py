@@ -20,8 +20,8 @@ if TYPE_CHECKING:
     from rich.console import Console, RenderableType
     from rich.live import Live
 
-DELAY_S = 1.0
-POLL_S = 0.25
+DELAY_S = 1.0  # the time until the bar appears
+POLL_S = 0.25  # between two reads of a job's progress
 
 _BAR_WIDTH = 40  # cells, at most
 

@@ -12,9 +12,8 @@ from holon_actors.cli.output.terminal_text import json_line, visible
 # The width of tables in files and pipes, where nothing is cut off.
 UNBOUNDED_WIDTH = 10_000
 
-# Digits after the decimal point; numbers below `ROUNDED_FROM` keep all of theirs.
-DIGITS = 6
-ROUNDED_FROM = 1e-3
+DIGITS = 6  # a float is rounded to this many digits after the decimal point
+ROUNDED_FROM = 1e-3  # smaller floats are not rounded
 
 
 def table_text(

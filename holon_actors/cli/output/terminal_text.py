@@ -14,7 +14,8 @@ from typing import Any
 from holon_actors.typed_values.json_values import escape_bytes
 from holon_actors.typed_values.to_json import plain
 
-# Controls of a terminal, or of the direction of text, that JSON does not have to escape.
+# The characters that control a terminal or the direction of text, but that `json.dumps` leaves
+# unescaped.
 _CONTROLS = re.compile(r"[\x7f-\x9f\u2028-\u202e\u2066-\u2069]")
 
 

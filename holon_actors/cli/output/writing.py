@@ -109,6 +109,7 @@ def _write_through(path: Path, text: str, option: str) -> None:
 
 
 def _replace(path: Path, text: str) -> None:
+    """Write the text to a temporary file, and rename that to `path`."""
     handle, temporary = tempfile.mkstemp(dir=path.parent, prefix=f".{path.name}.")
     try:
         with os.fdopen(handle, "w", encoding="utf-8") as file:

@@ -1,7 +1,8 @@
 """Lets `holon node` host actors that other nodes place on it.
 
-The node stays in the cluster of its *seeds*, the addresses of `--join`. When it drains, it lets the
-hosted actors restart on other hosts.
+The node stays in the cluster of its *seeds*, the addresses of `--join`. At a shutdown it *drains*:
+it accepts no new work, lets the calls in flight finish, and lets the hosted actors restart on other
+hosts.
 """
 
 from __future__ import annotations
@@ -87,6 +88,8 @@ async def _follow(system: ActorSystem, seed: str) -> None:
         with suppress(NodeUnreachable, ClusterUnreachable):
             peer = await system.connect(seed, timeout_s)
             seed_name = seed_name or peer.name
+            # A system's incarnation rises with each restart, so an earlier run of the seed does not
+            # count.
             is_member = any(
                 member.address == endpoint_url(peer.endpoint)
                 and member.incarnation >= peer.incarnation

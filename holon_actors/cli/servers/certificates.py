@@ -104,8 +104,10 @@ class _Loaded:
 
 
 def _delegating(protocol: int, current: Callable[[], ssl.SSLContext]) -> ssl.SSLContext:
-    """Return a context that hands each connection of an event loop to the current one. Loading the
-    files into a context that is in use would keep removed authorities, and resumable sessions.
+    """Return a context that hands each new connection of an event loop to the context `current()`.
+
+    Changed files get a new context. If they were loaded into the old one, it would still trust
+    authorities that were removed, and still resume old sessions.
     """
 
     class Delegating(ssl.SSLContext):

@@ -37,7 +37,7 @@ class DurableFile:
     entities: list[type[Entity[Any]]]
     resources: tuple[Resource[Any], ...] = ()  # the resources that have `autouse`
     concurrency: int | None = None  # in place of the engine's default
-    imported: Sequence[Flow[Any, Any]] = ()
+    imported: Sequence[Flow[Any, Any]] = ()  # the flows that the file only imports
 
     @classmethod
     def of(
@@ -45,6 +45,7 @@ class DurableFile:
     ) -> DurableFile:
         """Return what a file has, given its flows. Raises FlowLoadError."""
         jobs = [flow for flow in dict.fromkeys(flows) if is_durable(flow) or _can_be_job(flow)]
+        # In `holon_jobs`, a file can list further flows whose jobs it runs.
         listed = [] if target is None else load_public(target).get("holon_jobs", [])
         are_flows = isinstance(listed, list | tuple) and all(
             isinstance(entry, Flow) for entry in listed

@@ -26,6 +26,7 @@ class _Hangup:
         self._is_stopping = False
 
     def __call__(self, number: int, frame: FrameType | None) -> None:
+        # A descriptor stops being a terminal when its terminal has closed.
         if all(map(os.isatty, self._terminals)):
             notice(_NOTICE)
         elif not self._is_stopping:

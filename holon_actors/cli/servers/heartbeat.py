@@ -7,6 +7,9 @@ process cannot run any Python code.
 
 In the supervisor, `process_watch.py` reads the pipe and feeds a `ProcessWatchdog`, which decides
 whether to kill the process.
+
+To *drain* is to finish the work in flight before exiting. A *turn* is one iteration of the event
+loop.
 """
 
 from __future__ import annotations
@@ -64,11 +67,11 @@ class ProcessWatchdog:
     _checked_at: float | None = None
     # No heartbeats are expected while the process starts or closes, which may block its loop.
     _expects_heartbeats: bool = False
-    _lease_left_s: float = 0.0
+    _lease_left_s: float = 0.0  # the time until its lease expires, unless it is renewed
     # The lease is no longer renewed after this long without a heartbeat.
     _renewed_for_s: float = 0.0
-    _exit_left_s: float | None = None
-    _is_exit_final: bool = False
+    _exit_left_s: float | None = None  # the time left to exit, once an exit is expected
+    _is_exit_final: bool = False  # that time runs even while the process holds a lease
 
     @property
     def is_blocked(self) -> bool:
@@ -163,7 +166,8 @@ def _beat(loop: asyncio.AbstractEventLoop, stopped: threading.Event) -> None:
     loop.call_soon_threadsafe(has_turned.set)
     last_task = id(None)
     while not stopped.wait(CHECK_S):
-        # One turn takes long if many calls each block the loop briefly. That is progress too.
+        # One turn takes long if many calls each block the loop briefly. So a change of the running
+        # task counts as progress too.
         task = id(asyncio.current_task(loop))
         if has_turned.is_set() or task != last_task:
             report_to_watchdog("alive")

@@ -1,9 +1,11 @@
 """Clusters of this user on this machine: a coordinator and its workers, as background processes.
 
 A cluster has a directory below the runtime directory, with the output of its processes and a file
-that lists them. The operating system reuses process ids, so a process must also have the recorded
-start time. That time moves when the system clock is set: the process must then have its log file
-open.
+that lists them. A worker is *draining* while it finishes its tasks after SIGTERM.
+
+The operating system reuses process ids, so an id alone does not identify a process of the cluster.
+The process must also have the recorded start time. Setting the system clock changes the reported
+start time, so a process that has the member's log file open as its stderr counts too.
 """
 
 from __future__ import annotations
@@ -38,7 +40,8 @@ _CLUSTERS = "clusters"
 _STATE = "cluster.json"
 # The line that a process prints once it has started. A flow file may print other lines.
 _ANNOUNCEMENT = re.compile(r'\{"(worker|address)": .*\}\n')
-# `stop` enforces its own limit on a drain, and `restart` lets old workers take any time.
+# The processes get no drain timeout of their own: `stop` enforces its own limit, and `restart` lets
+# old workers take any time.
 _NO_DRAIN_LIMIT = ("--drain-timeout", "3650d")
 _RETIRED_S = 3.0  # how long `restart` waits for the old workers, which exit by themselves
 
@@ -191,7 +194,8 @@ class LocalCluster:
             if self._read() and any(member.lives for member in self.members):
                 text = f"cluster {self.name!r} is already running at {self.address}"
                 raise ClusterNotStarted(f"{text}: stop it with holon cluster down")
-            coordinator_only: dict[str, str] = {}
+
+            coordinator_only: dict[str, str] = {}  # environment variables
             if dashboard is not None:
                 dashboard.check()
                 coordinator = [*coordinator, f"--dashboard={dashboard.port}"]
@@ -199,6 +203,7 @@ class LocalCluster:
                 if dashboard.tokens:
                     coordinator.append("--control")
                     coordinator_only[_TOKENS] = ",".join(dashboard.tokens)
+
             shutil.rmtree(self.folder, ignore_errors=True)
             self.folder.mkdir(mode=0o700)
             self.members = []
@@ -210,6 +215,7 @@ class LocalCluster:
             }
             if dashboard is not None:
                 environment["HOLON_ATTACH"] = "1"  # lets the dashboard show the workers, too
+
             deadline = time.monotonic() + timeout_s
             try:
                 self._spawn(

@@ -39,7 +39,9 @@ _LIBRARY = "holon_actors"
 
 
 def _on_option(context: click.Context, parameter: click.Parameter, value: str) -> str:
-    """Start the log once both options are known."""
+    """Start the log once `--log-level` and `--log-format` are both known. This is the callback of
+    both, which click may call in either order.
+    """
     values = {**context.params, parameter.name: value}
     level = values.get("log_level")
     log_format = values.get("log_format")
@@ -88,6 +90,8 @@ def server_logging(options: ServingOptions) -> Iterator[None]:
     with _logging(options.log_level, options.log_format) as handler, ExitStack() as stack:
         root = logging.root
         is_unconfigured = not root.handlers and root.level == handler.min_level
+        # A worker collects the INFO records of its jobs. So let loggers create those records, but
+        # keep them off stderr.
         if options.captures_info and is_unconfigured and root.level > logging.INFO:
             stack.enter_context(_level(root, logging.INFO))
             stack.enter_context(replaced(handler, "hides_info", True))
@@ -111,6 +115,7 @@ class _Stderr(FallbackHandler):
 
 
 def _installed() -> _Stderr | None:
+    """Return the handler that `_logging` has installed, or None."""
     top = logging.root.parent
     if top is None:
         return None

@@ -75,8 +75,8 @@ async def _follow(
 
 
 def _update(sources: dict[str, Source], local_sources: dict[str, Source], server: Server) -> None:
-    """Add and remove the sources of other processes. One that has not changed stays the same
-    object.
+    """Add and remove the sources of other processes, in place. A source that has not changed stays
+    the same object.
     """
     current = dict(local_sources)
     if isinstance(server, ProcessGroup):
@@ -109,7 +109,7 @@ class _Worker:
 
     system: ActorSystem
     worker: ActorRef[Any]
-    blocked = None
+    blocked = None  # a `Source` may know what blocks its event loop, but this one never does
 
     async def ask(self, request: Any, timeout_s: float | None = None) -> Any:
         admin = self.system.ref(replace(self.worker.address, path="/system/admin", uid=None))
@@ -126,7 +126,7 @@ class _Process:
     name: str
     link: ProcessLink
     system: str
-    blocked = None
+    blocked = None  # as in `_Worker`
 
     async def ask(self, request: Any, timeout_s: float | None = None) -> Any:
         limit_s = timeout_s or _TIMEOUT_S

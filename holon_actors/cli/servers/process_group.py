@@ -7,6 +7,11 @@ idempotency keys and the sums of the metrics. Each of them, a *member*, runs the
 There are N *slots*, and the member in a slot takes calls. A reload starts a new member for one slot
 after another. Each member has two sockets to the supervisor: a *link* for requests, and a *channel*
 over which it gets HTTP connections. Closing the channel tells the member to retire.
+
+To *retire* is to send one's clients to other members, and then to *drain*: to finish the work in
+flight and exit. A member is *blocked* while its event loop stands still. If it runs durable jobs it
+holds a *lease* on them, which keeps other processes from taking them over. A blocked member that
+still holds its lease is *spared*, and not killed yet.
 """
 
 from __future__ import annotations
@@ -50,15 +55,15 @@ Address = tuple[str, int]
 
 _BACKLOG = 2048
 _ACCEPTS_MAX = 128  # in one turn of the event loop
-_RETRY_S = 0.05
+_RETRY_S = 0.05  # the pause in accepting, if no process can take a connection
 _BLOCKED_S = 0.5  # a process that leaves a connection unread for this long counts as blocked
 
 _HOLON = sys.executable, "-m", "holon_actors.cli"
 _METRICS_WAIT_S = 0.5  # a process that is busy for longer counts with its last readings
 _METRICS_EVERY_S = 5.0  # a killed process loses at most this much of its counts
-_RESTART_S = 0.1
-_RESTART_MAX_S = 10.0
-_STABLE_S = 10.0  # a process that dies later is replaced without a delay
+_RESTART_S = 0.1  # the first delay before a failing process is replaced
+_RESTART_MAX_S = 10.0  # the longest such delay
+_STABLE_S = 10.0  # a process that has lived this long is replaced without a delay
 
 _log = logging.getLogger("holon_actors")
 
@@ -176,6 +181,7 @@ class Distributor:
         """Return whether a process has left a connection unread for a while."""
         now = self._loop.time()
         try:
+            # TIOCOUTQ gives the number of bytes that the other end has not read yet.
             has_unread = any(fcntl.ioctl(channel, termios.TIOCOUTQ, bytes(4)))
         except OSError:  # not Linux
             has_unread = False
@@ -278,9 +284,9 @@ class ProcessGroup(Startable):
         self._sockets = ExitStack()
         self._distributor: Distributor | None = None
         self._metrics = ProcessMetrics()
-        self._store = MemoryStore(asyncio.get_running_loop().time)
+        self._store = MemoryStore(asyncio.get_running_loop().time)  # the idempotency keys
         self._has_started = False
-        self._is_leaving = False
+        self._is_leaving = False  # the group is shutting down
         self._failures = [0] * count  # the number of failures in a row, for each slot
         self.ports = {"http": 0, "grpc": 0}
         self.flows: list[str] = []
@@ -420,6 +426,7 @@ class ProcessGroup(Startable):
 
     async def _start_member(self) -> _Member:
         """Start a process. Returns when it is ready, or has ended."""
+        # `whole` delays a cancellation until the launch is complete, so that no process is lost.
         member = await whole(self._launch())
         try:
             if await quiet_shield(member.flows) is None:
@@ -435,6 +442,9 @@ class ProcessGroup(Startable):
         return member
 
     async def _launch(self) -> _Member:
+        """Start a process with its link and its channel, and begin to watch it."""
+        # `theirs` closes the child's ends of the sockets once it has inherited them. `ours` closes
+        # the supervisor's ends only if the start fails.
         with ExitStack() as ours, ExitStack() as theirs:
             link, their_link = _pair(ours, theirs)
             channel, their_channel = _pair(ours, theirs)
@@ -547,6 +557,7 @@ class ProcessGroup(Startable):
                 self._spawn(self._replace(slot))
 
     async def _replace(self, slot: int) -> None:
+        """Start processes until one is ready for an empty slot, with a backoff after failures."""
         while self._slots[slot] is None:  # a reload may fill the slot meanwhile
             if self._failures[slot]:
                 delay_s = backoff_s(self._failures[slot], _RESTART_S, _RESTART_MAX_S, "exponential")
@@ -572,6 +583,7 @@ class ProcessGroup(Startable):
         self._reloading = self._spawn(self._reload())
 
     async def _reload(self) -> None:
+        """Replace the members one slot after another. Stops if a new one fails to start."""
         notice("reloading")
         for slot in range(len(self._slots)):
             try:

@@ -31,7 +31,7 @@ class ProcessLink(asyncio.Protocol):
     def __init__(self, handlers: Handlers) -> None:
         self._handlers = handlers
         self._numbers = count()
-        self._waiting: dict[int, asyncio.Future[Any]] = {}
+        self._waiting: dict[int, asyncio.Future[Any]] = {}  # this end's requests, by their numbers
         self._responding: set[asyncio.Task[None]] = set()
         self._unpacker = msgpack.Unpacker(max_buffer_size=0, unicode_errors=_ANY_TEXT)
         self._transport: asyncio.Transport | None = None

@@ -2,6 +2,8 @@
 
 A process sends its readings *packed*: as a list of `[metric, values]`, where `metric` has the
 fields of a `Metric` as plain values. This module does no I/O.
+
+*Readings* are the current values of all metrics of a process.
 """
 
 from __future__ import annotations
@@ -20,9 +22,10 @@ RESTARTS = Metric(
 )
 METRICS = (PROCESSES, RESTARTS)
 
-# The application's own metrics travel as a pseudo-metric of this name. It has no values, and its
-# label names are the process id and the metrics as text. The supervisor, which adds up the
-# readings, accepts that form even in 0.2.0, so its reload can start processes of a later version.
+# The application's own metrics are Prometheus text, for which the packed form has no place. They
+# are sent as a pseudo-metric of this name, without values, whose label names are the process id and
+# the texts. Even a supervisor of 0.2.0 accepts that form, so its reload can start processes of a
+# later version.
 _APPLICATION = "holon_application"
 
 
@@ -49,8 +52,8 @@ class ProcessMetrics:
 
     def __init__(self) -> None:
         self._latest: dict[Hashable, list[Any]] = {}
-        self._of_ended = Readings()
-        self._application_of_ended = ApplicationTotals()
+        self._of_ended = Readings()  # the counts of the processes that have ended
+        self._application_of_ended = ApplicationTotals()  # the same for the application's metrics
         self.restarts = 0
 
     def note(self, process: Hashable, readings: list[Any]) -> None:
@@ -92,6 +95,7 @@ def _application_in(readings: list[Any]) -> list[list[str]]:
 
 
 def _add(total: Readings, readings: list[Any]) -> None:
+    """Add packed readings to `total`."""
     for (name, kind, meaning, label_names, largest), values in readings:
         metric = Metric(name, kind, meaning, tuple(label_names), largest)
         total.declare(metric)

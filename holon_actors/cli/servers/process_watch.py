@@ -2,6 +2,9 @@
 
 This is the I/O around `heartbeat.ProcessWatchdog`: it reads the process's reports, carries out the
 verdict, and logs the stacks of a blocked process.
+
+A process is *blocked* while its event loop stands still. If it runs durable jobs it holds a *lease*
+on them, which keeps other engines from taking them over.
 """
 
 from __future__ import annotations
@@ -74,6 +77,7 @@ class ProcessWatch:
         self.exited_or_spared.set()
 
     def _check(self) -> Verdict:
+        """Pass the new reports of the process to the watchdog, and return its verdict."""
         reports = b""
         with suppress(BlockingIOError):
             reports = os.read(self._reports, _PIPE_BYTES)
@@ -88,6 +92,7 @@ class ProcessWatch:
         return self.watchdog.check(asyncio.get_running_loop().time())
 
     async def _spare(self, process: Process) -> None:
+        """Warn, once, of a blocked process that is not killed because it holds a lease."""
         if not self.exited_or_spared.is_set():
             self.exited_or_spared.set()
             _log.warning(
@@ -99,6 +104,7 @@ class ProcessWatch:
             )
 
     async def _kill(self, process: Process, verdict: Verdict) -> None:
+        """Log the stacks of a process and kill it, unless it recovers meanwhile."""
         stacks = await self._loop_stack(process)
         if self._check() is not verdict or process.returncode is not None:
             return  # the process has recovered or exited meanwhile

@@ -2,6 +2,9 @@
 
 The server runs in a child process with the same command line. If the flows cannot be loaded, the
 error is shown and the old server goes on.
+
+A server *drains* before it exits: it lets the calls in flight finish, for at most its drain
+timeout.
 """
 
 from __future__ import annotations
@@ -78,6 +81,7 @@ def directories_of(target: str | None, packages: Sequence[str] = ()) -> list[Pat
 async def _serve_again(
     arguments: list[str], directories: Sequence[Path], check: Sequence[str], drain_s: float
 ) -> None:
+    """Run a server, and replace it whenever files have changed and the flows can be loaded."""
     last_versions = _file_versions(directories)
     while True:
         async with _server(arguments, drain_s):

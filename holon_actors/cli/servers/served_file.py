@@ -2,6 +2,10 @@
 
 `holon node` runs a single mesh node, which also hosts actors. `holon serve` runs a `ServerGroup`
 with one server for each protocol. In both cases all servers share one engine.
+
+Two kinds of store occur here. The *idempotency store* keeps the results of calls by their keys. The
+store of `--store` keeps durable jobs and *entities*, which are actors with a stored state, and a
+`DurableEngine` runs those. A *supervised* process is one of several `--processes`.
 """
 
 from __future__ import annotations
@@ -108,6 +112,7 @@ class _ServedFile:
 
     @asynccontextmanager
     async def host(self) -> AsyncIterator[ActorHost]:
+        """Run the mesh node of `holon node` during the block."""
         seeds = self.options.seeds
         async with (
             self._engine_and_store() as (engine, store),
@@ -124,6 +129,7 @@ class _ServedFile:
         process: ServedProcess | None,
         drain_s: float,
     ) -> AsyncIterator[ServerGroup]:
+        """Run the servers of `holon serve` during the block."""
         from holon_actors.cli.servers.served_process import SupervisedGroup  # noqa: PLC0415
         from holon_actors.cli.servers.server_group import ServerGroup  # noqa: PLC0415  # keeps startup fast
 
@@ -187,7 +193,10 @@ class _ServedFile:
             yield engine, store
 
     def _system_of_entities(self) -> AbstractAsyncContextManager[ActorSystem | None]:
-        """Give an engine without a mesh node a system, if it hosts entities or may ask them."""
+        """Create an actor system for the durable engine, if it needs one and no mesh node has one.
+
+        The engine needs a system to host entities, or to ask entities on other machines.
+        """
         options = self.options
         durable = self.durable
         if durable is None or options.has_mesh or not (self.entities or options.is_protected):

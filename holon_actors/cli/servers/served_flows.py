@@ -2,6 +2,9 @@
 
 Callers address a flow by name. That is the name which the user has set with `name=`, or else the
 name of its variable in the file. Servers and clients both use this module, so they agree on it.
+
+A *target* is `FILE[:FLOW]` from the command line. An *entity* is an actor whose state is kept in a
+store, and a *schedule* starts jobs at set times. Both need `--store`.
 """
 
 from __future__ import annotations
@@ -29,6 +32,7 @@ if TYPE_CHECKING:
     from holon_actors.durable import Entity, Schedule
 
 
+# Matches a line such as `@flow` or `name = flow(...)`.
 _DEFINES_FLOW = re.compile(rb"^(@|\w.*= *)(\w+\.)*flow\b", re.MULTILINE)
 
 
@@ -200,6 +204,8 @@ def bound_flows(target: str | None, packages: Sequence[str] = ()) -> list[Flow[A
     # `isinstance` would evaluate lazy objects, so only their types are looked at.
     flows = [value for value in values if issubclass(type(value), Flow)]
     names = {flow.meta.name for flow in flows}
+    # After `import shop.tasks`, the file reaches flows as attributes of modules. So also search
+    # every loaded module at or below one that the file has imported.
     roots = tuple({f"{value.__name__}." for value in values if type(value) is ModuleType})
     for name, module in list(sys.modules.items()):
         is_imported = f"{name}.".startswith(roots) and not name.startswith("holon_actors")
@@ -208,6 +214,7 @@ def bound_flows(target: str | None, packages: Sequence[str] = ()) -> list[Flow[A
         for key, value in list(vars(module).items()):
             if issubclass(type(value), Flow) and key[0] != "_" and value.meta.name not in names:
                 flows.append(value)
+    # Leave out flows without a real name: lambdas, and those that are called like their combinator.
     return [flow for flow in flows if not goes_by_kind(flow) and flow.meta.name != "<lambda>"]
 
 
@@ -233,6 +240,7 @@ def _flows_in(package: str) -> list[Flow[Any, Any]]:
 
 def _was_named(flow: Flow[Any, Any]) -> bool:
     """Return whether the user chose the flow's name, as opposed to its default name."""
+    # Look at the flow itself, and not at the wrapper for its `retries` and `timeout`.
     flow = attempt_of(flow)
     if isinstance(flow.body, FunctionBody):
         return flow.meta.name != getattr(flow.body.function, "__name__", flow.body.kind)

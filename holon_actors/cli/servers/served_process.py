@@ -1,8 +1,13 @@
-"""One of several `--processes`. `process_group.py` has the one that supervises it.
+"""One of several `--processes`. `process_group.py` has the *supervisor*, which starts them.
 
-When a reload has replaced it, the process *retires*: it gets no new connections, asks its clients
-to reconnect, and goes on serving them until they have. Only then it drains, so no call is
-rejected. Its durable jobs go to the other processes as soon as their steps in flight have finished.
+The process has two sockets to the supervisor: a *link* for requests in both directions, and a
+*channel* over which it gets HTTP connections. The supervisor closes the channel when a reload has
+replaced the process.
+
+The process then *retires*: it gets no new connections, asks its clients to reconnect, and goes on
+serving them until they have. Only then does it *drain*, which is to reject new calls and finish
+those in flight. So no call is rejected. Its durable jobs go to the other processes as soon as their
+steps in flight have finished.
 """
 
 from __future__ import annotations
@@ -59,11 +64,11 @@ class ServedProcess:
         self.channel = socket.socket(fileno=channel)
         for connection in (self.link_socket, self.channel):
             connection.set_inheritable(False)
-        self.group: Observed | None = None
+        self.group: Observed | None = None  # what runs in this process, once it has started
         self.link = ProcessLink(
             {"readings": self._readings, "systems": self._systems, "admin": self._admin}
         )
-        self._sources: dict[str, Source] = {}
+        self._sources: dict[str, Source] = {}  # the systems that the dashboard can ask, by name
         self.store = LinkedStore(self.link)
         signal.signal(signal.SIGHUP, lambda *_: None)  # SIGHUP is meant for the supervisor
 
@@ -132,14 +137,14 @@ class SupervisedGroup(ServerGroup):
         entities: Sequence[str] = (),
     ) -> None:
         super().__init__(engine, servers)
-        self._retiring = servers
+        self._retiring = servers  # the servers by protocol
         self._jobs = next(iter(servers.values()))._jobs  # all servers share the engine of the jobs
         self._process = process
         self._flows = flows
         self._entities = entities
         self._drain_s = drain_s
         self._retired_at: float | None = None
-        self._adopting: set[asyncio.Task[None]] = set()
+        self._adopting: set[asyncio.Task[None]] = set()  # these pass connections to the HTTP server
         self._channel_ended = asyncio.Event()
 
     async def start(self) -> None:
@@ -175,7 +180,8 @@ class SupervisedGroup(ServerGroup):
         """Ask for connections, and serve until this process is replaced, or the supervising one has
         died.
         """
-        # "ready" is not sent in `start`: once the supervisor has it, a signal must lead to a drain.
+        # Once the supervisor has "ready", it sends work, and a signal must lead to a drain. That
+        # holds only from here on, so "ready" is not sent in `start`.
         with suppress(ConnectionError):  # the channel has ended too
             await self._process.link.request("ready", self._flows, *self._entities)
         jobs = self._jobs

@@ -2,6 +2,8 @@
 
 They serve the same flows on one engine, start and drain together, and report one readiness and one
 set of metrics.
+
+To *drain* is to accept no new calls, and to let those in flight finish.
 """
 
 from __future__ import annotations
@@ -44,8 +46,9 @@ class ServerGroup(Lifecycle):
         self._servers = tuple(servers.values())
         self._stack = AsyncExitStack()
         node = next((member for member in self._servers if isinstance(member, MeshNode)), None)
-        self._awaited_node = node
+        self._awaited_node = node  # the mesh node, until it has been ready once
         self._beside_node = tuple(member for member in self._servers if member is not node)
+        # The other servers are not ready before the mesh node is.
         for server in self._beside_node:
             if node is not None and isinstance(server, FlowServing):
                 server._waits_for = self._why_node_not_ready_yet

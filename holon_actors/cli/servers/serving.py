@@ -57,7 +57,7 @@ if TYPE_CHECKING:
 
 _SILENT_S = 1.0  # how long `ExitLimit` waits before it names the threads
 _GRACE_MIN_S = 5.0  # the least time that threads get, even if the drain has used up its timeout
-_CHECK_S = 0.1
+_CHECK_S = 0.1  # how often `ExitLimit` looks at the threads
 
 # The share of traces that `--traces` records by default. A collector that is set in the environment
 # gets all traces, as is standard in OpenTelemetry.
@@ -138,6 +138,7 @@ class ExitLimit:
 
 
 def _awaited_threads() -> str:
+    """Return the names of the threads for which Python would wait at the exit, or ""."""
     threads = (thread for thread in threading.enumerate() if thread is not threading.main_thread())
     return ", ".join(repr(thread.name) for thread in threads if not thread.daemon)
 
@@ -166,7 +167,9 @@ async def exported_traces(
 
 
 class _ServerTraces:
-    """Exports spans, and keeps none. A supervisor has no systems, and so starts no exporter."""
+    """Sends the spans of a server's actor systems to the collector, and keeps none in memory. A
+    supervisor has no systems, and so starts no exporter.
+    """
 
     def __init__(self, options: ServingOptions) -> None:
         self._options = options
@@ -182,6 +185,7 @@ class _ServerTraces:
             self._systems.append(system)
 
     def add_last(self, systems: Sequence[ActorSystem]) -> None:
+        """Record the systems of the server that has started, and no further systems after them."""
         for system in systems:
             self.add(system)
         self._is_complete = True
@@ -242,6 +246,7 @@ class ServingOptions:
         return cls(**values, dashboard=options.get("dashboard"))
 
 
+# The fields of `ServingOptions` that `serving_options` does not fill. `SERVING` has the others.
 _NOT_FROM_OPTIONS = ("service", "captures_info", "dashboard")
 SERVING = tuple(
     field.name for field in fields(ServingOptions) if field.name not in _NOT_FROM_OPTIONS
@@ -283,7 +288,8 @@ def _in_server_process(command: F) -> F:
     @wraps(command)
     def prepared(**options: Any) -> None:
         settings = _settings()
-        # A deadline marks the process as a server. A drain moves it to the end of its timeout.
+        # `main` limits the wait for threads at the exit only if there is a deadline, so set one
+        # now. A drain later moves it to the end of the drain timeout.
         settings.exit_deadline = time.monotonic()
         _raise_open_files_limit()
         connect_to_watchdog()

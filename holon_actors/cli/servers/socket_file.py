@@ -2,6 +2,9 @@
 
 The file is in the user's runtime directory, and its name starts with the process id. A new host
 removes the files that killed processes have left there.
+
+An *entity* is an actor whose state is kept in a store, and its *host* is the process that runs it.
+Other processes send their asks to this socket.
 """
 
 from __future__ import annotations
@@ -36,8 +39,8 @@ def socket_endpoint() -> str:
 def _is_stale(path: Path) -> bool:
     """Return whether a killed process has left the socket file behind.
 
-    The process id alone does not tell: a host in another container has no id here, but accepts
-    connections.
+    That no process has the id in the file's name is not enough. A host in another container is not
+    visible by its id, but its socket still accepts connections.
     """
     with suppress(ProcessLookupError):
         os.kill(int(path.name.partition("-")[0]), 0)

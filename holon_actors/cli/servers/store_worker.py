@@ -2,6 +2,10 @@
 
 `StoreWorker` runs alone. `SupervisedWorker` is one of several `--processes`: it reports to its
 supervisor, and asks to be replaced after `--max-tasks` jobs.
+
+A supervised process has two sockets to the supervisor: a *link* for requests, and a *channel*,
+whose end tells the process to stop. To *drain* is to let the steps in flight finish, and then to
+*release* the jobs, so that other workers continue them.
 """
 
 from __future__ import annotations
@@ -33,7 +37,7 @@ class StoreWorker(Lifecycle):
 
     def __init__(self, file: DurableFile, system: ActorSystem, **settings: Any) -> None:
         self.engine = file.engine(system=system, **settings)
-        self.engine._prepares = True
+        self.engine._prepares = True  # open the resources of the flows before any job runs
         self._system = system
         self._connection = self.engine._jobs.connection
         self._schedules = sorted(schedule.name for schedule in file.schedules)
@@ -76,6 +80,7 @@ class StoreWorker(Lifecycle):
         """Release all jobs. Returns the number whose steps did not finish within `timeout`."""
         runner = self.engine._runner
         unfinished: list[str] = []
+        # Note which jobs still run at the moment when the timeout expires.
         timer = asyncio.get_running_loop().call_later(
             timeout, lambda: unfinished.extend(runner.runs if runner else ())
         )
@@ -145,6 +150,7 @@ class SupervisedWorker(StoreWorker):
         await self._process.link.open(self._process.link_socket)
         await super().start()
         self._process.group = self
+        # Save the metrics when the engine starts to stop its parts, for the last report.
         self.engine._parts.callback(self._keep_readings)
 
     def _keep_readings(self) -> None:
@@ -182,6 +188,8 @@ class SupervisedWorker(StoreWorker):
             return
         capacity = runner.capacity
         waited_s = 0.0
+        # Wait until the engine has taken its last job, and then up to `_LAST_JOBS_S` for its jobs
+        # to finish.
         while capacity.jobs_left > 0 or (runner.runs and waited_s < _LAST_JOBS_S):
             waited_s = 0.0 if capacity.jobs_left > 0 else waited_s + _CHECK_S
             await asyncio.sleep(_CHECK_S)

@@ -2,6 +2,9 @@
 
 It finishes its tasks, leaves its coordinators as after SIGTERM, and replaces itself with `exec`. So
 it keeps its process id, and needs no supervisor. The next process gets a `Handover`.
+
+A worker can *keep* the results of its tasks, until a client fetches them from it directly. To
+*drain* is to accept no new tasks, and to finish the running ones.
 """
 
 from __future__ import annotations
@@ -42,10 +45,11 @@ _log = logging.getLogger("holon_actors")
 class Handover:
     """What a worker passes to its next process."""
 
-    sources: dict[str, bytes] = field(default_factory=dict)  # see `pinned_sources`
+    # The source code that the first process has imported, so that later ones run the same.
+    sources: dict[str, bytes] = field(default_factory=dict)
     bind: str | None = None  # with the port that the first process got
     health: tuple[str, int] | None = None  # the host and port that the first process got
-    dashboard: int | None = None  # the port
+    dashboard: int | None = None  # the port of the dashboard
     # The results that the worker keeps for clients.
     kept: dict[str, Packed] = field(default_factory=dict)
 
@@ -121,6 +125,7 @@ class CommandWorker(Worker):
         while handover.kept:
             key = next(iter(handover.kept))
             self._watched.keep(key, handover.kept.pop(key))
+        # Taking over the results of the last process does not count as a use.
         self._watched.used_at = -math.inf
 
     async def start(self) -> None:
