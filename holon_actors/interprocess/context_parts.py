@@ -67,11 +67,11 @@ def packed_variables(context: Context) -> bytes | None:
 
 def set_variables(data: bytes) -> None:
     """Set the variables that another process has packed, in the current context."""
-    for key, value in pickle.loads(data):  # noqa: S301  # see processes.py
+    for key, value in pickle.loads(data):  # noqa: S301  # trusted: see processes.py
         variable = _variable_of(key)
         if variable is not None:
             try:
-                variable.set(pickle.loads(value))  # noqa: S301  # see processes.py
+                variable.set(pickle.loads(value))  # noqa: S301  # trusted: see processes.py
             except Exception:  # noqa: BLE001, S112  # its class may exist only in the other process
                 continue
 
@@ -114,6 +114,7 @@ def code_pickler() -> Any:
             if type(value) is SystemRandom:  # this generator has no state to pickle
                 return SystemRandom, ()
             if _is_arrow_without_columns(value):  # pyarrow would lose the number of rows
+                # So the table is sent with one column of nulls, which unpickling removes again.
                 column = import_module("pyarrow").nulls(len(value))
                 return methodcaller("select", []), (value.append_column("", column),)
             if sys.version_info >= (3, 14):

@@ -224,7 +224,7 @@ class _PlainPickler(pickle.Pickler):
 
 
 def _loaded(data: bytes) -> BaseException:
-    error = pickle.loads(data)  # noqa: S301  # see processes.py
+    error = pickle.loads(data)  # noqa: S301  # trusted: see processes.py
     if not isinstance(error, BaseException):  # an exception's own __reduce__ may return anything
         raise TypeError(f"{error!r} is not an exception")
     return error

@@ -52,7 +52,9 @@ def _reduced_function(function: FunctionType, reduce: Callable[[Any], Any]) -> A
 
 
 def _reduced_class(cls: type, reduce: Callable[[Any], Any]) -> Any:
+    """Reduce a class, and add its evaluated annotations to the attributes that are sent."""
     reduced = reduce(cls)
+    # The third item is the state of a class that is pickled by value. Its attributes come first.
     match reduced:
         case (_, _, (dict(attributes), _), *_) if vars(cls).get("__annotate_func__"):
             attributes.pop("__annotations_cache__", None)

@@ -42,14 +42,18 @@ if TYPE_CHECKING:
     import asyncio  # slow to import, and worker processes import this module
 
 
-_HEAD = struct.Struct("<QII")  # number of the record, number of the part, number of parts
+_HEAD = struct.Struct("<QII")  # the message's number, the part's index, the count of parts
 _PART_BYTES = 1 << 15
 _READ_BYTES = 1 << 16
 _BUFFER_BYTES = 1 << 18
-_PARTS_MAX = 1 << 12  # longer records are dropped, as is garbage
-_INCOMPLETE_MAX = 64  # records with missing parts, of processes that have died
-_TURN_MAX = 100  # records per turn of the event loop
-_QUEUE_MAX = 10_000  # more than the socket holds
+# A message that announces more parts is dropped: it is too long, or it is garbage.
+_PARTS_MAX = 1 << 12
+# The most messages with missing parts that are kept. Their senders may have died.
+_INCOMPLETE_MAX = 64
+# The most datagrams that are read in one iteration of the event loop.
+_TURN_MAX = 100
+# This is more datagrams than the socket holds, so reading that many empties it.
+_QUEUE_MAX = 10_000
 
 _SCALARS = frozenset({int, float, str, bytes, bool, type(None)})
 _FORMATTER = logging.Formatter()
@@ -59,8 +63,10 @@ class Levels(NamedTuple):
     """The levels of a process's loggers."""
 
     below: int  # the level of `logging.disable`
-    loggers: dict[str, tuple[int, bool]]  # level, and whether disabled; "" is the root logger
-    logs_uncaught: bool = False  # warnings and uncaught exceptions, as servers do
+    # The level of each logger by its name, and whether it is disabled. "" is the root logger.
+    loggers: dict[str, tuple[int, bool]]
+    # Whether the process logs warnings and uncaught exceptions, as servers do.
+    logs_uncaught: bool = False
 
 
 class LevelWatch:
@@ -292,12 +298,12 @@ class LogReceiver:
                 data = self._link.recv(_READ_BYTES)
             except OSError:  # there are no more, or this end is closed
                 return
-            record = self._assemble(data)
-            if record is not None:
+            message = self._assemble(data)
+            if message is not None:
                 # This callback has inherited the output of the caller that started the process.
                 token = current_output.set(None)
                 try:
-                    self._handle(record)
+                    self._handle(message)
                 except Exception as error:  # noqa: BLE001  # a filter or handler may raise anything
                     text = "a log record of another process could not be handled"
                     self._loop.call_exception_handler({"message": text, "exception": error})
@@ -306,7 +312,7 @@ class LogReceiver:
 
     def _handle(self, data: bytes) -> None:
         try:
-            request, kind, content = pickle.loads(data)  # noqa: S301  # see processes.py
+            request, kind, content = pickle.loads(data)  # noqa: S301  # trusted: see processes.py
             record = _rebuilt(*content[:2]) if kind == "log" else None
         except Exception:  # noqa: BLE001  # a flow has written garbage to the socket
             return
@@ -330,7 +336,7 @@ class LogReceiver:
             self.other_end.close()
 
     def _assemble(self, data: bytes) -> bytes | None:
-        """Take one datagram. Returns the whole record if this was its last missing part."""
+        """Take one datagram. Returns the whole message if this was its last missing part."""
         if len(data) < _HEAD.size:
             return None
         number, index, count = _HEAD.unpack_from(data)
@@ -359,7 +365,7 @@ def _rebuilt(
     vars(record).update(fields)
     for name, (pickled, text) in pickled_fields.items():
         try:
-            setattr(record, name, pickle.loads(pickled))  # noqa: S301  # see processes.py
+            setattr(record, name, pickle.loads(pickled))  # noqa: S301  # trusted: see processes.py
         except Exception:  # noqa: BLE001  # its class may exist only in the other process
             setattr(record, name, text)
     return record

@@ -22,8 +22,9 @@ _logger = logging.getLogger("holon_actors")
 
 
 class FallbackHandler(logging.StreamHandler):  # type: ignore[type-arg]  # generic only for mypy
-    """Writes the records that no handler of the application gets. Its place is above the root
-    logger: a handler of the root logger would turn `logging.basicConfig` off.
+    """Writes the records that no handler of the application gets. It belongs to an extra logger
+    that is made the parent of the root logger, because `logging.basicConfig` does nothing once the
+    root logger has a handler.
     """
 
     def handle(self, record: logging.LogRecord) -> bool:
@@ -38,8 +39,9 @@ class FallbackHandler(logging.StreamHandler):  # type: ignore[type-arg]  # gener
 
 
 def configure_if_asked(configure: Callable[..., None], **settings: Any) -> None:
-    """Call `logging.basicConfig` only with settings. `logging.warning` and the like call it without
-    any if the root logger has no handler, and its default handler would take all further records.
+    """Replace `logging.basicConfig`, which is passed as `configure`, and ignore a call without
+    settings. `logging.warning` and the like make such a call if the root logger has no handler. It
+    would add a default handler, which would take all further records.
     """
     if settings:
         configure(**settings)

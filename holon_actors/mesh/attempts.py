@@ -1,8 +1,8 @@
 """Decides what follows from one attempt of a call: the result, another attempt, or an error.
 
-An *attempt* sends the call to one node. Only the router next to a failure retries. If it gives up,
-the calling flow fails, and no router above retries that: three layers with three attempts each
-would turn one call into 27.
+An *attempt* sends the call to one node. If services call each other in a chain, only the router
+whose own attempt has failed retries. If it gives up, the calling flow fails, and no router earlier
+in the chain retries that: three layers with three attempts each would turn one call into 27.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ _Kind = Literal["answered", "not begun", "lost", "timed out"]
 _OUTCOMES: dict[str, tuple[_Kind, HealthOutcome]] = {
     Code.OVERLOADED: ("not begun", HealthOutcome.REFUSED),
     Code.DRAINING: ("not begun", HealthOutcome.REFUSED),
-    # The node has stopped serving the flow, and its new offers are in flight.
+    # The node has stopped serving the flow, and the router has not heard of that yet.
     Code.NOT_FOUND: ("not begun", HealthOutcome.IGNORED),
     Code.TIMED_OUT: ("timed out", HealthOutcome.FAILED),
     Code.CANCELLED: ("lost", HealthOutcome.FAILED),  # by the node, as it stopped
@@ -66,8 +66,9 @@ def outcome_of(code: str, retry_after: float | None) -> AttemptResult:
 
 
 def may_retry(end: AttemptResult, lost: int, *, at_most_once: bool) -> bool:
-    """True if the call may go to another endpoint, after `lost` attempts that may have run. A lost
-    or rejected call also needs the retry budget.
+    """True if the call may go to another endpoint, after `lost` attempts that may have run. After a
+    loss or an overload, the caller also checks the retry budget, which limits the share of repeated
+    calls.
     """
     if end.kind == "not begun":
         return not end.is_final

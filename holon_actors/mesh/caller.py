@@ -8,6 +8,8 @@ that, and only within the service's *retry budget*, which limits the share of re
 Nodes may serve different versions of a flow. If one version rejects the input, the call goes on to
 a version that may take it. A call with an idempotency key is *pinned*: it stays with the node that
 knows the key.
+
+An *offer* is a node's description of one version of a flow that it serves.
 """
 
 from __future__ import annotations

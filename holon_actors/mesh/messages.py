@@ -4,6 +4,8 @@ A router sends `Subscribe`, and from then on gets the node's `Offers`. A call is
 its reply an `Answered`. The items of a stream come as `Item` messages, paced by the router's
 `ReadOn`. Routers and nodes of different releases work together, so fields may only be added, with
 defaults.
+
+An *offer* is a node's description of one version of a flow that it serves.
 """
 
 from __future__ import annotations

@@ -3,6 +3,8 @@
 A node runs its flows with a `FlowServer`, takes calls through its actor (`node_actor.py`), and
 announces its address to a discovery. With a discovery it also has a `Router` of its own. So its
 flows can call other services (`mesh.call`), and it can forward a call that it cannot serve.
+
+An *offer* is a node's description of one version of a flow that it serves.
 """
 
 from __future__ import annotations

@@ -3,6 +3,8 @@
 Calls do not wait for each other. Most are handed straight to the `FlowServer`. A call with an
 idempotency key, a stream, forwarding or a plain result runs in a task of its own. The actor watches
 each caller, and cancels the calls of a caller that has gone.
+
+An *offer* is a node's description of one version of a flow that it serves.
 """
 
 from __future__ import annotations

@@ -3,6 +3,8 @@
 `DiscoveryActor` listens to discovery, and starts a `NodeLink` for each address. A `NodeLink`
 connects to its node, subscribes to the node's offers, and reconnects after a loss. What is known of
 the nodes is kept outside of the actors, so calls continue while an actor restarts.
+
+An *offer* is a node's description of one version of a flow that it serves.
 """
 
 from __future__ import annotations

@@ -2,6 +2,8 @@
 
 `answer_of` has a related job: it presents the outcome of a call that a node has forwarded as if the
 node had served the call itself.
+
+An *offer* is a node's description of one version of a flow that it serves.
 """
 
 from __future__ import annotations

@@ -4,6 +4,9 @@ A `Catalog` maps names to `ServedFlow`s. Adding a flow also *allows* the classes
 name, which means that they can be sent and stored without `@message`. Servers and clients both do
 this for the flows that they serve or call. A class that no such hint names still has to be
 registered, so a peer cannot make a process construct any other class.
+
+The allowed classes are in the codec's *registry*, whose *generation* is a number that grows
+whenever it changes.
 """
 
 from __future__ import annotations
@@ -78,7 +81,9 @@ def hints_digest(flow: Flow[Any, Any]) -> int:
 
 
 def _hints_in(flow: Flow[Any, Any], owners: bool) -> Iterator[Any]:
-    """Yield the hints of inputs and results. Resources are neither."""
+    """Yield the hints of the inputs and results of all stages, but not those of the parameters that
+    get resources.
+    """
     for body in dict.fromkeys(stage.body for stage in stages_of(flow)):
         if not isinstance(body, FunctionBody):
             continue
@@ -250,5 +255,5 @@ def _has_name(served: Flow[Any, Any]) -> bool:
     """Return False for a lambda, and for a composition that is only named after its combinator."""
     name = served.meta.name
     function = getattr(served.body, "function", None)
-    is_kind = goes_by_kind(served) and name != getattr(function, "__name__", None)
-    return not is_kind and name != "<lambda>"
+    is_named_after_combinator = goes_by_kind(served) and name != getattr(function, "__name__", None)
+    return not is_named_after_combinator and name != "<lambda>"

@@ -33,11 +33,13 @@ def entry_hints(flow: Flow[Any, Any]) -> list[Any] | None:
 
 
 def match_of(parameters: Parameters | None, data: Any) -> int:
-    """Rank a version of a flow for an input, without types. A single parameter binds any value,
-    also a dict that is meant for the several parameters of another version.
+    """Return how well the parameters of one version of a flow fit an input. Types are not checked.
 
-    0: it rejects the input. 1: it ignores the input, or lacks one. 2: it takes the input, or its
-    parameters are unknown. 3: it has a parameter for each member of the input.
+    - 0: The version rejects the input.
+    - 1: It ignores the input, or needs one and gets none.
+    - 2: It takes the input, or its parameters are unknown.
+    - 3: It has a parameter for each member of the input. This is better than 2, because a single
+      parameter takes any value, even a dict that is meant for the parameters of another version.
     """
     if parameters is None:
         return 2
@@ -96,6 +98,7 @@ def arguments_for(flow: str, parameters: Parameters, call: Args) -> dict[str, An
 
 def unlisted(parameters: Parameters, name: str) -> str:
     """Return why a request cannot hold an argument, and what to do about it."""
+    # The settings of a flow are its keyword-only parameters that have a default.
     if name not in parameters.settings:
         return "is not in the server's schema"
     return (

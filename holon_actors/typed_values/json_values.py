@@ -18,11 +18,12 @@ import re
 from decimal import Decimal
 from typing import Any
 
-# Half surrogate pairs cannot be encoded, so no other text in a file starts with them.
+# These are halves of surrogate pairs. UTF-8 cannot encode them, so no real text starts with them.
 MARK = "\udcff\udcfe"
 _MARK_IN_JSON = r"\udcff\udcfe"
 
-# Matches a whole JSON string of base64 whose first character is written as an escape.
+# Matches a whole JSON string of base64 whose first character is written as an escape. The groups
+# are the code of that character in hex, and the rest of the string.
 _ESCAPED = re.compile(
     r'(?<!\\)"\\u00(2[bf]|3\d|[46][1-9a-f]|[57][\da])([A-Za-z0-9+/]{3}(?:[A-Za-z0-9+/]{4})*|'
     r'(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}=|[A-Za-z0-9+/]==))"'

@@ -180,6 +180,8 @@ class ResultEncoder:
         self._has_responses = has_responses
         self._schema = None if hint is Any else core_schema_of(_with_known_containers(hint))
         rules = None if self._schema is None else ResultRules(self._schema, _untyped_text)
+        # None means that results are written in the untyped way: nothing is declared, or pydantic
+        # would write the same JSON.
         self._rules = rules if rules is not None and rules.needs_pydantic else None
         # A result may be read twice, directly and then fitted, so its iterators become lists first.
         self._has_iterables = makes_iterators(self._schema)

@@ -23,7 +23,7 @@ READ_AS = "x-read-as"
 
 
 class ResultSchema(GenerateJsonSchema):
-    """Describes a result as it is read again, with the computed fields of models."""
+    """Describes a result as pydantic would validate it, and adds the computed fields of models."""
 
     def field_is_required(self, field: Any, total: bool) -> bool:
         """Make excluded fields optional."""
@@ -55,8 +55,8 @@ class NumberedSchema(ResultSchema):
     def generate_inner(self, schema: Any) -> dict[str, Any]:
         """Follow the return annotation of a serializer, unless it is vaguer than the fields."""
         serializer = schema.get("serialization", {})
-        is_followed = is_users(serializer) and not _is_byte_size(schema)
-        returned = serializer.get("return_schema") if is_followed else None
+        has_users_serializer = is_users(serializer) and not _is_byte_size(schema)
+        returned = serializer.get("return_schema") if has_users_serializer else None
         is_record = schema["type"] in ("model", "dataclass", "typed-dict", "definition-ref")
         vague_types = ("any", "dict") if is_record else ("any",)
         if returned is None or returned["type"] in vague_types:

@@ -3,6 +3,8 @@
 A package lists its names in import statements under `if TYPE_CHECKING:`, where type checkers and
 editors find them. Those statements never run. At run time the names come from `lazy_name_table`,
 which `make names` generates from the statements.
+
+A *wire name* is the name by which other processes and stored data know a class.
 """
 
 from __future__ import annotations
@@ -29,6 +31,7 @@ def _list_names(package: str) -> list[str]:
 
 def load(package: str, name: str) -> object:
     """Return a public name of a package, and keep it there. Raises `AttributeError`."""
+    # The home of a name is "module", or "module:name" if it has another name in that module.
     homes = HOMES[package]
     value: object
     if name == "__all__":

@@ -12,7 +12,7 @@ from holon_actors.util.values.secret_errors import without_secrets
 
 LOGGER = "holon_actors.retries"
 
-_LINES_MAX = 10  # for one flow within the window
+_LINES_MAX = 10  # The most lines that are logged for one flow within the window.
 _WINDOW_S = 10.0
 _FLOWS_MAX = 1000
 _CAUSE_CHARS = 200

@@ -17,7 +17,7 @@ from holon_actors.util.values.secret_errors import without_secrets
 
 TRACEBACK_TITLE = "Traceback (most recent call last):"
 
-_TEXT_MAX = 65_536  # characters of an error in a log
+_TEXT_MAX = 65_536  # The most characters of an error in a log.
 _LOGGED = "_holon_logged"
 _OWN = os.path.dirname(os.path.dirname(__file__)) + os.sep  # noqa: PTH120  # pathlib is slow to import
 # The standard library's part in running a flow.

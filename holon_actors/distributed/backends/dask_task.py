@@ -23,8 +23,8 @@ from holon_actors.distributed.packed import Packed
 def run_claimed(
     client: str, key: str, batch: RunBatch, values: list[Packed | None], *shared: Packed
 ) -> Outcome | None:
-    """Run a batch, or return None if its key cannot be claimed. `shared` has the values that are
-    None in `values`.
+    """Run a batch, or return None if its key cannot be claimed. Each None in `values` stands for
+    the next item of `shared`.
     """
     task = _DaskTask(client, key)
     if not task.claim():

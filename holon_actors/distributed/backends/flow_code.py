@@ -3,6 +3,8 @@
 In the program, `FlowCode.of` packs three things: the identity of the sending process, the source of
 the program's own modules (see `own_modules`), and the pickled flow. In the cluster, `sources_in`
 returns the modules, which have to be made importable before `load_flow` unpickles the flow.
+
+A *wire name* is the name by which other processes and stored data know a class.
 """
 
 from __future__ import annotations

@@ -38,7 +38,8 @@ class FlowWork:
     code: str | None = None
     only: str | None = None
     whole: FlowWork = field(init=False)  # For a whole, this is the object itself.
-    # The pool has the workers that have capacity at the moment.
+    # The pool has the workers that have capacity at the moment. `(0, 0)` is its rank among the
+    # pools of a balancer, and has nothing to do with the rank of a job.
     pool: Pool = field(default_factory=lambda: Pool((0, 0)))
     workers: dict[str, WorkerLoad] = field(default_factory=dict)
     codes: dict[str, str] = field(default_factory=dict)  # the code of the flows, by worker
@@ -110,7 +111,9 @@ class FlowWork:
         return self._ring
 
     def note_pace(self, pace_s: float) -> None:
-        """Learn how long a task takes. One slow task is enough to stop sending tasks ahead."""
+        """Learn how long a task takes. Batches of quick tasks are sent ahead, to wait at a busy
+        worker. The pace rises at once and falls slowly, so that one slow task stops that.
+        """
         average_s = self.pace_s
         if average_s is None or pace_s > average_s:
             self.pace_s = pace_s

@@ -42,7 +42,7 @@ class ScheduleInfo:
     last_job: str | None  # its id; the job may have expired
     next_at: float | None  # None if this machine lacks the time zone
     missed: int  # the times that never got a job
-    active: bool  # a running engine declares it, or has the flow of a stored one
+    active: bool  # a running engine declares it or, if it is stored, has its flow
     stored: bool = False  # by `put_schedule`
     # The key and the tags that the jobs of a stored schedule get.
     key: str | None = None
@@ -59,7 +59,9 @@ async def read_schedules(
     """Return the schedules of a store by name: those whose name has a prefix, and follows `after`.
     Raises `StoreUnavailable`.
     """
+    # `keys.text` ends with a zero byte, which is cut off so that longer names match too.
     key_prefix = keys.text(prefix)[:-1][:_PREFIX_BYTES]
+    # A key with a zero byte appended is the first one after that key.
     start = key_prefix if after is None else max(key_prefix, keys.text(after) + b"\x00")
     schedules: list[ScheduleInfo] = []
     while limit is None or len(schedules) < limit:
@@ -69,7 +71,7 @@ async def read_schedules(
         async with connection.time_limit():
             snapshot = await connection.read([*ranges, keys.under(keys.LEASES)])
         # If the page of one kind is full, more rows of that kind may follow. So the two kinds are
-        # merged only up to the earliest end of a full page.
+        # merged only up to the earliest end of a full page. `key[1:]` is a key without its kind.
         ends = [rows[-1].key[1:] for rows in snapshot.rows[:2] if len(rows) == page]
         infos = _infos_in(snapshot, min(ends, default=None))
         schedules += (info for info in infos if info.name.startswith(prefix))
@@ -85,13 +87,13 @@ def _infos_in(snapshot: Snapshot, last: bytes | None) -> list[ScheduleInfo]:
     """
     declared_rows, stored_rows, leases = snapshot.rows
     peers = Peers.of(leases, snapshot.now)
-    fired_flows = schedule_rows.firing_since(peers)
+    flows_of_engines = schedule_rows.firing_since(peers)
     now = time_of(snapshot.now)
     infos = {}
     for row in stored_rows:
         stored = schedule_rows.schedule_in(row)
         if stored is not None:
-            infos[row.key[1:]] = _info_of(stored, now, is_active=stored.flow in fired_flows)
+            infos[row.key[1:]] = _info_of(stored, now, is_active=stored.flow in flows_of_engines)
     for row in declared_rows:
         declared = ScheduleRow.of(row.value)
         is_active = any(declared_by(lease, declared.name) for lease in peers.leases)
@@ -103,7 +105,7 @@ def _infos_in(snapshot: Snapshot, last: bytes | None) -> list[ScheduleInfo]:
 def _info_of(row: ScheduleRow, now: int, *, is_active: bool) -> ScheduleInfo:
     try:
         following = row.times.next_after(max(row.decided, now))
-    except KeyError:
+    except KeyError:  # This machine lacks the time zone.
         following = None
     stored = row if isinstance(row, schedule_rows.StoredSchedule) else None
     return ScheduleInfo(

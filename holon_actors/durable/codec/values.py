@@ -4,7 +4,8 @@ A stored value has a header of two bytes, the number of the format and some flag
 written by `holon_transports.codec.stored`. Stored bytes never cause an import of a user's module.
 
 There is a `load_...` function for each kind of reader. They differ in what happens if the class of
-a stored object is unknown here, or has changed.
+a stored object is unknown here, or has changed. Each passes a mode such as "all" or "known" to
+`_load`. The modes are explained at `Classes`, in the codec.
 
 A class is *allowed* once a type hint has named it, and only then may its instances be stored. A
 *digest* is a hash of a value, by which a repeated submit is recognized.
@@ -83,7 +84,8 @@ _FLAGS_AT = 1  # the position of the flags in the header
 # The flags:
 _VALIDATED = 1  # The value is a job's input, which the flow's hints have accepted.
 _EXACT_JSON = 2  # The value is JSON text, because it has more digits than a float, or has bytes.
-_NO_INPUT = 4  # The caller has passed no input. For earlier releases, the value is an empty call.
+# The caller has passed no input. The value is an empty call, for releases that lack this flag.
+_NO_INPUT = 4
 
 # This prefix marks the last digest of an input as the result of `union_digest`.
 _OF_UNIONS = b"unions/1"
@@ -199,8 +201,9 @@ def dump(value: object, *, any_class: bool = False) -> bytes:
 
 
 def dump_for_callers(value: object, *, any_class: bool = False) -> bytes:
-    """Like `dump`, for the result or output of a job. If there is room, it also stores what a
-    caller gets of the subclasses within models, for a reader that lacks the classes.
+    """Like `dump`, for the result or output of a job. A field of a model may hold a subclass of the
+    class that it declares, and a caller gets only the declared fields of that. If there is room,
+    this reduced form is stored too, for a reader that lacks the classes.
     """
     try:
         return _dump(value, 0, any_class, for_callers=True)
@@ -258,7 +261,9 @@ def _as_exact_json(value: object) -> str | None:
 def _load(
     data: bytes, classes: Classes, *, exact: bool = False, audience: Audience | None = None
 ) -> Any:
-    """Return a stored value. With `exact`, JSON keeps the marks that validation understands."""
+    """Return a stored value. With `exact`, a value that was stored as JSON text keeps its
+    `JsonFloat`s and its marked bytes (see `json_values`), which validation converts.
+    """
     check_format(data)
     if data[_FLAGS_AT] & _NO_INPUT:
         return None
@@ -295,6 +300,7 @@ def load_event(data: bytes) -> Any:
 
 def has_classes(data: bytes) -> bool:
     """Return whether a stored value has an instance of a class that is not built in."""
+    # The first two bytes after the header are enough to tell.
     return not is_classless(data[_HEADER_SIZE : _HEADER_SIZE + 2])
 
 
@@ -594,8 +600,8 @@ def differ_in_classes(first: list[bytes], second: list[bytes]) -> bool:
 
 
 def plain_form(flow: Flow[Any, Any] | None, given: Any) -> Any:
-    """Return what stands for an input in the digest of a submit. No input counts as None, which
-    earlier releases have made of it. Raises `FlowInputError`.
+    """Return what stands for an input in the digest of a submit. A missing input counts as None,
+    as it did in earlier releases. Raises `FlowInputError`.
     """
     if type(given) is Args and flow is not None:
         given = plain_input(flow, given)

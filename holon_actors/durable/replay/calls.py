@@ -18,6 +18,9 @@ still be running then, so it joins a `Barrier`, and later calls wait until the b
 Each call has a *record* in the store. A *replay* runs the job's code again, and answers its calls
 from these records. The *digest* of a call is a hash of its input, and a job's *nonce* is random
 bytes that tell it from other jobs with the same id.
+
+A `retry` is *long* once it has made more attempts than keep their records (see `retries`). Those
+further attempts are *late*.
 """
 
 from __future__ import annotations
@@ -91,7 +94,9 @@ class Step(NamedTuple):
 
 @dataclass(slots=True)
 class Key:
-    """An idempotency key. The attempts of a `retry` share it, and a record may correct it."""
+    """An idempotency key, which the attempts of a `retry` share. When a replay matches the call
+    with a record, the key in that record replaces `text`.
+    """
 
     text: str
 
@@ -193,13 +198,14 @@ current_position: ContextVar[Position] = ContextVar("holon_job_position")
 
 
 async def run_at(position: Position, call: AsyncCall, value: Any) -> Any:
-    """Run a part at a position."""
+    """Await `call(value)`, a part of a combinator, with `position` as the current position."""
     outer = current_position.get()
     current_position.set(position)
     try:
         return await call(value)
     finally:
-        # On another loop, the garbage collector is closing this coroutine in a foreign context.
+        # If the job's event loop is not the running one, the garbage collector is closing this
+        # coroutine. The context is then that of other code, and must not be changed.
         if running_loop() is position.program._loop:
             current_position.set(outer)
 
@@ -213,7 +219,7 @@ class JobCall:
     digest: bytes
     has_effects: bool
     position: Position
-    future: asyncio.Future[Any]  # The future belongs to the job's own loop.
+    future: asyncio.Future[Any]  # The future belongs to the job's own event loop.
     # What is called, by the kind of the call:
     # - a step: its `Step`
     # - a child: its flow

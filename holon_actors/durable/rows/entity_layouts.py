@@ -23,6 +23,8 @@ D TIME ...            dead letters
 An entity's *owner* or *host* is the engine that has it in memory, and an engine's *lease* is the
 row that shows that it is alive. A row *guards* a write if the write is applied only while that row
 is unchanged. A *digest* is a hash of a message.
+
+A *wire name* is the name by which other processes and stored data know a class.
 """
 
 from __future__ import annotations

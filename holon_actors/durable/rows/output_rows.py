@@ -31,7 +31,7 @@ BACKLOG_BYTES = 8 << 20
 # A write that has records takes at most this many bytes of the values of steps. It is above
 # `BACKLOG_BYTES`, so steps that wait for the store do not fill it, and do not delay the records.
 _WRITE_BYTES = 12 << 20
-_CHUNK_BYTES = 64 << 10  # a chunk ends with the value that reaches it
+_CHUNK_BYTES = 64 << 10  # A chunk ends with the value that brings it to this size.
 _OVERHEAD_BYTES = 64  # What a value takes in memory, besides its data.
 
 

@@ -96,6 +96,7 @@ class FileView(StandIn):
         attribute = getattr(self._shared.target, name)
         if name == "buffer":
             return _BytesOfText(self)
+        # The raw file bypasses this view, so its descriptor is moved to the view's position.
         if name == "raw":
             self._call(rewind, self._shared.target, self.tell())
         if self._is_output and name.startswith(("write", "truncate")):
@@ -247,6 +248,7 @@ class _BytesOfText:
         attribute = getattr(self._buffer, name)
         if not callable(attribute):
             return attribute
+        # The view's `_call` takes the file's position, and then runs this object's `_call`.
         return partial(self._text._call, self._call, attribute)
 
     def __iter__(self) -> Iterator[bytes]:
@@ -289,7 +291,7 @@ def rewind(file: Any, position: int) -> None:
 
 def _raw_file(file: Any) -> FileIO | None:
     """Return the file of the operating system that has the same bytes as `file`, if any has."""
-    for _ in range(8):
+    for _ in range(8):  # Each round removes one wrapper.
         if is_view(file):
             file = file._shared.target
         elif file is None or issubclass(type(file), FileIO):

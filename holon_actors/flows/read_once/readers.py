@@ -7,8 +7,9 @@ Readers *take turns*, as attempts do, or they are *branches*, which may read at 
 Readers that take turns get the real file, which is rewound between them. They get views of it only
 if they *overlap*: after a timeout, the thread of an attempt may go on reading during the next one.
 
-An *input* is also the word for such an iterator or file within a value. Each has a `Source`, which
-decides what the next reader gets in its place.
+The *input of a reader* is the whole value that it gets. The *inputs in a value* are its iterators
+and files. Each of these has a `Source`, which decides what the next reader gets in its place. A
+`Substitution` puts those replacements into the value, for one reader.
 """
 
 from __future__ import annotations
@@ -93,8 +94,9 @@ def have_common_input(values: Sequence[Any]) -> bool:
 class Readers:
     """Makes the input of each reader of one value.
 
-    `overlap` says which thread of an earlier reader may still be reading: 0 for none, or else
-    `OWN_THREAD` or `STAGE_THREAD`. It comes from `Summary.abandons`.
+    `overlap` says which thread of an earlier reader may still be reading: 0 for none, `OWN_THREAD`
+    for one that an async function has started itself, or `STAGE_THREAD` for that of a stage with
+    thread isolation. It comes from `Summary.abandons`.
     """
 
     def __init__(
@@ -131,7 +133,8 @@ class Readers:
     def peek(self) -> Any:
         """Return what `next` will return, without using it up.
 
-        A combinator that is then called with this object as its input goes on with these readers.
+        This `Readers` may then be passed to a combinator in place of the value. The combinator uses
+        it instead of making its own: see `readers_of`.
         """
         self._peeked.append(self.next())
         return self._peeked[-1]
@@ -201,8 +204,8 @@ class Readers:
         """Return the value with `stand_in_of(source)` in place of each input."""
         # The thread of an earlier attempt may still be running, and take a stand-in out of its
         # container only now. So that container stays as it is, and later readers get copies.
-        is_watched = self._overlap == STAGE_THREAD and self._latest is not None
-        in_place = not (self._are_branches or is_watched)
+        may_be_in_use = self._overlap == STAGE_THREAD and self._latest is not None
+        in_place = not (self._are_branches or may_be_in_use)
         stand_ins = {id(source.original): stand_in_of(source) for source in self.sources}
         substitution = Substitution(stand_ins, self._containers, self._originals, in_place=in_place)
         try:

@@ -6,6 +6,10 @@ accepts. It goes level by level, so that built-in functions do most of the work.
 An *input* here is an iterator, a file or an upload. A combinator has to find them before it gives
 the value to several readers, such as attempts or branches, because one reader would use them up for
 the next.
+
+A *holder* is an object whose class has no methods, and a *wrapper* only passes on what it reads
+from an input. A type hint is *plain* if it allows only simple values, and containers and records of
+them.
 """
 
 from __future__ import annotations
@@ -178,7 +182,7 @@ def _parts_of_record(record: Any) -> list[Any]:
     plain = plain_fields(cls)
     parts = []
     for name, part in attributes_of(record).items():
-        # A field with a plain hint is checked itself, and only its contents are skipped.
+        # A field with a plain hint is not searched, unless its value is itself an input.
         if name not in plain or kind_of(type(part)) in INPUT_KINDS:
             parts.append(part)
     return parts
@@ -308,8 +312,8 @@ class _Tables:
 
     def __init__(self) -> None:
         # `constants` has each constant by its id, and `_lengths` its length when it was last
-        # searched. They are two dicts, because making a pair for each constant would start a full
-        # collection.
+        # searched. One dict of pairs would allocate a tuple for each constant, and so start a full
+        # garbage collection, in which `_release` forgets them all.
         self.constants: dict[int, Any] = {}
         self._lengths: dict[int, int] = {}
         # The containers without inputs that the latest checkpoint has entered, by id.
@@ -336,15 +340,15 @@ class _Tables:
         may_have_spoiled_constant = self.constants and findings.inputs
         if not (is_checkpoint or may_have_spoiled_constant):
             return
-        plain = findings.containers.copy()
+        without_inputs = findings.containers.copy()
         for key in findings.containers_around(findings.inputs):
-            del plain[key]
+            del without_inputs[key]
             self.constants.pop(key, None)
         if is_checkpoint:
-            for key in self._checkpoint.keys() & plain.keys():
-                self._lengths[key] = len(parts_of(plain[key]))
-                self.constants[key] = plain[key]
-            self._checkpoint = plain
+            for key in self._checkpoint.keys() & without_inputs.keys():
+                self._lengths[key] = len(parts_of(without_inputs[key]))
+                self.constants[key] = without_inputs[key]
+            self._checkpoint = without_inputs
             self._cost %= _CHECKPOINT
             if self._release not in gc.callbacks:
                 gc.callbacks.append(self._release)

@@ -30,6 +30,7 @@ def source_of(original: Any, label: str, *, overlaps: bool, are_branches: bool) 
     `are_branches` means that the readers run at the same time. `label` names the flow in errors.
     """
     if type(original) in IN_MEMORY:
+        # `__reduce__` reveals the iterator's collection without advancing the iterator.
         _function, items, *_position = original.__reduce__()
         if not search(items).inputs:
             return _ListSource(original)
@@ -130,6 +131,7 @@ class IteratorSource(Source):
 
     def finish(self) -> Any:
         self.release()
+        # `users` has the ids of the sources and stand-ins that keep the iterator open.
         is_closed = id(self._latest) not in self.buffer.users
         if is_closed or unwrapped(self._latest) is not self._latest:
             return self.original

@@ -38,7 +38,7 @@ from holon_actors.mesh.balancing.settings import BalancerSettings
 from holon_actors.util.random_source import UniformSource
 
 _REDRAWS_MAX = 4
-_PINNED_MAX = 10_000  # idempotency keys whose endpoint is remembered
+_PINNED_MAX = 10_000  # The most idempotency keys whose endpoint is remembered
 _WEIGHT = 0.1  # the weight of the latest call in the moving average `_usual_s`
 
 _DEVIATIONS = 1.9  # An outlier is this many standard deviations below the mean success rate.

@@ -3,6 +3,10 @@
 The strategies in `pool.py` compare members by their calls in flight and by two measures of speed.
 `slowness` follows the peak latency, so it reacts to one slow reply. `pace` follows the average. A
 member's *share* is its weight, which is reduced while a new member warms up (*slow start*).
+
+The *rank* of a latency is a number by which it can be compared with those measured at other times
+(see `PeakLatency`). The *breaker* decides when the endpoint is *ejected*, and so gets no calls. An
+*outlier* is ejected because far fewer of its calls succeed than those of the others.
 """
 
 from __future__ import annotations
@@ -108,7 +112,8 @@ class PoolMember:
         # `calls` and `failed` count since the last comparison of success rates.
         self.calls = 0
         self.failed = 0
-        self.ejections = 0  # as an outlier; each healthy interval takes one off
+        # How often it was ejected as an outlier. Each healthy interval takes one off.
+        self.ejections = 0
 
     def observe(self, latency_s: float, now: float, *, has_result: bool) -> None:
         """Learn from a call."""

@@ -1,4 +1,9 @@
-"""The limits of a balancer."""
+"""The limits of a balancer.
+
+An endpoint that fails is *ejected*: it gets no calls for a while. Then a *probe*, a single call,
+shows whether it is back. An *outlier* is ejected because far fewer of its calls succeed than those
+of the others.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +26,8 @@ class BalancerSettings:
     latency_window: float = 10.0  # how long a slow reply is remembered
     slow_start: float = 10.0  # the time until an added endpoint gets its full share
     panic_share: float = 0.5  # with a smaller share of usable endpoints, all of them are used
-    load_factor: float = 1.25  # how far above the average a key may load its endpoint
+    # Calls with a hash key go to that key's endpoint until its load is this many times the average.
+    load_factor: float = 1.25
     zone: str = ""  # the caller's zone, whose endpoints are preferred
     eject_interval: float = 10.0  # the time between two comparisons of success rates
     eject_calls_min: int = 100  # endpoints with fewer calls in an interval are not compared

@@ -23,8 +23,8 @@ from holon_actors.mesh.discovery.node_facts import facts_of, node_of, tcp_parts
 # A RuntimeError means that an interface with an IPv6 address is not there.
 ZEROCONF_ERRORS: tuple[type[Exception], ...] = (OSError, Error, RuntimeError)
 RESOLVE_MS = 1500  # How long resolving a name may take. A later response arrives as a change.
-LABEL_MAX = 63  # bytes in a part of a name
-FACT_MAX = 200  # bytes in a string; with its key it has to fit 255
+LABEL_MAX = 63  # The most bytes in one part of a name.
+FACT_MAX = 200  # The most bytes in a string. With its key, it has to fit into 255.
 
 
 class Browsing:

@@ -1,4 +1,4 @@
-"""Further sources of draws, besides the seed and the strict replay of `tape`.
+"""Further sources of draws, besides those in `tape.py`: a seed, and the exact replay of a run.
 
 - `SteppedChoices`, for state machines of Hypothesis: each step of the run has its own seed.
 - `ScheduledChoices`, for exhaustive exploration: the order of callbacks is given.
@@ -40,8 +40,8 @@ class SteppedStream:
 class SteppedChoices(tape.NamedStreams):
     """All streams of a run. `turn(number)` sets the seed of the next step; 0 makes all draws 0.
 
-    With `fault_seed`, that seed decides the faults of all steps, as draws of 0 would give a swarm
-    no faults, and leave no time between those of a plan.
+    With `fault_seed`, that seed decides the faults of all steps. If those draws were 0 too, a swarm
+    would have no faults, and the faults of a plan would have no time between them.
     """
 
     def __init__(self, fault_seed: int | None = None) -> None:
@@ -95,7 +95,8 @@ class ScheduledChoices(NamedStreams):
     """The choices of a seed, except for the order of callbacks, which is given by `schedule`."""
 
     def __init__(self, seed: int, schedule: Sequence[int]) -> None:
-        # The same order as in all other tapes, as the text of a tape is part of fingerprints.
+        # The streams have the same order as in all other tapes, because the text of a tape goes
+        # into the hash by which runs are compared (their fingerprint).
         self._streams = {
             name: PrefixStream(schedule) if name == "sched" else SeededStream(seed, name)
             for name in STREAMS

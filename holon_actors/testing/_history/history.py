@@ -52,7 +52,7 @@ class OperationHistory:
 
     - `returns`: the completed operations, sorted by end;
     - `returned_at[i]`: the index of operation i in `returns`; for pending ones, `len(returns)`;
-    - `open_at[r]`: the operations that are open at return r, next to return first;
+    - `open_at[r]`: the operations that are open at return r, in the order of their returns;
     - `bits[i]`: a bit that is unique among operations that are open together;
     - `previous[i]`: the operation of the same client that ends exactly when operation i starts, or
       -1. For such pairs the times alone do not give the order;
@@ -73,6 +73,7 @@ class OperationHistory:
         self.operations = sorted(listed, key=lambda op: (op.start, _end(op)))
         self.previous = _previous(self.operations)
         self.awaited = frozenset(self.previous) - {-1}
+        # The indexes of the completed operations, in the order of their returns.
         order = sorted(
             (i for i, op in enumerate(self.operations) if op.end is not None),
             key=lambda i: (_end(self.operations[i]), i),

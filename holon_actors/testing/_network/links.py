@@ -4,6 +4,9 @@ code: time and random draws are arguments, and the link calls nothing.
 The link's *profile* gives its delays, and the probabilities of its faults. Most faults are decided
 when frames are sent. A *cut* between the two nodes also drops the frames that are already on their
 way. Unless the profile says otherwise, frames arrive in order: none is due before earlier ones.
+
+A `Stream` supplies the random draws, and records each under a *label* that says what it decides.
+The link does not look into frames, so the code calls them *items*.
 """
 
 from __future__ import annotations

@@ -33,13 +33,17 @@ text.fault { font-weight: bold }
 
 
 def timeline_svg(point: str, cause: str, entries: Sequence[Entry]) -> str:
-    """Return the picture."""
+    """Return the picture. `point` names the crash point with which the test fails, and `cause` is
+    the first line of the error. Each entry is a row: its time, a dot on its lane, the name of that
+    lane, and its text.
+    """
     lanes = [*dict.fromkeys(entry.lane for entry in entries)]
     lanes_x = _MARGIN + _width(entry.after for entry in entries) + _LANE
     names_x = lanes_x + min(len(lanes), _LANES_MAX) * _LANE
     texts_x = names_x + _width(lanes) + _LANE
     title = _short(f"Fails with: {point}")
     cause = _short(cause)
+    # The title has a larger font.
     title_width = _MARGIN + round(_width([title]) * 1.25)
     widths = (texts_x + _width(_short(entry.text) for entry in entries), _MARGIN + _width([cause]))
     width = max(title_width, *widths) + _MARGIN

@@ -20,7 +20,7 @@ E = TypeVar("E", bound=BaseException)
 _SCALARS = (str, bytes, int, float)
 _QUOTING = ("value_error", "assertion_error", "union_tag_invalid")  # messages with the input
 _SHORT = 4  # characters; a shorter secret is masked only where it is a word of its own
-_SEARCHES_MAX = 1_000_000  # for one error; its further messages are masked as a whole
+_SEARCHES_MAX = 1_000_000  # After this many for one error, its other messages are masked whole.
 _DEPTH_MAX = 50
 
 

@@ -7,6 +7,8 @@ client sends the lowest number for which it still needs a result, and older resu
 All members have the same sessions: they change only with the log and are a part of every snapshot.
 If there are too many, the least recently used one is dropped, in the order of the log. Later
 commands of that client are rejected.
+
+"Thesis" refers to sections of Ongaro's thesis on Raft, which `core/raft.py` cites.
 """
 
 from __future__ import annotations

@@ -15,6 +15,8 @@ those from disturbing the group.
 A *tick* is the core's unit of time. A *record* is the changes of one step of the core, which are
 stored on disk together. A *lease* lets a leader serve reads without asking the others, because they
 have promised not to elect another leader for a while (see `_reads.py`).
+
+"Paper" and "thesis" refer to sections of Ongaro's works on Raft, which `raft.py` cites.
 """
 
 from __future__ import annotations

@@ -21,6 +21,8 @@ does not end a lease, as members that acknowledge its entry thereby renew their 
 
 A *round* is one heartbeat to every other member. A *tick* is the core's unit of time. The *shell*
 is the code around this pure core that has the clock, the disk and the network.
+
+"Thesis" refers to sections of Ongaro's thesis on Raft, which `core/raft.py` cites.
 """
 
 from __future__ import annotations

@@ -8,6 +8,8 @@ committed with it (paper 5.4.2).
 A member's *match index* is the index up to which its log is known to equal the leader's. The leader
 keeps it in a `Progress` for each member. A *probe* is a single append request that tests where the
 logs match. To commit *by counting* is to commit an entry because a quorum has it.
+
+"Thesis" refers to sections of Ongaro's thesis on Raft, which `core/raft.py` cites.
 """
 
 from __future__ import annotations

@@ -6,6 +6,8 @@ for one term. `leader_state` is None unless the member is the leader.
 A *tick* is the core's unit of time. A *record* is the changes of one step of the core, which are
 stored on disk together. The `journal` tracks which records are durable, and the `outbox` collects
 what the step sends.
+
+"Thesis" refers to sections of Ongaro's thesis on Raft, which `core/raft.py` cites.
 """
 
 from __future__ import annotations

@@ -5,6 +5,8 @@ within an election timeout, this leader goes on.
 
 The leader sends the target a `TimeoutNow` message, which makes the target start an election at
 once. A member's *match index* is the index up to which its log is known to equal the leader's.
+
+"Thesis" refers to sections of Ongaro's thesis on Raft, which `core/raft.py` cites.
 """
 
 from __future__ import annotations
@@ -71,8 +73,8 @@ class Transfers:
     def on_heartbeat_reply(
         self, leader_state: LeaderState, transfer: LeadershipTransfer, member: str
     ) -> None:
-        """Send TimeoutNow again if the target is alive and has not started an election: it may be
-        lost.
+        """Send TimeoutNow again if the target is alive and has not started an election. The first
+        message may have been lost.
         """
         if (
             transfer.timeout_now_sent
@@ -88,6 +90,7 @@ class Transfers:
     def send_timeout_now(self, leader_state: LeaderState, target: str) -> None:
         """Have another member start an election. It may do so at any time from now on."""
         state = self._state
+        # Another leader may now be elected at any time, so reads must not rely on the lease.
         leader_state.lease_void = True
         state.outbox.send(TimeoutNow(state.node, target, state.term))
 

@@ -6,6 +6,8 @@ up as learners (thesis 4.2.1). Each function takes a valid configuration and ret
 A *voter* counts in elections and commits, and a *learner* only receives the log. A *joint*
 configuration has both the old and the new voters, and needs a majority of each. The steps of a
 change are `prepare`, `enter` and, if the result is joint, `leave`.
+
+"Thesis" refers to sections of Ongaro's thesis on Raft, which `core/raft.py` cites.
 """
 
 from __future__ import annotations

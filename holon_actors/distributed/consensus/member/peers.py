@@ -3,6 +3,9 @@
 A message names its sender, but any node can claim a name. So `Peers` compares the sender's endpoint
 with the one that is known for that name. An *outsider* is a sender that is not in this member's
 configuration, perhaps because that configuration is out of date.
+
+A member at another address *proves its identity* in the handshake, by sending the id of the group's
+log, which only members know.
 """
 
 from __future__ import annotations
