@@ -1,10 +1,15 @@
 """Runs a quick flow on several messages in one execution, which is called a *batch*.
 
-The engine's work for one execution takes longer than such a flow, so a batch shares that cost. The
-size of batches doubles while they finish within `QUICK_S`, and halves when one takes longer.
+An *execution* is one run that is submitted to the engine. For a quick flow, the engine's own work
+on an execution takes longer than the flow does, so the messages of a batch share that cost. The
+size of batches doubles while they finish within `QUICK_S`, and halves when a batch takes longer.
 
 Each input is still checked as if it had come alone, and an error belongs to its message. A batch
 ends at its first error, and its remaining messages start again.
+
+A consumer's `Session` chooses the messages, and the `FlowServer` runs them. The server returns an
+`Answer`: a code such as OK or TIMED_OUT, with a value or an error. If the batch has run, that value
+is a `Part`, which has the results up to the first error.
 """
 
 from __future__ import annotations
@@ -22,11 +27,14 @@ from holon_actors.serving import Answer, Batch, Call, Code, FlowServer, Part
 from holon_actors.serving.call import answer_to_error
 from holon_actors.trace_context import TraceContext
 
-SIZE_MAX = 32  # One slow message holds up at most this many.
+# The largest size of a batch. A slow message delays at most this many messages.
+SIZE_MAX = 32
 QUICK_S = 0.002  # The time budget of a batch, whose later messages wait for the earlier ones.
-CHEAP_S = 0.0001  # A flow that takes less than this per message is cheaper than an execution.
+# A flow is *cheap* if it takes less than this per message. The engine's work on an execution then
+# costs more than the flow.
+CHEAP_S = 0.0001
 
-Answers = Sequence[tuple[Message, Answer]]
+Answers = Sequence[tuple[Message, Answer]]  # messages with their outcomes
 Pairs = Sequence[tuple[Message, Any]]  # messages with their inputs
 
 
@@ -99,7 +107,9 @@ class Batches:
         part = answer.value
         batch = call.input
         if not isinstance(part, Part):
-            batch.stopped = True  # Otherwise a thread would go on to its next message.
+            # The execution as a whole was rejected or interrupted. Its thread may still be running,
+            # and must not go on to the next message.
+            batch.stopped = True
             if batch.begun:
                 running_message, _ = pairs[min(batch.begun, len(pairs)) - 1]
                 running_message.note_failure(call)
@@ -107,39 +117,48 @@ class Batches:
             return
         results = part.results
         error = part.error
-        done = len(results)
+        ended_count = len(results)
         if error is not None:
-            done += 1
-        # A batch in a worker process reads that process's clock, and not the stopwatch.
+            ended_count += 1
+        # If the stopwatch was never read, the batch has run in a worker process, which reads its
+        # own clock.
         took_s = self._clock() - started if watch.first is None else watch.last - watch.first
-        ran_out_of_time = error is None and done < len(pairs)
-        # Worker processes get no batches: a kill would lose the results of finished messages.
+        ran_out_of_time = error is None and ended_count < len(pairs)
+        # Adapt the size. A flow in a worker process gets one message at a time, because killing
+        # that process would lose the results of a batch's finished messages.
         if watch.first is None or ran_out_of_time:
             self.size = 1
         elif took_s > QUICK_S:
             self.size = max(1, self.size // 2)
-        elif done == self.size:
+        elif ended_count == self.size:
             self.size = min(SIZE_MAX, 2 * self.size)
-        self.is_cheap = self.size > 1 and took_s < CHEAP_S * done
+        self.is_cheap = self.size > 1 and took_s < CHEAP_S * ended_count
         # The server has counted one call, but the metrics count each message.
-        self._server.statistics[self._settings.name].count(Code.OK, took_s / done, done - 1)
+        self._server.statistics[self._settings.name].count(
+            Code.OK, took_s / ended_count, ended_count - 1
+        )
         answers = [
             (message, Answer(Code.OK, result))
             for (message, _), result in zip(pairs, results, strict=False)
         ]
         if error is not None:
-            failed_message, _ = pairs[done - 1]
+            failed_message, _ = pairs[ended_count - 1]
             answers.append((failed_message, answer_to_error(error, self._settings.flow.meta.name)))
         self._on_results(answers)
-        self._start_soon(pairs[done:])
+        self._start_soon(pairs[ended_count:])
 
     def _failed(self, pairs: Pairs, batch: Batch, answer: Answer) -> None:
-        """Handle a batch that was rejected or interrupted. Only the message that ran is blamed."""
+        """Handle a batch that was rejected or interrupted.
+
+        Finished messages keep their results, and only the message that was running gets the failure
+        in `answer`. The remaining messages start again, each by itself.
+        """
         if len(pairs) == 1:
             self._on_results([(pairs[0][0], answer)])
             return
         self.size = 1
         self.is_cheap = False
+        # The second item of `progress` is the list of the results so far.
         results = [] if batch.progress is None else batch.progress[1]
         # The list is copied, because the batch's thread may still append to it.
         answers = [Answer(Code.OK, result) for result in results[:]]

@@ -1,8 +1,12 @@
 """The life cycle of a consumer: its start, readiness, drain and stop.
 
-A `Session` is one connection to the broker, together with the messages in flight on it. A
-supervised `SessionActor` owns the session. If the session fails or gets stuck, the actor fails, and
-its supervisor restarts it with a new session after a backoff.
+A *consumer* runs a flow on each message of a broker, such as Kafka or Redis. To *drain* it is to
+stop reading and to wait for the messages in flight.
+
+A `Session` is one connection to the broker, together with the messages in flight on it. Its
+`Source` is the part that is specific to the broker. A supervised `SessionActor` owns the session,
+and runs a *watchdog* task that ends if the session makes no progress. If the session fails or gets
+stuck, the actor fails, and its supervisor restarts it with a new session after a backoff.
 """
 
 from __future__ import annotations
@@ -36,7 +40,7 @@ if TYPE_CHECKING:
     from holon_actors.serving.jobs import StoreSetting
 
 
-CLOSE_S = 30.0
+CLOSE_S = 30.0  # how long the supervisor waits for a session to close
 # A consumer is not ready once its broker has been silent for this long, which is the time of three
 # requests of an idle consumer.
 SILENT_S = 15.0
@@ -67,11 +71,13 @@ class Consumer(FlowServing):
         self._jobs = None if store is None else durable.ServedJobs(store)
         self._session: Session | None = None
         self._supervisor: ActorRef[Any] | None = None
-        self._opened: asyncio.Future[None] | None = None  # `start` waits for this.
+        # Done once the first session has tried to connect. `start` waits for it.
+        self._opened: asyncio.Future[None] | None = None
         self._has_drained = False
         self._failure: str | None = None  # why the last session failed
         # The time of the start, or of the broker's last response to an earlier session.
         self._silent_since = 0.0
+        # Totals over all sessions: processed messages, failed attempts, and dead letters.
         self.counts = {"done": 0, "failed": 0, "dead": 0}
 
     def _make_source(self) -> Source:
@@ -113,10 +119,11 @@ class Consumer(FlowServing):
             read_consumer(self._session, self.counts, silent_s, readings)
 
     def _last_response(self) -> float:
-        answered = None if self._session is None else self._session.source.last_response
-        return self._silent_since if answered is None else max(answered, self._silent_since)
+        responded_at = None if self._session is None else self._session.source.last_response
+        return self._silent_since if responded_at is None else max(responded_at, self._silent_since)
 
     def _new_session(self) -> Session:
+        """Create a session, with the previous one's failure and its count of lost messages."""
         assert self._server is not None
         self._silent_since = self._last_response()
         lost = self.lost
@@ -231,6 +238,8 @@ class SessionActor(Actor):
         self._watchdog = self._start_task(watch)
 
     def _start_task(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        """Run `work` in a task, and send this actor `_Ended` when the task ends."""
+
         def tell_end(task: asyncio.Task[None]) -> None:
             if task in (self._task, self._watchdog):  # Otherwise this actor has cancelled the task.
                 self.ref.tell(_Ended(task))
@@ -256,6 +265,7 @@ class SessionActor(Actor):
                 self.unhandled(message)
 
     async def _on_end(self, task: asyncio.Task[None]) -> None:
+        """Handle the end of the session's task. An error fails the start, or else this actor."""
         error = None if task.cancelled() else task.exception()
         if error is None:
             return  # The session was drained.
@@ -265,6 +275,7 @@ class SessionActor(Actor):
         await self._fail(error)
 
     async def _on_stuck(self, task: asyncio.Task[None]) -> None:
+        """Handle the end of the watchdog: fail, unless the consumer is draining or stopping."""
         if not self._consumer._is_leaving and not task.cancelled():
             text = f"{self._session.source.name}: no progress for {liveness.STUCK_S:g} s"
             await self._fail(task.exception() or ConsumerStuck(text))
@@ -292,8 +303,8 @@ class SessionActor(Actor):
         watchdog, self._watchdog = self._watchdog, None
         if task is None or watchdog is None:
             return
-        # Cancel the watchdog now, because its probe takes as long to disconnect as the session
-        # does.
+        # The watchdog may be probing the broker over a connection of its own, which takes as long
+        # to close as the session's. Cancel it first, so that the two close at the same time.
         watchdog.cancel()
         try:
             await end_tasks(task)

@@ -2,6 +2,10 @@
 
 The message is *done*, runs *again* after a backoff, or is *dead*: it goes to the dead-letter queue.
 Failures that are not the message's fault, such as an overload, do not count as attempts.
+
+An *attempt* is a run of the flow that counts towards the consumer's `max_attempts`. The outcome of
+a run is an `Answer`: a code such as OK or TIMED_OUT, with a value or an error. `runs_once` is true
+for a flow that must not run twice on one message.
 """
 
 from __future__ import annotations
@@ -18,8 +22,8 @@ from holon_actors.util.tracebacks import traceback_text
 from holon_actors.util.values.secret_errors import without_secrets
 
 Verdict = Literal["done", "again", "dead"]
-FIRST_PAUSE_S = 0.2
-PAUSE_MAX_S = 30.0
+FIRST_PAUSE_S = 0.2  # the backoff after the first attempt
+PAUSE_MAX_S = 30.0  # the longest backoff
 # A dead letter keeps this many characters from the end of a traceback, where the flow's code is.
 STACK_MAX = 8_000
 
@@ -29,7 +33,7 @@ class Disposition:
     """What to do with a message: it is done, to be retried, or a dead letter for `reason`."""
 
     verdict: Verdict
-    reason: str = ""
+    reason: str = ""  # a line about the failure, for the log and the dead letter
     counts: bool = True  # whether the run counts towards `max_attempts`
     stack: str = ""  # the traceback of the flow's error
     backoff: RetryWait | None = None  # the wait that the flow's error has asked for
@@ -69,9 +73,10 @@ def without_blame(call: Call, answer: Answer) -> Answer:
     So a timeout or a cancellation in the engine's queue does not count as an attempt. The exception
     is a timeout that the message itself has asked for in a header.
     """
+    # `call.timeout` is set only if the message has asked for a timeout in a header.
     is_late = answer.code is Code.TIMED_OUT and call.timeout is None
-    is_spared = (is_late or answer.code is Code.CANCELLED) and call.was_withdrawn
-    return Answer(Code.OVERLOADED) if is_spared else answer
+    is_blameless = (is_late or answer.code is Code.CANCELLED) and call.was_withdrawn
+    return Answer(Code.OVERLOADED) if is_blameless else answer
 
 
 def reason_of(answer: Answer) -> str:

@@ -1,7 +1,10 @@
 """Decides which of the messages that were read starts next. It has no clock and does no I/O.
 
-A *source* here is one partition or stream. A message is *in flight* from its start until its end,
-and takes one of the consumer's *slots* meanwhile. The sources take turns, under these rules:
+A consumer's `Session` adds the messages that it reads from the broker, and asks `Intake.next` for
+one to start. A *source* here is one partition or stream. A message is *in flight* from its start
+until its end, and meanwhile takes one of the consumer's *slots*, which limit the concurrency. A
+message *holds* its key while later messages with that key have to wait for it. The sources take
+turns, under these rules:
 
 - Messages with the same key run one after the other. That also holds between a *replay* (a dead
   letter that was given back through a retry topic) and a message of the original topic.
@@ -94,7 +97,8 @@ class Intake:
         self.in_flight = 0
         self.in_backoff: set[Message] = set()
         self.extras: set[Message] = set()  # in flight without a slot
-        # The messages in flight that hold a key, indexed by `Message.is_replay`.
+        # The messages that hold a key, in two sets: the originals, and then the replays. The index
+        # is `Message.is_replay`.
         self._keyed: tuple[set[Message], set[Message]] = set(), set()
         # Messages that have ended but still hold their keys, each with its source.
         self.held: dict[Message, _Source | None] = {}
@@ -141,6 +145,7 @@ class Intake:
         while (message := source.take(by_key=self._by_key)) is not None:
             key = message.key
             # `take` has checked the source's own keys. A replay and an original can still collide.
+            # The rivals of a replay are the originals, and those of an original are the replays.
             rivals = self._keyed[not message.is_replay]
             if key is None or not rivals or all(rival.key != key for rival in rivals):
                 return message
@@ -149,6 +154,7 @@ class Intake:
         return None
 
     def _start(self, source: _Source, message: Message) -> None:
+        """Count a message as in flight, and note the key that it holds."""
         if not source.in_flight:
             self._idle_sources -= 1
         source.in_flight += 1
@@ -157,7 +163,7 @@ class Intake:
             self._keyed[message.is_replay].add(message)
 
     def _leave(self, message: Message) -> None:
-        """Undo `_start`, except for the key."""
+        """Undo the counting of `_start`. The message still holds its key."""
         self.in_flight -= 1
         self.extras.discard(message)
         source = self._sources.get(message.source)
@@ -175,6 +181,7 @@ class Intake:
                     source.ready.appendleft(source.apart.pop(message.key))
 
     def _has_free_slot(self, source: _Source) -> bool:
+        """Return whether a source may take a free slot. The last one is kept for idle sources."""
         if not source.in_flight:
             return True
         reserved = 1 if self._idle_sources else 0
@@ -218,6 +225,7 @@ class Intake:
         self.extras.remove(message)
         if has_slot:
             return True
+        # No slot is free, so the message goes back among those that have not started.
         message.has_started = False
         self._leave(message)
         self._leave_key(message)
@@ -279,5 +287,5 @@ class Intake:
 
     def count(self, source: Hashable) -> int:
         """Return how many messages of a source have not started."""
-        queue = self._sources.get(source)
-        return 0 if queue is None else queue.count
+        state = self._sources.get(source)
+        return 0 if state is None else state.count

@@ -3,6 +3,9 @@
 `DeadLetters` is the interface through which `holon dlq` lists, replays and drops them. Kafka and
 Redis each implement it. A dead letter has the original content, and records where in it the secrets
 are, so that a listing can mask them.
+
+To *replay* a dead letter is to deliver it to its group again, and to *drop* it is to delete it. The
+place of a secret is a *path*: the list of keys and indexes that lead to it in the JSON content.
 """
 
 from __future__ import annotations
@@ -17,7 +20,8 @@ from holon_actors.util.values.secret_types import MASK, masked_paths, with_masks
 from holon_actors.util.wire_names import wire_named
 
 ALL_SECRET = "[[]]"  # noqa: S105  # As a list of paths, this says that the whole content is secret.
-_SECRETS_MAX = 1_000  # characters
+# If the JSON text of the paths is longer than this, the whole content counts as secret.
+_SECRETS_MAX = 1_000
 
 
 @wire_named("holon_actors.integrations.consuming.letters.LetterNotFound")

@@ -1,7 +1,9 @@
 """Detects a session that makes no progress. Time in which its broker is unreachable does not count.
 
-A client that hangs and a broker that is unreachable look the same from inside: neither responds. So
-the broker is probed over a new connection. Only if that works can a new session do better.
+A *session* is a consumer's connection to its broker. A client library that hangs and a broker that
+is unreachable look the same to the session: it gets no response. To tell them apart, this module
+*probes* the broker over a new connection. Replacing the session can help only if the probe
+succeeds.
 """
 
 from __future__ import annotations
@@ -41,8 +43,10 @@ class Stall:
         """Record a check of a session, and return how long its stall has lasted."""
         if not is_starved:
             self._last_not_starved = now
-        progress = min(last_read, max(last_message, self._last_not_starved))
-        return now - max(progress, self._last_unreachable)
+        # Progress needs both a successful poll, and either a message or a moment without starving.
+        # So it is as old as the older of those two.
+        progress_at = min(last_read, max(last_message, self._last_not_starved))
+        return now - max(progress_at, self._last_unreachable)
 
     def note_unreachable(self, now: float) -> None:
         """Note that the broker was unreachable. The time without progress starts again."""
@@ -63,6 +67,7 @@ async def wait_until_stuck(session: Session, clock: Callable[[], float]) -> None
 
     while True:
         await asyncio.sleep(LOOK_S)
+        # The session expects a pause, as in a rebalance. That time does not count either.
         if clock() < session.pauses_until:
             stall.note_unreachable(clock())
             continue

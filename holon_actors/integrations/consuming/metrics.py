@@ -1,4 +1,7 @@
-"""The metrics of consumers, by the topic or stream that they read."""
+"""The metrics of consumers, by the topic or stream that they read.
+
+The values are read from a consumer's `Session`, which is its current connection to the broker.
+"""
 
 from __future__ import annotations
 

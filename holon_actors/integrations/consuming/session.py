@@ -1,5 +1,10 @@
 """Runs a flow on the messages of a source, until the session is stopped or fails.
 
+A `Session` is the core of a consumer, for any broker. Its `Source` is the connection to the broker,
+as one *member* of a consumer group. In `message.source` and in the intake, however, a source is one
+partition or stream. The `Intake` limits the messages in flight to a number of *slots*, and keeps
+the messages with the same key in order. An *execution* is one run on the engine.
+
 A message takes this path:
 
 1. The reader task gets it from the `Source`, and adds it to the `Intake`.
@@ -10,8 +15,9 @@ A message takes this path:
 
 A message that is *given up* is cancelled without being settled, so the broker redelivers it.
 
-The code that finishes one message starts the next. So the user's validators and serializers run in
-a copy of the context, and the variables that they set do not reach other messages.
+The callback that finishes one message also starts the next, so both would share their context
+variables. To keep a variable that the user's validators or serializers set from reaching other
+messages, those functions run in a copy of the context.
 """
 
 from __future__ import annotations
@@ -54,7 +60,7 @@ UNSETTLED_MAX = 2_000  # Reading pauses while this many finished messages wait t
 
 T = TypeVar("T")
 _DISPOSED = object()  # in place of an input: the flow cannot run, and the message was dealt with
-_ABSENT = object()
+_ABSENT = object()  # a default for lookups in `Session._running`, where None is a valid value
 _STILL_RUNS = (
     "%s, %s: its flow has timed out and still runs, now beside later messages with its key;"
     ' isolation="process" would end it'
@@ -99,12 +105,12 @@ class Outbox:
         self._counts = counts
         self._rng = rng
         self._settled = settled
-        self._done: list[Settled] = []
-        self._writing: list[Settled] = []
-        self._has_done = asyncio.Event()
-        self._may_write = asyncio.Event()
+        self._done: list[Settled] = []  # finished messages that wait for the next write
+        self._writing: list[Settled] = []  # the messages of the write that is in flight
+        self._has_done = asyncio.Event()  # set while `_done` has messages
+        self._may_write = asyncio.Event()  # cleared while `linger` delays the next write
         self._may_write.set()
-        self._linger: asyncio.TimerHandle | None = None
+        self._linger: asyncio.TimerHandle | None = None  # the timer that ends that delay
         self.has_ended = False  # True once `run` has ended
         self.problem: str | None = None  # why the last write has failed
 
@@ -158,6 +164,7 @@ class Outbox:
             self._settled()
 
     async def _settle(self, done: list[Settled]) -> None:
+        """Have the source settle messages, and retry until that succeeds."""
         while True:
             try:
                 await self._source.settle(done)
@@ -187,11 +194,12 @@ class Session:
         self.intake = Intake(settings.slots, by_key=not is_durable(settings.flow))
         self.last_turn = clock()  # when the last poll ended, even if it failed
         self.last_read = clock()  # when a poll last succeeded, even without messages
-        self.last_message = clock()
+        self.last_message = clock()  # when a poll last brought messages
         self.lost = 0  # messages that the broker has deleted before the group had processed them
         self.is_blocked = False  # True while the source holds results that were rejected
         # The source expects no progress until this time, as in a rebalance.
         self.pauses_until = 0.0
+        # Why the consumer is not ready, by subject: see `note_problem`.
         self._problems: dict[Hashable, str] = {"read": "connecting to the broker"}
         self._server = server
         self._settings = settings
@@ -207,11 +215,13 @@ class Session:
         self._changed = asyncio.Event()  # set whenever something has ended
         self.outbox = Outbox(source, counts, rng, self._changed.set)
         self._error: BaseException | None = None  # the first error of a task in `_work`
+        # While this is true, `_start_next` does nothing, because a caller further up the stack will
+        # start the next messages.
         self._is_starting = False
         self._is_draining = False
         self._is_closed = False
-        self._reader: asyncio.Future[None] | None = None
-        self._writer: asyncio.Future[None] | None = None
+        self._reader: asyncio.Future[None] | None = None  # the task that polls the source
+        self._writer: asyncio.Future[None] | None = None  # the task that runs the outbox
 
     # --- life ---
 
@@ -248,6 +258,10 @@ class Session:
         return await self._finish(timeout)
 
     async def _finish(self, timeout: float) -> int:
+        """Stop reading, wait for the messages in flight, and acknowledge the finished ones.
+
+        Returns how many messages were given up after `timeout` seconds.
+        """
         await end_tasks(self._reader)
         given_up_count = await self.release(None, timeout)
         if not self._is_closed:  # A flush of a closed source would connect again.
@@ -263,6 +277,7 @@ class Session:
             self.intake.remove(name)
         for message in tuple(self._running):
             self._give_up(message)
+        # Release the keys that `_hold_key` keeps for threads that have timed out.
         for free_key in filter(None, [message.on_last_run for message in self.intake.held]):
             free_key()
         await self.source.close()
@@ -389,7 +404,7 @@ class Session:
             self._is_starting = False
 
     def _add_extras(self, name: Hashable, together: list[tuple[Message, Any]]) -> None:
-        """Fill a batch beyond the free slots."""
+        """Fill a batch of the source `name` with *extras*: messages that take no slot."""
         for _ in range(self._batches.size - len(together)):
             message = self.intake.next_extra(name, self._batches.takes)
             if message is None:
@@ -456,7 +471,11 @@ class Session:
         return taken
 
     def _prepared(self, message: Message, read: Callable[[Message], Any]) -> Any:
-        """Return `read(message)`, or `_DISPOSED` if the flow cannot run on the message."""
+        """Start an attempt, and return `read(message)`, which is the flow's input or its call.
+
+        If the flow must not or cannot run on the message, this deals with the message and returns
+        `_DISPOSED`.
+        """
         settings = self._settings
         message.has_started = True
         is_exhausted = message.attempts > max(settings.max_attempts, LOST_MAX)
@@ -475,6 +494,7 @@ class Session:
             return _DISPOSED
 
     def _run(self, message: Message) -> None:
+        """Run the flow on one message by itself, outside of any batch."""
         call = self._prepared(message, self._settings.call_of)
         if call is _DISPOSED:
             return
@@ -490,7 +510,10 @@ class Session:
         )
 
     def _work(self, message: Message, work: Coroutine[Any, Any, None]) -> None:
-        """Work on a message in a task. Its error ends the session: the message is redelivered."""
+        """Run `work` for a message in a task.
+
+        If the task raises, the session ends with that error, and the broker redelivers the message.
+        """
 
         def end(task: asyncio.Task[None]) -> None:
             error = None if task.cancelled() else task.exception()
@@ -515,8 +538,10 @@ class Session:
         self._on_result(message, without_blame(call, answer))
 
     async def _count_and_run(self, message: Message) -> None:
-        """Record an attempt once the earlier messages are settled, and run the message. So a crash
-        is not blamed on messages that were waiting or had finished.
+        """Have the broker record an attempt, and then run the message.
+
+        The attempt is recorded only now, and after the earlier messages are settled. So if the
+        process crashes, no attempt is charged to messages that were still waiting or had finished.
         """
         earlier = set(self.outbox)
         while not earlier.isdisjoint(self.outbox) and not self.outbox.has_ended:
@@ -535,6 +560,7 @@ class Session:
         finally:
             self.note_problem(message, None)
         if not is_ours:
+            # A first attempt that the broker has not recorded does not count as started.
             message.has_started = message.has_started and message.is_counted
             self._forget(message)
         return is_ours
@@ -551,8 +577,8 @@ class Session:
         if not self._batches.is_cheap or self.intake.in_flight == len(self.intake.in_backoff):
             self._refill()
         else:
-            # Other batches may end in this turn. If each refilled only its own slots, small
-            # batches would never grow.
+            # Other batches may end in this iteration of the event loop, so refill after them. If
+            # each batch refilled only the slots that it had freed, small batches would never grow.
             asyncio.get_running_loop().call_soon(self._refill)
             self.outbox.linger()
 
@@ -566,6 +592,7 @@ class Session:
             self.outbox.end_linger()
 
     def _on_result(self, message: Message, answer: Answer) -> None:
+        """Decide what becomes of a message whose run has ended, and carry that out."""
         if message in self._given_up:
             self._forget(message)
             return
@@ -614,7 +641,10 @@ class Session:
         return rejection is None
 
     async def _retry(self, message: Message, disposition: Disposition) -> None:
-        """Retry after a backoff. The message keeps its slot: if all fail, none are added."""
+        """Run a message again after a backoff.
+
+        The message keeps its slot meanwhile. So if all messages fail, no further ones start.
+        """
         if disposition.backoff is None:
             await asyncio.sleep(pause_s(message.attempts + message.outages, self._rng))
         else:
@@ -632,6 +662,7 @@ class Session:
     # --- the end of a message ---
 
     def _settle(self, settled: Settled) -> None:
+        """Put a finished message into the outbox, and start the next one in its slot."""
         if settled.reason is not None:
             settled.secrets = self._settings.secrets_in(settled.message)
             place = settled.message.place
@@ -642,6 +673,7 @@ class Session:
         self._running.pop(message, None)
         self._calls.pop(message, None)
         self.outbox.put(settled)
+        # A thread that has timed out may still work on the message, which then keeps its key.
         keeps_key = bool(message.late_runs) and message.key is not None
         self.intake.end(message, keeps_key=keeps_key)
         if keeps_key:
@@ -652,7 +684,10 @@ class Session:
         self._start_next()
 
     def _hold_key(self, message: Message) -> None:
-        """Keep later messages with a key waiting while a thread that has timed out goes on."""
+        """Keep later messages with this key waiting while a thread that has timed out still runs.
+
+        The key is freed when that thread ends, or after the flow's time limit has passed once more.
+        """
 
         def free() -> None:
             timer.cancel()
@@ -696,12 +731,12 @@ class Session:
             unfinished(*self.intake.held) and not self.outbox.has_ended and self._clock() < deadline
         ):
             await self.wait_for_change(deadline - self._clock())
-        given_up = [message for message in tuple(self._running) if _is_of(message, sources)]
-        for message in given_up:
+        overdue = [message for message in tuple(self._running) if _is_of(message, sources)]
+        for message in overdue:
             self._give_up(message)
-        while any(message in self._running for message in given_up):
+        while any(message in self._running for message in overdue):
             await self.wait_for_change(RETRY_S)
-        return len(unfinished()) + len(given_up)
+        return len(unfinished()) + len(overdue)
 
     def _give_up(self, message: Message) -> None:
         """Cancel a flow, or the wait for its next attempt."""
@@ -724,4 +759,5 @@ class Session:
 
 
 def _is_of(message: Message, sources: Collection[Hashable] | None) -> bool:
+    """Return whether a message belongs to one of `sources`. None stands for all sources."""
     return sources is None or message.source in sources

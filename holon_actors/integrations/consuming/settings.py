@@ -2,6 +2,10 @@
 
 `ConsumerSettings` turns a message into the flow's input or call, and the flow's result into the
 bytes to write. It knows no broker.
+
+A *call* is a request to the `FlowServer` to run the flow. For a *durable* flow, the call only
+stores a *job*, which runs later and survives restarts. A *dead letter* is a message that the
+consumer has given up on.
 """
 
 from __future__ import annotations
@@ -34,10 +38,11 @@ from holon_actors.util.flow_warnings import warn_once
 
 WRITE_S = 5.0  # the time to write the result of a flow that has used all of its time
 _UNREAD = "%s returns a generator that nothing reads, so its code does not run; return a list"
-GRACE_MAX_S = 86_400.0
+GRACE_MAX_S = 86_400.0  # the upper limit of `ConsumerSettings.grace_s`
 OVERHEAD = 100  # an upper bound on the broker's own bytes for a message, and for each header
 JOB_SLOTS = 200  # This many messages store their jobs at once, so that they share commits.
-# A message with one of these needs a call of its own: see `call_of`.
+# A message with one of these headers cannot run in a batch. It needs a call of its own, whose
+# settings `call_of` takes from the headers.
 CALL_HEADERS = frozenset({"idempotency-key", "request-timeout", "traceparent", "baggage"})
 FormatName = Literal["json", "msgpack", "bytes"]
 _FORMATS = {"json": JSON, "msgpack": MSGPACK, "bytes": BYTES}
@@ -51,20 +56,21 @@ class ConsumerSettings:
 
     flow: Flow[Any, Any]
     name: str  # the flow's name in calls and metrics
-    types: InputTypes
-    results: ResultEncoder
+    types: InputTypes  # fits a decoded message to the types of the flow's parameters
+    results: ResultEncoder  # encodes a result by the flow's return type
     format: Format
     concurrency: int
     max_attempts: int
     timeout: float
     priority: Any
-    has_output: bool
+    has_output: bool  # whether results are written to a topic or stream
     keeps_dead_letters: bool  # If False, a message that always fails is retried without end.
     runs_once: bool  # The flow must not run twice on a message, whatever the outcome.
-    # Whether a dead message that has to be retried makes the later messages of its source wait.
+    # This applies to a message that has used up its attempts but cannot become a dead letter, and
+    # so is retried. If True, the later messages of its partition or stream wait for it.
     halts: bool
     message_max: int | None  # the size of the largest message that the broker takes
-    group: str = ""
+    group: str = ""  # the consumer group, which is a part of the ids of jobs
 
     @classmethod
     def of(
@@ -146,18 +152,23 @@ class ConsumerSettings:
         if headers:
             timeout = headers.get("request-timeout")
             call.idempotency_key = headers.get("idempotency-key") or None
+            # The key is not valid UTF-8. Holon 0.3.0 used its decoded text, which has lost bytes,
+            # so that text is looked up too.
             if message.exact_key is not None:
                 call.earlier_key = call.idempotency_key
                 call.idempotency_key = message.exact_key
             if call.idempotency_key is not None:
                 call.convert = self._to_store
                 call.awaits_key = True
-                # A stored failure keeps every later attempt and replay from running the flow.
+                # A stored failure would keep every later attempt and replay from running the flow.
+                # That is wanted only for a flow that must not run twice.
                 call.stores_failure = self.runs_once
             call.timeout = None if timeout is None else parse_duration(timeout, "request-timeout")
             call.trace = TraceContext.from_headers(headers)
             call.baggage = headers.get("baggage", "")
         if is_durable(self.flow):
+            # The job's id is the same for every delivery of the message, so that the job is stored
+            # only once.
             position = message.source, message.place, message.timestamp_ms
             key = job_id_of(message.exact_key) if message.exact_key else call.idempotency_key
             call.job_id = key or job_id_of(self.group, *position)
@@ -177,7 +188,10 @@ class ConsumerSettings:
             return ALL_SECRET
 
     def _to_store(self, result: Any) -> Any:
-        """Return a result without its classes, which a store of results would reject."""
+        """Convert a result to plain values, because the idempotency store would reject its classes.
+
+        Without an output the result is not needed, so one that cannot be converted becomes None.
+        """
         try:
             return self.results.values(result)
         except Exception:

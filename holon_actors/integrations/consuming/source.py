@@ -3,6 +3,10 @@
 A `Source` is one connection to a broker. It turns records of Kafka or entries of Redis into
 `Message`s. When a message is finished, the session hands it back as a `Settled`, with the result or
 the dead letter to write before the acknowledgement.
+
+The `Session` is the part of a consumer that runs the flow on the messages, for any broker. A
+*member* is one consumer of a consumer group. An *attempt* is a run of the flow that counts towards
+`max_attempts`. A *dead letter* is a message that the group has given up on.
 """
 
 from __future__ import annotations
@@ -41,13 +45,15 @@ class Message:
     # backoff.
     outages: int = 0
     has_started: bool = False  # whether the current attempt has started
-    traceparent: bytes | None = None  # names the span of the flow's run, if one is recorded
+    # The W3C header that names the span of the flow's run, if that span is recorded.
+    traceparent: bytes | None = None
     timestamp_ms: int | None = None  # when the message was produced, since 1970
     may_batch: bool = True  # False once it may have made a batch fail
     empty_input: Any = None  # what the flow gets if the content has no value
     # The idempotency key with all its bytes, if decoding it for `headers` has lost some.
     exact_key: str | None = None
-    # A replayed dead letter shares its key with messages of the original source.
+    # True for a dead letter that was given back to its group. It comes from another topic, but must
+    # not run at the same time as an original message with its key.
     is_replay: bool = False
     is_counted: bool = True  # False: the source has to store this attempt before it starts
     late_runs: int = 0  # failed attempts whose threads are still running
