@@ -1,7 +1,9 @@
 """Shows jobs in Django's admin, where staff can also cancel and resume them.
 
-`Job` has no table, so `JobAdmin` replaces the list and the detail view with pages that `admin_jobs`
-reads from the store. The permission to change jobs equals the dashboard's control rights.
+A *job* is one run of a durable flow, and is kept in Holon's *store*. The model `Job` has no table,
+so `JobAdmin` replaces the list and the detail view with pages that `admin_jobs` reads from the
+store. A user with the permission to change jobs may cancel and resume them, and sees their inputs
+and results, like a user with a token in Holon's dashboard.
 """
 
 from typing import Any
@@ -15,6 +17,7 @@ from django.template.loader import render_to_string
 from holon_actors.errors import HolonError
 from holon_actors.integrations.django.models import Job
 
+# The actions, each with the words that report it.
 _DONE = {"cancel": "Cancellation requested", "resume": "Resumed"}
 
 
@@ -40,6 +43,7 @@ class JobAdmin(admin.ModelAdmin):
         return self._respond(request, unquote(object_id), extra_context)
 
     def _respond(self, request: Any, pk: str | None, extra_context: Any) -> Any:
+        """Serve the page of the job `pk`, or the list if `pk` is None. A POST runs an action."""
         from holon_actors.integrations.django import admin_jobs  # noqa: PLC0415  # slow to import
         from holon_actors.jobs import JobNotFound  # noqa: PLC0415
 
@@ -67,6 +71,7 @@ class JobAdmin(admin.ModelAdmin):
         return HttpResponse(html.encode(errors="backslashreplace"), status=status)
 
     def _act(self, request: Any, pks: list[str]) -> None:
+        """Apply the posted action to the jobs `pks`, and show the user the outcome."""
         from holon_actors.durable import StoreUnavailable  # noqa: PLC0415
         from holon_actors.integrations.django import admin_jobs  # noqa: PLC0415
 

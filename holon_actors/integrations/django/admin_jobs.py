@@ -2,6 +2,9 @@
 
 Views are synchronous, so each function runs its work on the event loop of the project's client, and
 returns plain values for the templates.
+
+A *job* is one run of a durable flow, and the *store* is the database that keeps the jobs. The
+project's client is the object `jobs`.
 """
 
 import re
@@ -27,11 +30,12 @@ from holon_actors.jobs import FINISHED, STATUSES
 from holon_actors.serving.catalog import allow_hinted_classes
 from holon_actors.util.values.core_schemas import schemas_in
 
-# The `pk` of a job is its id, with percent escapes for what a URL, form or column would not keep.
+# The `pk` of a job is its id, in which these characters are percent-encoded, because a URL, a form
+# or a database column would not keep them.
 _ESCAPED = re.compile(r"^\.|[%\x00-\x1f\ud800-\udfff]")
 # A page that filters by key and tag tests at most this many jobs of the key for the tag.
 _TESTED_MAX = 400
-_id_of = partial(unquote, errors="surrogatepass")
+_id_of = partial(unquote, errors="surrogatepass")  # turns a `pk` back into the id
 
 
 def read_page(pk: str | None, query: Mapping[str, str], *, with_values: bool) -> Any:
@@ -69,6 +73,8 @@ def _actions_for(job: Mapping[str, Any]) -> list[str]:
 
 
 def _run(work: Callable[[JobStore], Awaitable[Any]]) -> Any:
+    """Run `work` on the client's event loop within the store's time limit, and wait for it."""
+
     async def limited() -> Any:
         async with jobs._engine._jobs.connection.time_limit():
             return await work(jobs._engine._jobs)
@@ -88,7 +94,7 @@ def _plain_flows() -> set[str]:
     This also allows the codec to decode the classes in the type hints of all flows.
     """
     names = set()
-    typed = set()
+    with_classes_or_secrets = set()
     # Workers report a project that cannot be loaded. Here its values just stay hidden.
     with suppress(HolonError):
         project = load_project()
@@ -97,15 +103,17 @@ def _plain_flows() -> set[str]:
             names.add(flow.label)
             parts = schemas_in(InputTypes(flow).schema)
             if takes_secrets(flow) or any("cls" in part for part in parts):
-                typed.add(flow.label)
-    return names - typed
+                with_classes_or_secrets.add(flow.label)
+    return names - with_classes_or_secrets
 
 
 async def _list(store: JobStore, query: Mapping[str, str]) -> dict[str, Any]:
+    """Return the template context of the list: one page of the jobs that match `query`."""
     status, flow, key, tag = (query.get(name) or None for name in ("status", "flow", "key", "tag"))
     after = bytes.fromhex(query.get("after", ""))
     search = Search(query.get("q", ""), status, flow, after, key=key, tag=tag)
-    # No index has both a key and a tag.
+    # The store has no index for a key and a tag together. With both, it searches by the key, and
+    # `search.matches` tests the tag below.
     indexed = replace(search, tag=None, limit=_TESTED_MAX) if key and tag else search
     listing = await find_jobs(store, indexed)
     rows = [_shown(job_views.summary_of(head)) for head in listing.heads if search.matches(head)]
@@ -115,6 +123,7 @@ async def _list(store: JobStore, query: Mapping[str, str]) -> dict[str, Any]:
 
 
 async def _job(store: JobStore, job_id: str, query: Mapping[str, str], with_values: bool) -> Any:
+    """Return the template context of one job: its details, its steps and its actions."""
     job = await job_views.details(store, job_id, with_values=False)
     end = int(query["end"]) if query.get("end") else None
     window = Window(end=end)
@@ -127,7 +136,7 @@ async def _job(store: JobStore, job_id: str, query: Mapping[str, str], with_valu
 
 
 def _shown(row: dict[str, Any]) -> dict[str, Any]:
-    """Convert the times and the ids of a job or a step."""
+    """Prepare a job or a step for a template, in place: times become datetimes, and ids pks."""
     zone = UTC if settings.USE_TZ else None
     for name, value in row.items():
         if value and name.endswith("_at"):

@@ -1,4 +1,7 @@
-"""Registers Holon's system checks with Django, and creates the store's tables in `migrate`."""
+"""Registers Holon's system checks with Django, and creates the store's tables in `migrate`.
+
+The *store* is the database in which Holon keeps the project's jobs.
+"""
 
 from __future__ import annotations
 
@@ -65,6 +68,7 @@ def _defers_write_lock(database: dict[str, Any]) -> bool:
 
 
 def _create_store(using: str, **_: Any) -> None:
+    """Create the store's tables, if `using` is the alias of the database that the store follows."""
     from holon_actors.blocking import DurableEngine  # noqa: PLC0415  # slow to import
 
     store = project_store()

@@ -2,6 +2,9 @@
 
 `enqueue` stores a call of a `@task` as a job, and `get_result` turns the job's state into a
 `TaskResult`. `task_flows` has the other side: the flows with which a worker runs those jobs.
+
+A *job* is one run of a flow that is kept in the project's store until a worker has run it. The
+object `jobs` is the client of that store.
 """
 
 from __future__ import annotations
@@ -38,6 +41,7 @@ class Backend(BaseTaskBackend):
 
     def __init__(self, alias: str, params: dict[str, Any]) -> None:
         super().__init__(alias, params)
+        # "django.tasks", or its backport "django_tasks"
         self._package = task_flows.calling_package()
         # Importing `signals` makes the package follow changes of the setting TASKS.
         import_module(f"{self._package}.signals")
@@ -55,8 +59,8 @@ class Backend(BaseTaskBackend):
         call = task_flows.call_of(task, args, kwargs)
         queue = call["queue_name"]
         if not self.queues and open_driver() is not None and queue not in _all_queues():
-            # A backend without a list of queues accepts any name, but a test engine has flows only
-            # for the known queues.
+            # A `TestEngine` is open, and has flows only for the known queues. A backend without a
+            # list of queues accepts any name, so an unknown one falls back to the default queue.
             queue = base.DEFAULT_TASK_QUEUE_NAME
         delay: Any = task.run_after or 0
         if delay and delay.utcoffset() is None:
@@ -137,6 +141,7 @@ def _backends() -> list[Backend]:
 
 
 def _all_queues() -> set[str]:
+    """Return the default queue, the queues that backends list, and those that tasks name."""
     declared = (queue for backend in _backends() for queue in backend.queues)
     used = (task.queue_name for task in task_flows.defined_tasks().values())
     return {base.DEFAULT_TASK_QUEUE_NAME, *map(str, declared), *map(str, used)}

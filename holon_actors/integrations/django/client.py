@@ -3,6 +3,10 @@
 A job that is submitted in an `atomic()` block must exist only if the block commits. If the store is
 in that database, the submit joins the transaction. Otherwise it is put off until all open
 transactions have committed.
+
+The *store* is the database in which Holon keeps jobs, which are runs of durable flows, and
+*entities*, which are actors with stored state. Events for jobs and messages to entities follow
+transactions in the same way as submits.
 """
 
 from __future__ import annotations
@@ -33,7 +37,12 @@ def atomic() -> Iterator[Any]:
 
 
 def _or_current(connection: Any) -> Any:
-    """Return the `connection=` of a call: the given one, or that of the open transaction."""
+    """Return the `connection=` argument for a call of the client.
+
+    That is `connection` if it is given, or else the store's database if that has an open
+    transaction. If only other transactions are open, it is an `AfterCommit`, which puts the call
+    off until they have committed. Without any transaction, it is None.
+    """
     if connection is not None:
         return connection
     store = project_store()
@@ -65,6 +74,7 @@ def _is_in_transaction(database: Any) -> bool:
 
 
 def _after_all_commits(databases: set[Any], callback: Callable[[], None]) -> None:
+    """Call `callback` once the transactions of all `databases` have committed."""
     uncommitted = set(databases)
 
     def note_commit(database: Any) -> None:
@@ -91,6 +101,7 @@ class _ProjectRef(blocking.EntityRef):
         return jobs._engine
 
     def _blocking(self, value: T) -> T:
+        """Turn the entity references in a reply into `_ProjectRef`s, in place."""
         for ref in durable.refs_in(value):
             object.__setattr__(ref, "__class__", _ProjectRef)
         return value

@@ -2,6 +2,9 @@
 
 They are in the `tasks.py` of the installed apps. A worker serves some *queues*. A `@task` or a
 schedule may name its queue, and everything else belongs to the queue "default".
+
+The result is a `DurableFile`: all that `holon worker` would otherwise find in the one Python file
+that it is given.
 """
 
 from __future__ import annotations
@@ -41,6 +44,7 @@ def load_project(
     for module in modules:
         with suppress(NoFlows):
             flows += flows_of_packages([module])
+    # Several modules may have the same flow, which is kept once.
     by_identity = {(flow.meta.name, flow.meta.version, flow.body): flow for flow in flows}
     flows = list(by_identity.values())
     file = replace(DurableFile.of(None, flows, modules), concurrency=default_concurrency())

@@ -1,5 +1,7 @@
 """Finds the store of a Django project in its settings.
 
+The *store* is the database in which Holon keeps the project's jobs.
+
 `HOLON["STORE"]` names a store. Without it, the store is in the project's PostgreSQL database, or in
 the file `holon.db` beside its SQLite file. Tests get a store in memory.
 
@@ -35,6 +37,7 @@ if TYPE_CHECKING:
     from holon_actors import blocking
 
 
+# The keys of an entry of Django's `DATABASES`, with the names that libpq has for them.
 _LOGIN = {"NAME": "dbname", "USER": "user", "PASSWORD": "password", "HOST": "host", "PORT": "port"}
 _CHOICES = 'HOLON = {"DATABASE": alias} or {"STORE": address}'
 
@@ -49,8 +52,9 @@ class ProjectStore:
     """A store, and the database whose transactions it follows."""
 
     address: str = field(repr=False)  # The address may have a password.
-    alias: str = DEFAULT_DB_ALIAS
-    is_in_database: bool = False  # whether the store is in that database, and can join them
+    alias: str = DEFAULT_DB_ALIAS  # the name of the database in `DATABASES`
+    # Whether the store's tables are in that database, so that its writes can join a transaction.
+    is_in_database: bool = False
 
 
 def project_store() -> ProjectStore:
@@ -105,6 +109,7 @@ def _store(*, is_test: bool) -> ProjectStore:
 
 
 def _checked(holon_settings: object) -> Mapping[str, Any]:
+    """Return the setting `HOLON`. Raises `InvalidSettings` if a key or a value is invalid."""
     if not isinstance(holon_settings, Mapping):
         raise InvalidSettings(f"HOLON is a {type(holon_settings).__name__}: expected {_CHOICES}")
     location_keys = [key for key in holon_settings if key not in ("SCHEMA", "CREATE", "TASKS")]
@@ -144,16 +149,19 @@ def _place_of(address: str) -> tuple[str, str, str] | None:
 
 
 def _url_of(database: Mapping[str, Any]) -> str:
+    """Return the PostgreSQL URL for an entry of Django's `DATABASES`."""
     options = _libpq_options(database["OPTIONS"])
     options |= {name: str(database[key]) for key, name in _LOGIN.items() if database[key]}
-    place = f"{quote(options.pop('user'), safe='')}@" if "user" in options else ""
+    authority = f"{quote(options.pop('user'), safe='')}@" if "user" in options else ""
     # A socket, an IPv6 address or a list of hosts stays in the query.
     if re.fullmatch(r"[\w.-]+", options.get("host", "")):
-        place += options.pop("host")
+        authority += options.pop("host")
         if "port" in options:
-            place += f":{options.pop('port')}"
+            authority += f":{options.pop('port')}"
     name = quote(options.pop("dbname", ""), safe="")
-    return f"postgresql://{place}/{name}?{urlencode(options, quote_via=quote)}".removesuffix("?")
+    return f"postgresql://{authority}/{name}?{urlencode(options, quote_via=quote)}".removesuffix(
+        "?"
+    )
 
 
 def _libpq_options(database_options: Mapping[str, Any]) -> dict[str, str]:

@@ -1,11 +1,13 @@
 """Runs a `@task` of Django as a flow of one function.
 
-A task has a flow for each queue, named `PATH` or `PATH@QUEUE`, so a worker claims only the jobs of
-its queues. The input of a job is a `TaskCall`. `HOLON["TASKS"]` gives the flows options such as
-retries, by patterns of paths.
+`enqueue` stores a call of a task as a *job*, whose input is a `TaskCall`, and a worker runs that
+job with the task's flow. A task has one flow for each queue, named `PATH` or `PATH@QUEUE`, where
+`PATH` is the dotted path of its function. A worker therefore claims only the jobs of its queues.
+`HOLON["TASKS"]` gives the flows options such as retries, by patterns of paths.
 
-A project may use both `django.tasks` and its backport `django_tasks`. What is equal in both is
-imported here from one of them. For the rest, `module_of` picks the package of the task.
+A project may use both `django.tasks` and its backport `django_tasks`. The names that are equal in
+both packages are imported here from one of them. For all other names, `module_of` picks the package
+that has defined the task.
 """
 
 from __future__ import annotations
@@ -57,12 +59,12 @@ normalize_json = import_module(
     "django_tasks.utils" if _IS_BACKPORT else "django.utils.json"
 ).normalize_json
 
-FORMAT = 1
+FORMAT = 1  # the version of the format of `TaskCall`
 _LIMITS = ("max_concurrency", "global_concurrency", "global_rate")
 _OPTIONS = ("retries", "retry_on", "timeout", "isolation", "idempotent", "requires", *_LIMITS)
 _WORKER_ID = "holon"  # A store does not record which worker ran an attempt.
 
-_tasks: dict[str, Any] = {}  # by `module_path`
+_tasks: dict[str, Any] = {}  # all known tasks, by their `module_path`
 
 
 class TaskCall(TypedDict):
@@ -145,6 +147,7 @@ def _mapping(where: str, value: object) -> dict[str, Any]:
 
 
 def _checked(where: str, setting: object) -> dict[str, Any]:
+    """Return the options of one pattern. Raises `InvalidSettings`, which names them as `where`."""
     options = _mapping(where, setting)
     for name, value in options.items():
         if name not in _OPTIONS:
@@ -324,19 +327,24 @@ class _Attempt:
         return execution.withdrawn or execution.is_abandoned
 
     def _is_retried(self, error: BaseException) -> bool:
+        """Return whether the flow's options give the task another attempt after this error."""
         body = flow_of(self._result.task, self._result.task.queue_name).body
         if not isinstance(body, RetryBody) or self._used_retries >= body.policy.max_retries:
             return False
         return body.covers(error if isinstance(error, Exception) else RuntimeError(error))
 
     def _finish(self, status: str, **fields: Any) -> None:
+        """Give the result its final status, and send Django's signal `task_finished`."""
         update(self._result, status, finished_at=datetime_of(now().timestamp()), **fields)
         # The error of a receiver is logged, and does not change the outcome.
         self._signals.task_finished.send_robust(self._sender, task_result=self._result)
 
 
 def _writes_errors(logger: Any) -> bool:
-    """Return whether errors reach a log. Without DEBUG, Django's own handlers only send mail."""
+    """Return whether the errors of `logger` are written anywhere.
+
+    Mail does not count, which is all that Django's own handlers send without DEBUG.
+    """
     record = logging.makeLogRecord({"name": logger.name, "levelno": logging.ERROR})
     is_enabled = logger.isEnabledFor(logging.ERROR)
     handlers = []
@@ -352,6 +360,7 @@ def _writes_errors(logger: Any) -> bool:
 
 
 def _run(module: str, path: str, fake: Any, call: Any) -> Any:
+    """Run one attempt of the task at `path`, or of `fake` in its place. `call` is a `TaskCall`."""
     attempt = _Attempt(module, path, call)
     try:
         attempt.start()
@@ -364,6 +373,7 @@ def _run(module: str, path: str, fake: Any, call: Any) -> Any:
 
 
 async def _run_async(module: str, path: str, fake: Any, call: Any) -> Any:
+    """Do what `_run` does, for an async task."""
     attempt = _Attempt(module, path, call)
     try:
         await sync_to_async(attempt.start)()

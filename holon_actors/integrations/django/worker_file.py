@@ -1,4 +1,9 @@
-"""The FILE of `holon worker` for `manage.py holon_worker`, and for the processes that it starts."""
+"""The module that `manage.py holon_worker` passes to `holon worker` as its FILE argument.
+
+`holon worker` usually looks for flows in that file. This module has none of its own, and loads
+those of the Django project instead. Each further process that the worker starts imports it too.
+`HOLON_DJANGO_QUEUES` has the queues to serve as a JSON list, or null for all.
+"""
 
 from __future__ import annotations
 

@@ -55,7 +55,7 @@ class PassingCommand(BaseCommand):
 
 
 def _project_path() -> str:
-    """Return what `manage.py`, `--pythonpath` and the like have added to `sys.path`."""
+    """Return a `PYTHONPATH` with what `manage.py` and `--pythonpath` have added to `sys.path`."""
     installed = tuple(f"{prefix}{os.sep}lib" for prefix in (sys.prefix, sys.base_prefix))
     return os.pathsep.join(path for path in map(str, sys.path) if not path.startswith(installed))
 

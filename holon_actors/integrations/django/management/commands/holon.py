@@ -22,11 +22,15 @@ class Command(PassingCommand):
         """See `BaseCommand`."""
         if arguments[:1] == ("jobs",) and "check" in arguments:
             arguments = _with_project(arguments)
+        # `worker_file` reads this variable as JSON, where null stands for all queues.
         self.run_holon(arguments, options, HOLON_DJANGO_QUEUES="null")
 
 
 def _with_project(arguments: tuple[str, ...]) -> tuple[str, ...]:
-    """`jobs check` without a file, or with the `tasks.py` of an app, checks the whole project."""
+    """Return the arguments of `jobs check`, changed to check the whole project where that applies.
+
+    It applies if they name no file, or the `tasks.py` of an app.
+    """
     from holon_actors.cli.commands.jobs import command  # noqa: PLC0415  # slow to import
 
     parsed = command.make_context("jobs", list(arguments[1:]), resilient_parsing=True)
