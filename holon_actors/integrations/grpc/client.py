@@ -1,8 +1,9 @@
 """A client for flows that are served over gRPC.
 
-It needs no generated code: it learns the messages from the server by reflection (see `reflection`).
-Each call sends a digest of what was learned. If the server's messages differ, it rejects the call
-before it starts, and the client learns them again.
+It needs no generated code: it *learns* the protobuf message types from the server, by gRPC's
+reflection (see `reflection`). Each call sends a digest of the types that the client has learned. If
+the server's types differ, the server rejects the call before the flow starts, and the client learns
+them again.
 """
 
 from __future__ import annotations
@@ -64,6 +65,7 @@ class GrpcClient(ClosedByBlock):
         # gRPC requires the keys of metadata in lower case.
         pairs = [(key.lower(), value) for key, value in (metadata or {}).items()]
         self._connect = partial(Service, address, service, credentials, pairs)
+        # One connection for each event loop in which the client is used.
         self._services: LoopStates[Service] = LoopStates(
             lambda connected: connected.channel.close()
         )
@@ -73,6 +75,7 @@ class GrpcClient(ClosedByBlock):
         return self._services.get() or self._services.put(self._connect())
 
     async def _method(self, flow: str) -> Method:
+        """Return the method of a flow. Asks the server first if the flow is not known yet."""
         async with self._service.learning:
             # This is the first call, or the server may have a new flow.
             if flow not in self._service.methods:
@@ -101,6 +104,9 @@ class GrpcClient(ClosedByBlock):
         try:
             return await self._call(flow, data, idempotency_key, timeout, deadline)
         except GrpcCallError as error:
+            # The server knows the key with another input. That may be this same input as a client
+            # of Holon 0.3.0 encoded it, so try that form. An input with an iterator or a file
+            # (`may_be_used`) may be used up, and is not sent again.
             may_match = error.code is Code.KEY_REUSED and type(data) is not Args
             if not may_match or may_be_used(data):
                 raise
@@ -113,6 +119,11 @@ class GrpcClient(ClosedByBlock):
     async def _call(
         self, flow: str, data: Any, key: str | None, limit: float, deadline: float
     ) -> Any:
+        """Send a call, and repeat it if the server's message types have changed.
+
+        `deadline` is a time of the event loop. `limit` is the timeout in seconds, for error
+        messages.
+        """
         with self._service.errors_of(flow):
             for attempt in range(1, _ATTEMPTS + 1):
                 method = await self._learned_in_time(flow, limit, deadline)
@@ -149,6 +160,7 @@ class GrpcClient(ClosedByBlock):
                     return
 
     async def _learned_in_time(self, flow: str, timeout: float, deadline: float) -> Method:
+        """Return the method of a flow. Raises `GrpcCallTimeout` at `deadline`."""
         try:
             async with asyncio.timeout_at(deadline):
                 return await self._method(flow)
@@ -174,10 +186,10 @@ class GrpcClient(ClosedByBlock):
 
 
 def _as_earlier(data: Any) -> Any:
-    """Return an input as a client of 0.3.0 sent it: with unset fields, and text for bytes.
+    """Return an input as a client of Holon 0.3.0 sent it, or None if that form is no different.
 
-    An idempotency key that such a client has used matches only that form. Returns None if the form
-    is the same as today's.
+    Such a client also sent the fields of a model that the caller had not set, and sent bytes as
+    text. An idempotency key that it has used matches only that form.
     """
     with suppress(ResultNotJson):  # `NO_INPUT` has no JSON form.
         sent = request_value(data, keep_nan=True)
@@ -188,6 +200,7 @@ def _as_earlier(data: Any) -> Any:
 
 
 def _with_text(sent: Any) -> Any:
+    """Return JSON values in which bytes are replaced by their text."""
     if isinstance(sent, dict):
         return {name: _with_text(value) for name, value in sent.items()}
     if isinstance(sent, list):

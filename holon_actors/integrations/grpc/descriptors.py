@@ -4,9 +4,10 @@ A flow `add(x: int, y: int)` becomes the method `add`, which takes an `addReques
 `x` and `y` and returns an `addReply` with the field `result`. Fields are numbered in the order of
 the parameters, unless a lock file has their numbers.
 
-Protocol buffers cannot tell an empty list from one that was left out, nor null from a field that
-was. A field has its own type only if both mean the same to the flow. Any other field, and what has
-no type in protocol buffers, is a `google.protobuf.Value`, which is any JSON value.
+In protocol buffers, an empty list and a null both look like a field that was left out. So a list or
+a nullable field gets a protobuf type of its own only if leaving it out means the same to the flow
+as sending it empty. Any other such field becomes a `google.protobuf.Value`, which holds any JSON
+value. So does a field whose type protocol buffers lack.
 """
 
 from __future__ import annotations
@@ -35,10 +36,10 @@ from holon_actors.serving.request_models import Models, models_in
 # the key of the metadata in which a client sends the `schema_digest` that it has learned
 SCHEMA_KEY = "holon-schema"
 
-# The numbers of two custom options of methods, which hold JSON for `GrpcClient`. Another format
-# would need another number.
-_PARAMETERS = 18_999
-_MODELS = 18_998
+# The field numbers of two custom options of a method, which hold JSON for `GrpcClient`. Another
+# format would need another number.
+_PARAMETERS = 18_999  # the flow's parameters
+_MODELS = 18_998  # the models in the flow's input
 _NAME = re.compile(r"[A-Za-z][A-Za-z0-9_]*")
 
 
@@ -77,7 +78,8 @@ class ServiceFile(NamedTuple):
     nullable: set[str]  # the full names of the fields of requests that are null if left out
     # the full names of the fields that have a default, and so stay unset if left out
     optional: set[str]
-    with_computed_fields: list[str]  # messages in which a new field would move another
+    # The messages with a computed field of pydantic, whose number a new field would change.
+    with_computed_fields: list[str]
 
 
 def file_of(
@@ -140,6 +142,7 @@ def _add_option(method: Any, number: int, value: Any) -> None:
 
 
 def _options(method: Any, number: int) -> list[Any]:
+    """Return the values of the custom option `number` that `_add_option` has given a method."""
     fields = UnknownFieldSet(method.GetOptions())
     return [json.loads(field.data) for field in fields if field.field_number == number]
 
@@ -179,6 +182,7 @@ def schema_digest(method: Any) -> str:
 
 
 def _digested(field: Any) -> list[Any]:
+    """Return the facts of a field that are part of `schema_digest`."""
     type_name = None if field.message_type is None else field.message_type.name
     return [field.name, field.number, field.type, is_repeated(field), type_name]
 

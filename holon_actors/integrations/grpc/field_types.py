@@ -2,7 +2,9 @@
 
 A scalar gets its protobuf type, a model becomes a nested message, and a list or dict of those
 becomes a repeated field or a map. Anything else is a `google.protobuf.Value`, which holds any JSON.
-So is a field for which "left out" would be ambiguous, see `descriptors`.
+
+Protobuf sends an empty list or a null like a field that was left out. If that difference matters to
+the flow, the field is a `Value` too. An example is `tags: list[str] | None`.
 """
 
 from __future__ import annotations
@@ -29,7 +31,7 @@ _FORMATS = {
     "duration": Field.TYPE_DOUBLE,  # seconds, as in JSON
 }
 _IDENTIFIER = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
-_UNKNOWN = object()
+_UNKNOWN = object()  # in place of a default, if the field is required or its schema shows none
 
 
 def json_name(name: str) -> str:
@@ -60,7 +62,9 @@ def _field_names(schemas: Mapping[str, Any]) -> list[str] | None:
 
 @dataclass(frozen=True, slots=True)
 class _Type:
-    number: int
+    """The protobuf type of a field."""
+
+    number: int  # one of the `TYPE_...` constants of `Field`
     name: str = ""  # the full name, if the type is a message
     many: str = ""  # "list", "map", or "" for a single value
 
@@ -95,6 +99,7 @@ class FieldTypes:
     def _fill(
         self, message: Any, path: str, schemas: Mapping[str, Any], required: Collection[str]
     ) -> None:
+        """Add a field to `message` for each of `schemas`. `path` is the message's full name."""
         names = _field_names(schemas)
         assert names is not None
         oneofs = set(names)
@@ -102,6 +107,7 @@ class FieldTypes:
             self.with_computed_fields.append(message.name)
         for number, (name, sent_as) in enumerate(zip(names, schemas, strict=True), 1):
             schema = schemas[sent_as]
+            # A property that is never sent gets no field, but keeps its number.
             if RESERVED in schema:
                 message.reserved_range.add(start=number, end=number + 1)
                 continue
@@ -131,7 +137,7 @@ class FieldTypes:
                 message.oneof_decl.add(name=_unused(f"_{name}", oneofs, "X{}"))
 
     def _type(self, schema: Any, name: str, *, is_required: bool) -> _Type:
-        """Return the type of a field."""
+        """Return the type of a field: a `Value` if a field that is left out would be ambiguous."""
         kind, is_nullable = self._resolved(schema)
         field_type = self._single(kind, name) or self._many(kind, name)
         if field_type is None:
@@ -146,13 +152,13 @@ class FieldTypes:
 
     def _single(self, kind: Mapping[str, Any], name: str) -> _Type | None:
         """Return the type of a scalar or an object with known fields."""
-        of_schema = kind.get("type")
-        if of_schema == "string" and kind.get("format") in _FORMATS:
+        json_type = kind.get("type")
+        if json_type == "string" and kind.get("format") in _FORMATS:
             return _Type(_FORMATS[kind["format"]])
-        if type(of_schema) is str and of_schema in _SCALARS:
-            return _Type(_SCALARS[of_schema])
+        if type(json_type) is str and json_type in _SCALARS:
+            return _Type(_SCALARS[json_type])
         fields = kind.get("properties")
-        if of_schema != "object" or not fields or kind.get("additionalProperties"):
+        if json_type != "object" or not fields or kind.get("additionalProperties"):
             return None
         if _field_names(fields) is None:
             return None
@@ -175,16 +181,16 @@ class FieldTypes:
         return None if item_type is None else _Type(item_type.number, item_type.name, many)
 
     def _message(self, schema: Mapping[str, Any], field: str) -> str:
-        """Return the path of the message for a type."""
-        text = json.dumps([schema, self._reached(schema, {})], sort_keys=True, default=str)
-        if text not in self._message_paths:
+        """Return the full name of the message for an object's schema. Adds it if it is new."""
+        identity = json.dumps([schema, self._reached(schema, {})], sort_keys=True, default=str)
+        if identity not in self._message_paths:
             title = str(schema.get("title", ""))
             title = re.sub(r"\W+", "_", title, flags=re.ASCII) or field
             name = _unused(title if _IDENTIFIER.fullmatch(title) else field, self._names, "{}_")
             nested = self._root.nested_type.add(name=name)
-            path = self._message_paths[text] = f"{self._path}.{name}"
+            path = self._message_paths[identity] = f"{self._path}.{name}"
             self._fill(nested, path, schema["properties"], schema.get("required", ()))
-        return self._message_paths[text]
+        return self._message_paths[identity]
 
     def _reached(self, schema: Any, reached: dict[str, Any]) -> dict[str, Any]:
         """Add the definitions that a schema refers to, directly or not, to `reached`.
@@ -224,7 +230,10 @@ class FieldTypes:
 
 
 def _add_entry(message: Any, path: str, field: Any) -> None:
-    """Make a field a map from texts to what its type is."""
+    """Turn `field` into a map from strings to its present type.
+
+    In protobuf, a map is a repeated field of a nested message with a key and a value.
+    """
     entry = message.nested_type.add(name=_entry_name(field.name))
     entry.options.map_entry = True
     entry.field.add(name="key", number=1, label=Field.LABEL_OPTIONAL, type=Field.TYPE_STRING)
@@ -236,12 +245,16 @@ def _add_entry(message: Any, path: str, field: Any) -> None:
 
 
 def _entry_name(field: str) -> str:
+    """Return the name of the message for a map's entries: `UserIdsEntry` for `user_ids`."""
     name = json_name(field)
     return f"{name[:1].upper()}{name[1:]}Entry"
 
 
 def _unused(name: str, names: set[str], change: str) -> str:
-    """Return a name that is not in `names`, and add it there."""
+    """Return a name that is not in `names`, and add it to them.
+
+    While the name is taken, the template `change` is applied to it, such as "{}_".
+    """
     while name in names:
         name = change.format(name)
     names.add(name)

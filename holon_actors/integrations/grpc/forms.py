@@ -11,6 +11,8 @@ request: fields that no `.proto` file declares, and that other programs ignore.
 - `_IS_FLOAT` marks a `Value` that is a whole float, or a list of floats.
 
 A mark with another meaning would need another number.
+
+A value that its field cannot hold raises `Misfit`.
 """
 
 from __future__ import annotations
@@ -37,7 +39,10 @@ _INT64 = range(-(2**63), 2**63)
 _DURATION = SchemaValidator({"type": "timedelta"})
 _BOOLEAN = SchemaValidator({"type": "bool"})
 
+# A `Value` is protobuf's message for any JSON value.
 _VALUE = "google.protobuf.Value"
+# The field numbers of the marks. `varint(NUMBER << 3)` is the tag that starts such a field, and a
+# second varint is its value.
 _EMPTY_FIELDS = 18_999
 _IS_BYTES = 18_998
 _IS_FLOAT = 18_997
@@ -208,9 +213,11 @@ REQUEST_SCALARS = {**SCALARS, FieldDescriptor.TYPE_STRING: (str, _text_of_input)
 
 @dataclass(slots=True)
 class _Field:
+    """How to read and write one field of a message."""
+
     name: str
     number: int
-    many: str  # "list", "map" or ""
+    many: str  # "list", "map", or "" for a single value
     is_nullable: bool  # whether the value is None if the field is left out
     read: Callable[[Any], Any] | None  # None for a scalar, which needs no conversion
     exact: type | None  # values of this type need no conversion
@@ -252,6 +259,7 @@ class Form:
             _key_of(field): _field(field, nullable, form_of, is_strict)
             for field in described.fields
         }
+        # The numbers of the fields in `optional`.
         self._optional: set[int] | None = None
         if optional is not None:
             self._optional = {
@@ -318,6 +326,7 @@ class Form:
         return message
 
     def _set_checked(self, message: Any, field: _Field, value: Any) -> None:
+        """Set a field. Any failure is raised as a `Misfit` whose path starts with the field."""
         try:
             self._set(message, field, value)
         except Misfit as error:
@@ -335,6 +344,7 @@ class Form:
         elif field.many == "map":
             _add_entries(field, getattr(message, name), value)
         elif field.fill is not None:
+            # None leaves a nested message unset. A `Value` holds it as null.
             if value is not None or field.read is read_value:
                 part = getattr(message, name)
                 part.SetInParent()
@@ -361,6 +371,7 @@ def _has_value(message: Any, field: _Field) -> bool:
 
 
 def _sent_as_empty(message: Any) -> list[Any]:
+    """Return the numbers of the fields that the mark `_EMPTY_FIELDS` lists."""
     return [field.data for field in UnknownFieldSet(message) if field.field_number == _EMPTY_FIELDS]
 
 
@@ -428,6 +439,7 @@ def _fill_value(is_request: bool, message: Any, value: Any) -> None:
 
 
 def _add_items(field: _Field, target: Any, value: Any) -> None:
+    """Put the items of a list into the repeated field `target`. Raises `Misfit`."""
     items = value if isinstance(value, list | tuple) else served_plain(value)
     if not isinstance(items, list | tuple):
         raise Misfit(f"expected a list, got {type(value).__name__}")
@@ -449,10 +461,12 @@ def _add_items(field: _Field, target: Any, value: Any) -> None:
 
 
 def _add_entries(field: _Field, target: Any, value: Any) -> None:
+    """Put the entries of a dict into the map field `target`. Raises `Misfit`."""
     entries = value if isinstance(value, Mapping) else served_plain(value)
     if not isinstance(entries, Mapping):
         raise Misfit(f"expected an object, got {type(value).__name__}")
     for key, item in entries.items():
+        # A key that is no string gets the text that it would have as a key in JSON.
         name = key if isinstance(key, str) else next(iter(plain({key: None})))
         try:
             if field.fill is None:

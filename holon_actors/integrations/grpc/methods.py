@@ -3,6 +3,10 @@
 `Methods` builds the `grpc.aio` server, with a handler for each flow, health checks and reflection.
 A `_Method` decodes a request, has the `FlowServer` run it, and encodes the reply or the status.
 
+The `FlowServer` is the part of a server that all protocols share. It runs a `Call`, and returns an
+`Answer`: a code such as OK or OVERLOADED, with a value or an error. A `Form` converts between a
+protobuf message and Python values.
+
 This module imports grpcio, which is an extra, so `GrpcServer` imports it only when it is created.
 """
 
@@ -45,6 +49,7 @@ from holon_actors.util.headers import joined
 from holon_actors.util.loops.asyncio_private import quiet_shield
 
 _OPEN = f"/{health.SERVICE_NAME}/"  # Health checks need no token, because probes have none.
+# The kinds of alternative names in a certificate: gRPC's word for each, and that of `ssl`.
 _ALTERNATIVE_NAMES = {
     "peer_dns": "DNS",
     "peer_email": "email",
@@ -53,6 +58,7 @@ _ALTERNATIVE_NAMES = {
 }
 
 _KEY_MAX = 255  # characters of an idempotency key
+# The modules whose `.proto` files every server describes beside its own.
 _BUILT_IN = (struct_pb2, health_pb2, reflection_pb2)
 _TRACE_ID = "x-trace-id"  # a key of the trailing metadata
 
@@ -269,13 +275,13 @@ class _Method:
         self._serving = serving
         self._flows = serving.flows
         self._request = Form(described.input_type, file.nullable, optional=file.optional)
-        # An idempotency key is matched against this reading of a request, because every release
-        # fills the same fields in it.
+        # This second form also fills in the optional fields that a request has left out. The input
+        # of an idempotency key is compared in this form, because it is the same in every release.
         self._filled_request = Form(described.input_type, file.nullable)
         self._reply = Form(described.output_type)
-        self._schema = descriptors.schema_digest(described)
+        self._schema = descriptors.schema_digest(described)  # the digest that a client has to match
         self._fields = RequestFields.of(served)
-        self._values = result_encoder(served.flow).values
+        self._values = result_encoder(served.flow).values  # converts a result to plain values
         # This reference keeps the server alive: gRPC stops it when the last one is gone.
         self.server: Any = None
 
@@ -286,6 +292,7 @@ class _Method:
             answer = await self._started(call)
         else:
             call.convert = self._as_sent
+            # A call with a key goes on even if its caller leaves.
             answer = await quiet_shield(self._flows.detach(call))
         if answer.code is Code.OK:
             try:
@@ -315,8 +322,8 @@ class _Method:
             try:
                 await context.write(reply)
             except grpc.aio.BaseError:
-                # The reader has left, which is no failure of the flow. So cancel the call, and wait
-                # for that to arrive here.
+                # The client has left, which is no failure of the flow. Cancel the call's task, and
+                # wait on a future that never finishes until the cancellation interrupts this wait.
                 handler.cancel()
                 await asyncio.get_running_loop().create_future()
 
@@ -346,7 +353,7 @@ class _Method:
             raise
 
     async def _call_of(self, data: bytes, context: Context) -> Call:
-        """Return the call in a request, or end one that cannot be made."""
+        """Return the call in a request. Aborts the RPC if the caller or the request is rejected."""
         served = self._served
         origin = origin_of(context)
         metadata = origin.headers
@@ -369,7 +376,9 @@ class _Method:
             call.input = self._fields.input_of(values, is_kept=key is not None)
             if key is not None:
                 call.sent_input = self._fields.key_input_of(values)
-                # Holon 0.3.0 ignored these marks, and has stored the digest of integers.
+                # `GrpcClient` marks whole floats such as 1.0 with unknown fields. Holon 0.3.0
+                # ignored the marks and read integers, so the digests that it has stored match only
+                # without them.
                 if has_float_marks(data):
                     message.DiscardUnknownFields()
                 call.key_input = self._fields.key_input_of(self._filled_request.read(message))
@@ -386,17 +395,18 @@ class _Method:
             raise FlowInputError(self._served.name, None, reason) from None
 
     def _reply_with(self, result: Any) -> bytes:
+        """Return the encoded reply for a result as the flow has returned it."""
         return self._encoded(self._as_sent(result))
 
     def _as_sent(self, result: Any) -> Any:
-        """Return a result as its declared type has it. Raises `Misfit`."""
+        """Convert a result to plain values, by the flow's return type. Raises `Misfit`."""
         try:
             return self._values(result)
         except ResultNotJson as error:
             raise Misfit(f"{error.reason}, at {error.path}", ("result",)) from None
 
     def _encoded(self, result: Any) -> bytes:
-        """Return the reply with a result. Raises `Misfit`."""
+        """Return the encoded reply for a result that `_as_sent` has converted. Raises `Misfit`."""
         if type(result) is Response:  # Only a call with an idempotency key gets here with one.
             result = result.value
         message = self._reply.write_only("result", result)
@@ -407,6 +417,7 @@ class _Method:
 
 
 def _trace_metadata(trace: TraceContext | None) -> tuple[tuple[str, str], ...]:
+    """Return the trailing metadata with the id of the call's trace, or with a random id."""
     trace_id = os.urandom(16).hex() if trace is None else trace.trace_id
     return ((_TRACE_ID, trace_id),)
 

@@ -1,4 +1,4 @@
-"""The error of a value that a field of a message cannot hold."""
+"""`Misfit`, the error for a value that a field of a protobuf message cannot hold."""
 
 from __future__ import annotations
 

@@ -1,8 +1,9 @@
 """Keeps the field numbers that clients were built with, in a *lock file* that users commit.
 
-Without it, fields are numbered in their order, so a new parameter could renumber the others. The
-file lists each message with the number and the type of every field that it ever had. A field keeps
-its number, and that of a removed field is reserved.
+Without a lock file, fields are numbered in their order, so a new parameter could renumber the
+others. The file lists each protobuf message with an *entry* for every field that it ever had: the
+field's name, number and type. A field keeps its number, and the number of a removed field is
+reserved.
 
 A message is recognized by the fields that lead to it from a method, so its class may be renamed.
 Its *former* name is the one that it has in the file. If one class now stands where two different
@@ -25,7 +26,7 @@ from holon_actors.integrations.grpc.proto_text import field_type
 FORMAT = "holon.proto-lock/1"
 # This stands for a message in the type of a field, so that renaming a class changes no type.
 _MESSAGE = "message"
-_OF_PROTOBUF = range(19_000, 20_000)  # numbers that no field may have
+_OF_PROTOBUF = range(19_000, 20_000)  # field numbers that protobuf reserves for itself
 _HINT = "restore it from version control"
 
 
@@ -37,7 +38,7 @@ class _Field(_Strict):
     name: str
     number: int = Field(ge=1, lt=2**29)
     type: str
-    message: str = ""
+    message: str = ""  # the name of the message in the field's type, if there is one
     removed: bool = False
 
 
@@ -69,8 +70,8 @@ class ProtoLock:
 
     def __init__(self, path: str | os.PathLike[str]) -> None:
         self._path = Path(path)
-        self._before = self._read()
-        self._after = self._before.model_copy(deep=True)
+        self._before = self._read()  # the file as it was read
+        self._after = self._before.model_copy(deep=True)  # the file as `save` will write it
         # The former name of each message that was numbered, or None for a new one.
         self._former: dict[str, str | None] = {}
         # Pairs of a message and a second former message that it replaces.
@@ -116,6 +117,7 @@ class ProtoLock:
         for name, second in self._merged:  # `_merge` may append to this list.
             self._merge(name, second)
         self._keep_displaced()
+        # Reserve the numbers of removed fields.
         for name in self._former:
             del messages[name].reserved_range[:]
             for entry in self._after.messages[name]:
@@ -123,7 +125,12 @@ class ProtoLock:
                     messages[name].reserved_range.add(start=entry.number, end=entry.number + 1)
 
     def _number(self, name: str, former: str | None, messages: dict[str, Any], prefix: str) -> None:
-        """Number a message like the one that was in its place, and then the messages within it."""
+        """Number the fields of the message `name`, and then those of the messages within it.
+
+        `former` is the message that the lock file has in this place, whose numbers are kept.
+        `messages` has all current messages by name, and `prefix` is the package in front of their
+        full names.
+        """
         if name in self._former:
             self._note_merge(name, former)
             return
@@ -134,8 +141,9 @@ class ProtoLock:
         entries = []
         if former is not None:
             entries = [entry.model_copy() for entry in self._before.messages[former]]
+        # The messages in the types of the fields, each with its former name.
         inner: list[tuple[str, str | None]] = []
-        current = []
+        used_numbers = []
         for field in message.field:
             kind, target = field_type(message, field, _MESSAGE)
             entry = self._entry_of(entries, name, field.name, kind)
@@ -143,9 +151,9 @@ class ProtoLock:
                 inner.append((target.removeprefix(prefix), entry.message or None))
             entry.message = target.removeprefix(prefix)
             field.number = entry.number
-            current.append(entry.number)
+            used_numbers.append(entry.number)
         for entry in entries:
-            entry.removed = entry.number not in current
+            entry.removed = entry.number not in used_numbers
         self._after.messages[name] = entries
         # Number the messages of old fields first, because a new field may have the same class as an
         # old one.
@@ -169,6 +177,7 @@ class ProtoLock:
         return entries[-1]
 
     def _note_merge(self, name: str, second: str | None) -> None:
+        """Note for `_merge` that the message `name` also replaces the former message `second`."""
         if second and second != self._former[name] and (name, second) not in self._merged:
             self._merged.append((name, second))
 
@@ -196,7 +205,10 @@ class ProtoLock:
                 entries.append(old.model_copy())
 
     def _keep_displaced(self) -> None:
-        """Keep the messages whose names other classes have taken, as a removed field may return."""
+        """Keep each former message whose name now belongs to a different message, as `NAME~`.
+
+        A removed field may still refer to the former message, and needs its numbers if it returns.
+        """
         moved = {}
         for name, former in self._former.items():
             if former != name and name in self._before.messages:
@@ -225,6 +237,7 @@ class ProtoLock:
 
 
 def _messages_in(messages: Any, prefix: str) -> Iterator[tuple[str, Any]]:
+    """Yield all messages, including nested ones, each with its dotted name."""
     for message in messages:
         yield prefix + message.name, message
         yield from _messages_in(message.nested_type, f"{prefix}{message.name}.")

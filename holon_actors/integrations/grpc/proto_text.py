@@ -1,4 +1,8 @@
-"""Writes a service as a `.proto` file, for clients in other languages."""
+"""Writes a service as a `.proto` file, for clients in other languages.
+
+The input is a `FileDescriptorProto`, protobuf's own description of such a file, which `descriptors`
+builds from the flows.
+"""
 
 from __future__ import annotations
 
@@ -38,7 +42,10 @@ def proto_text(file: Any) -> str:
 
 
 def _method(method: Any, package: str, methods: Container[str]) -> str:
-    """Return the line of a method. A message needs its full name if a method has its name."""
+    """Return the `rpc` line of a method.
+
+    A message that is named like one of the service's `methods` is written with its full name.
+    """
 
     def type_name(full_name: str) -> str:
         short = full_name.removeprefix(f".{package}.")
@@ -87,7 +94,11 @@ def field_type(message: Any, field: Any, anonymous: str = "") -> tuple[str, str]
 
 
 def _type(field: Any) -> str:
-    """Return the name of a type. All messages of a request or reply are within it, side by side."""
+    """Return the name of a field's type as the file has it.
+
+    The short name of a message is enough, because all types that a request or reply uses are nested
+    directly in it.
+    """
     name = str(field.type_name)
     if name.startswith(".google.protobuf."):
         return name[1:]

@@ -2,6 +2,10 @@
 
 A `Service` asks the server for its descriptors, and builds a `Method` for each flow. A `Method`
 encodes an input as that flow's request, and decodes its replies.
+
+An input is either `Args`, which has the arguments of a Python call, or a *plain* value, which is
+bound to the request's fields as it would be to a flow's parameters. A flow whose input has no names
+has the single field `WHOLE`.
 """
 
 from __future__ import annotations
@@ -56,9 +60,12 @@ class Method:
         fields = described.input_type.fields
         # A plain input binds to the fields. The server reports those that are missing.
         self._by_field = Parameters(tuple(field.name for field in fields), frozenset())
+        # A server older than 0.4.0 does not describe the flow's parameters.
         self._is_described, self._parameters = described_parameters(described)
+        # Decides whether the server needs the fields of a model that the caller has not set.
         self._needs_unset = partial(needs_unset, described_models(described))
         self._takes_objects = any(field.message_type for field in fields)
+        # The fields that can hold null, which are those of the type `Value`.
         self._with_null = {field.name for field in fields if takes_any_value(field)}
         self._request = Form(described.input_type, is_strict=True)
         self._reply = Form(described.output_type)
@@ -66,6 +73,7 @@ class Method:
         self.schema = SCHEMA_KEY, schema_digest(described)
         request = descriptor_pb2.DescriptorProto()
         described.input_type.CopyToProto(request)
+        # The names of parameters that exist, but that no request may set.
         self._unsettable = list(request.reserved_name)
 
     def encoded(self, data: Any) -> bytes:
@@ -89,8 +97,8 @@ class Method:
             for name in self._unsettable:
                 if name in data:
                     raise Misfit(UNSETTABLE, (name,))
-        # If no field takes an object, a dict with exactly the names of the fields is no value of
-        # one.
+        # A dict whose keys are exactly the names of the fields could also be the value of one
+        # field. If no field takes an object, it can only mean the fields.
         has_all_names = isinstance(data, dict) and bool(names) and tuple(data) == names
         if not self._takes_objects and has_all_names:
             return self._all_sent(data)
@@ -98,6 +106,7 @@ class Method:
         return self._all_sent(named)
 
     def _fields_of_call(self, call: Args) -> dict[str, Any]:
+        """Return the fields of a request for `Args`, whose values are JSON values already."""
         parameters = self._parameters
         if not self._is_described and self._by_field.positional != (WHOLE,):
             parameters = self._by_field
@@ -119,6 +128,7 @@ class Method:
         return {name: self._sent(value, name) for name, value in values.items()}
 
     def _sent(self, value: Any, name: str | None = None) -> Any:
+        """Convert an argument to JSON values and bytes. `name` is its parameter, for an error."""
         try:
             return with_unset_where(self._needs_unset, request_value(value, keep_nan=True))
         except ResultNotJson as error:
@@ -151,7 +161,7 @@ class Service:
         else:
             self.channel = grpc.aio.secure_channel(address, credentials, _OPTIONS)
         self.methods: dict[str, Method] = {}
-        self.learning = asyncio.Lock()
+        self.learning = asyncio.Lock()  # held by the caller of `learn`
 
     async def learn(self) -> None:
         """Ask the server for the description of the service."""

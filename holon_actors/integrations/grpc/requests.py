@@ -1,4 +1,8 @@
-"""The fields that the request of a flow has, and how they become its input."""
+"""The fields that the request of a flow has, and how they become its input.
+
+A request usually has one field for each parameter of the flow's first function. A *setting* is a
+keyword-only parameter with a default, and the other parameters are the flow's *inputs*.
+"""
 
 from __future__ import annotations
 
@@ -28,12 +32,14 @@ class RequestFields:
     schemas: Mapping[str, Any]
     required: frozenset[str]
     parameters: Parameters | None  # None if the flow starts with a combinator
-    is_named: bool  # whether the input is a dict of the fields, or the value of the only one
+    # True if the input is a dict of the fields. False if it is the value of the only field.
+    is_named: bool
 
     @classmethod
     def of(cls, served: ServedFlow) -> RequestFields:
         """Return the fields for a flow."""
-        # A batch takes any `Value`, as the clients that were generated for it expect.
+        # The input of a `batch` flow is not described by the type of its items. It stays a `Value`
+        # (any JSON), because clients that were generated for it expect that.
         body = entry_of(served.flow, batch_items=False).body
         schema = input_schema(served.flow, batch_items=False) or {}
         if not isinstance(body, FunctionBody):

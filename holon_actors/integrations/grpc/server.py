@@ -37,7 +37,8 @@ if TYPE_CHECKING:
     from holon_actors.serving.jobs import StoreSetting
 
 
-STOP_S = 1.0  # the time at a stop for responses in flight, and for clients that watch the health
+# When the server stops, responses in flight and clients that watch its health get this long.
+STOP_S = 1.0
 _READY_POLL_S = 0.1
 _INT_MAX = 2**31 - 1  # the largest value of a gRPC option
 
@@ -68,6 +69,7 @@ class KeepAlive:
         self._options()
 
     def _options(self) -> list[tuple[str, int]]:
+        """Return the settings as options of gRPC. Raises `ConfigError` for an invalid one."""
         names = {
             "grpc.keepalive_time_ms": "interval",
             "grpc.keepalive_timeout_ms": "timeout",
@@ -215,7 +217,10 @@ class GrpcServer(lifecycle.FlowServing):
         self._reporting = loop.create_task(self._report_readiness(was_ready=is_ready))
 
     async def _report_readiness(self, *, was_ready: bool) -> None:
-        """Poll, as there is no event. Only a store makes a server unready once it was ready."""
+        """Keep the health service up to date, by polling `ready`, which has no event.
+
+        Without a store of jobs, a server that has become ready stays so, and the polling ends.
+        """
         while not was_ready or self._jobs is not None:
             await asyncio.sleep(_READY_POLL_S)
             if self.ready != was_ready:
@@ -229,6 +234,7 @@ class GrpcServer(lifecycle.FlowServing):
         return f"{host}:{self.port}"
 
     async def _tell_end(self) -> None:
+        """Report to health checks that the server is shutting down."""
         await self._methods.become_unready()
 
     async def stop(self) -> None:

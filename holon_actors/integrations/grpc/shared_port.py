@@ -1,8 +1,10 @@
 """A gRPC server in one of several processes, which all listen on one port.
 
-`grpc.aio` can stop listening only together with the server, and then cancels the calls that have
-arrived but not started. So a server that retires takes its listening sockets away by itself, and
-waits until its connections have reached their maximum age, at which clients reconnect without loss.
+Before its process is replaced, a server *retires*: it moves its clients to the other processes
+without losing a call. `grpc.aio` can stop listening only by stopping the whole server, which
+cancels the calls that have arrived but not started. So a retiring server closes its listening
+sockets itself. It then waits until its connections have reached their maximum age, at which gRPC
+asks their clients to reconnect.
 """
 
 from __future__ import annotations

@@ -2,6 +2,8 @@
 
 Several of Holon's codes share one gRPC status, and gRPC and proxies return some statuses too. So
 the server adds an `ErrorInfo` detail with Holon's own code, by which the client tells them apart.
+
+The outcome is an `Answer`: one of Holon's `Code`s, with an error if the call has failed.
 """
 
 from __future__ import annotations
@@ -31,8 +33,8 @@ from holon_actors.serving import Answer, AuthenticationFailed, Code
 from holon_actors.serving.entity_failures import entity_failure
 
 _DOMAIN = "holon"
-# The limit of a text in bytes. The headers of a response hold 8 kB, and some texts are sent three
-# times.
+# The limit of an error's text, in bytes. A status is sent in the headers of the response, which
+# hold 8 kB, and some texts appear there three times.
 _TEXT_MAX = 1000
 _CODES = {
     Code.NOT_FOUND: code_pb2.UNIMPLEMENTED,
@@ -46,6 +48,7 @@ _CODES = {
     Code.KEY_IN_USE: code_pb2.ABORTED,
     Code.KEY_REUSED: code_pb2.INVALID_ARGUMENT,
 }
+# The statuses for the errors with which a flow rejects a call on purpose.
 _REJECTIONS = {
     Rejected: code_pb2.INVALID_ARGUMENT,
     Unauthenticated: code_pb2.UNAUTHENTICATED,
@@ -53,13 +56,15 @@ _REJECTIONS = {
     NotFound: code_pb2.NOT_FOUND,
     Conflict: code_pb2.FAILED_PRECONDITION,
 }
+# The statuses for a flow that has failed in a call to an entity (an actor with stored state), by
+# the kind of that failure.
 _OF_ENTITIES = {
     "timeout": code_pb2.DEADLINE_EXCEEDED,
     "unavailable": code_pb2.UNAVAILABLE,
     "reused": code_pb2.INVALID_ARGUMENT,
 }
 _SCHEMA_CHANGED = "schema-changed"
-_VIOLATIONS_MAX = 8
+_VIOLATIONS_MAX = 8  # the most invalid fields that a status lists
 # The codes for statuses that gRPC itself or a proxy has returned, without Holon's detail.
 _FOREIGN = {
     code_pb2.UNIMPLEMENTED: Code.NOT_FOUND,
@@ -102,9 +107,9 @@ def status_of(answer: Answer, flow: str) -> Any:
         ]
         _add(status, error_details_pb2.BadRequest(field_violations=violations))
     if answer.retry_after is not None:
-        pause = duration_pb2.Duration()
-        pause.FromMilliseconds(max(1, int(answer.retry_after * 1000)))
-        _add(status, error_details_pb2.RetryInfo(retry_delay=pause))
+        retry_delay = duration_pb2.Duration()
+        retry_delay.FromMilliseconds(max(1, int(answer.retry_after * 1000)))
+        _add(status, error_details_pb2.RetryInfo(retry_delay=retry_delay))
     return status
 
 
@@ -132,14 +137,14 @@ def error_of(flow: str, error: Any) -> GrpcCallError:
     retry_after = None
     is_ours = False
     info = error_details_pb2.ErrorInfo()
-    pause = error_details_pb2.RetryInfo()
+    retry_info = error_details_pb2.RetryInfo()
     details = () if status is None else status.details
     for detail in details:
         if detail.Unpack(info) and info.domain == _DOMAIN and info.reason in set(Code):
             code = Code(info.reason)
             is_ours = True
-        if detail.Unpack(pause):
-            retry_after = pause.retry_delay.ToMilliseconds() / 1000
+        if detail.Unpack(retry_info):
+            retry_after = retry_info.retry_delay.ToMilliseconds() / 1000
     kind = GrpcCallTimeout if code is Code.TIMED_OUT else GrpcCallError
     if number == code_pb2.UNAVAILABLE and not is_ours:
         kind = GrpcServerUnreachable
@@ -147,7 +152,7 @@ def error_of(flow: str, error: Any) -> GrpcCallError:
 
 
 def _short(text: str, size: int = _TEXT_MAX) -> str:
-    """Return a string that fits in headers. Half surrogate pairs cannot be encoded."""
+    """Cut a text to about `size` bytes for a header, and replace what UTF-8 cannot encode."""
     data = text.encode("utf-8", "replace")
     if len(data) <= size:
         return data.decode()
