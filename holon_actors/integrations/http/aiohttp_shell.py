@@ -83,7 +83,7 @@ class _PlainResponse(web.StreamResponse):
     keep_alive = True
 
     def __init__(self, data: bytes) -> None:
-        self._data = data
+        self._data = data  # the whole response: status line, headers and body
 
     @classmethod
     def of(cls, request: web.Request, response: Response) -> _PlainResponse | None:
@@ -94,7 +94,8 @@ class _PlainResponse(web.StreamResponse):
         is_plain = response.status == 200 and len(body) < _PLAIN_MAX and "Connection" not in headers
         if not (is_plain and request.keep_alive and request.version == HttpVersion11):
             return None
-        # The flow may have set a header that is added here, such as `Date`.
+        # `exposed` names the headers that the flow has set. One of them might be a header that this
+        # method adds, such as `Date`.
         if response.cookies or response.exposed:
             return None
         lines = [f"{name}: {value}" for name, value in headers.items()]
@@ -173,6 +174,7 @@ class _Body:
 
 
 async def _stream(request: web.Request, response: Response, body: Streamed) -> web.StreamResponse:
+    """Send a response whose body comes in pieces, and close the body afterwards."""
     streaming = web.StreamResponse(status=response.status, headers=response.lines())
     try:
         if "Connection" in response.headers:

@@ -9,6 +9,12 @@
    *problem*, which is an error in the format of RFC 9457.
 
 `aiohttp_shell` and `asgi_shell` connect this to real servers.
+
+The `FlowServer` is the part of a server that all protocols share. Its `Answer` is a code such as OK
+or OVERLOADED, with a value or an error. A call of a *durable* flow is stored as a *job*, which
+outlives the request. A binding is *declared* if its flow has a route of its own, such as `GET
+/documents/{id}`. Throughout, `reading` is the format of the request's body, `writing` is that of
+the response, and `files` is the stack that closes the request's uploads.
 """
 
 from __future__ import annotations
@@ -67,10 +73,12 @@ from holon_actors.typed_values.responses import Response as FlowResponse
 from holon_actors.typed_values.units import parse_duration
 from holon_actors.util.loops.asyncio_private import quiet_shield
 
-_KEY_MAX = 255
+_KEY_MAX = 255  # the most characters in an idempotency key
 _NOTHING: Mapping[str, Any] = {}
-# The rest of the body is not read, so the connection cannot be used again.
+# The header for a response that leaves the rest of the request's body unread. Such a connection
+# cannot be used again.
 _CLOSE = {"Connection": "close"}
+# The code under which the metrics count a failed request below `/jobs`, by its status.
 _CODES_OF_JOBS = {404: Code.NOT_FOUND, 500: Code.FAILED, 503: Code.OVERLOADED, 504: Code.TIMED_OUT}
 
 _log = logging.getLogger("holon_actors")
@@ -153,7 +161,9 @@ class FlowApp:
     routes: RouteTable
     timeout_s: float | None
     timeout_max_s: float
+    # None if the server has no store of jobs.
     job_events: JobEvents | None
+    # True if the user has given the idempotency store, which other servers may use too.
     shares_keys: bool
 
     async def answer(self, request: Request) -> Response:
@@ -171,11 +181,11 @@ class FlowApp:
                 return self.counted(request, self._without_flow(request), Code.NOT_FOUND)
             endpoint, fields = match
             content_type = request.headers.get("content-type", "")
-            reads = endpoint.binding.is_declared or request.method == "POST"
-            may_have_files = reads and (endpoint.binding.uploads or is_multipart(content_type))
+            reads_body = endpoint.binding.is_declared or request.method == "POST"
+            may_have_files = reads_body and (endpoint.binding.uploads or is_multipart(content_type))
             if may_have_files:
                 files = ExitStack()
-            reading = format_of(content_type) if reads and files is None else JSON
+            reading = format_of(content_type) if reads_body and files is None else JSON
             if reading is None:
                 text = "the body must be application/json or application/msgpack"
                 return self.counted(request, problem(415, text))
@@ -185,6 +195,7 @@ class FlowApp:
                 return self.counted(request, problem(406, text))
             call = request.call = self._call_of(endpoint, request)
             call.input = await _input(endpoint, request, fields, reading, files)
+            # `key_input` replaces the input when calls with the same idempotency key are compared.
             if call.input is NO_INPUT:
                 call.key_input = endpoint.binding.default_input
             elif files is not None and call.idempotency_key is not None:
@@ -217,6 +228,7 @@ class FlowApp:
         return response
 
     def _without_flow(self, request: Request) -> Response:
+        """Return the response to a request that no endpoint takes: 404, or the allowed methods."""
         methods = self.routes.methods_at(request.path, request.raw_path)
         if not methods:
             paths = sorted({endpoint.path.strip("/") for endpoint in self.routes})
@@ -263,6 +275,8 @@ class FlowApp:
         `files`, and closes them when it ends.
         """
         if files is not None:
+            # The flow may still read its uploads after a timeout. So move the callbacks that close
+            # them to a new stack, which is closed only once nothing reads the input any more.
             files.callback(call._when_input_is_unused, files.pop_all().close)
         if endpoint.served.streams:
             failed = partial(_problem, endpoint, request, call)
@@ -298,11 +312,11 @@ class FlowApp:
         reader, results = item_reader(endpoint.served.flow)
         served = replace(endpoint.served, flow=reader, streams=True)
         timeout = inf if call.timeout is None else call.timeout
-        reading = replace(call, input=items, served=served, timeout=timeout, trace=call.span)
-        failed = partial(_problem, endpoint, request, reading)
+        reader_call = replace(call, input=items, served=served, timeout=timeout, trace=call.span)
+        failed = partial(_problem, endpoint, request, reader_call)
         owned = None if files is None else files.pop_all()
         streaming = replace(endpoint, served=served, results=results)
-        return await event_stream(self.server, reading, streaming, request, failed, owned)
+        return await event_stream(self.server, reader_call, streaming, request, failed, owned)
 
     def _key_in(self, header: str, endpoint: Endpoint) -> str:
         """Return the key in an `Idempotency-Key` header, without its quotes."""
@@ -313,7 +327,8 @@ class FlowApp:
         has_one_quote = len(text) == len(key) + 1
         if not has_one_quote:
             return key
-        # A lone quote is part of the key. But Holon 0.3.0 drops it, and may share stored records.
+        # A quote at only one end is part of the key. But Holon 0.3.0 drops that quote, so it is
+        # dropped here too if the key is stored where such a server may also use it.
         if self.shares_keys or is_durable(endpoint.served.flow):
             _log.warning("the Idempotency-Key %s counts as %s: put it in quotes", header, key)
             return key
@@ -322,6 +337,7 @@ class FlowApp:
     async def _respond_with_job(
         self, endpoint: Endpoint, request: Request, call: Call, writing: Format
     ) -> Response:
+        """Submit a durable flow's job. Return 202, or its outcome if the caller waits that long."""
         limit_s = self.timeout_max_s if call.timeout is None else call.timeout
         call.job_wait = min(jobs.preferred_wait(request), limit_s)
         answer = await self.server.answer(call)
@@ -343,18 +359,18 @@ class FlowApp:
         self, endpoint: Endpoint, request: Request, writing: Format, results: Any, value: Any
     ) -> Response:
         """Return the response with a flow's result. `results` is its `ResultEncoder`."""
-        settings = None
+        flow_response = None
         status = endpoint.status
         if type(value) is FlowResponse:
-            settings = value
-            status = settings.status or status
-            value = settings.value
+            flow_response = value
+            status = flow_response.status or status
+            value = flow_response.value
         if status > 200 and not has_body(status, value):
-            response = with_settings_of(settings, Response(status=status))
+            response = with_settings_of(flow_response, Response(status=status))
             return unmet_condition(request, response) or response
         try:
             if isinstance(value, FileResponse):
-                return download(value, request, status, settings)
+                return download(value, request, status, flow_response)
             if is_large(value):
                 body = await asyncio.to_thread(writing.write, results, value)
             else:
@@ -368,10 +384,10 @@ class FlowApp:
             headers["ETag"] = f'"{hashlib.blake2b(body, digest_size=12).hexdigest()}"'
             headers["Vary"] = vary
         response = Response(status=status, headers=headers, body=body)
-        if settings is not None:
+        if flow_response is not None:
             if request.method in READS:  # The flow's headers may let a cache keep the response.
                 headers["Vary"] = vary
-            return unmet_condition(request, with_settings_of(settings, response)) or response
+            return unmet_condition(request, with_settings_of(flow_response, response)) or response
         request_headers = request.headers
         is_conditional = request.method in READS and (
             "if-none-match" in request_headers or "if-match" in request_headers
@@ -392,6 +408,8 @@ async def _input(
     binding = endpoint.binding
     schemas = binding.schemas
     if binding.narrowed_schemas:
+        # In this header, `HttpClient` says what a query cannot show, such as that `?x=a` is no
+        # list. Each entry selects a narrower schema for its field.
         for entry in request.headers.get(SINGLE_FIELDS, "").split(","):
             schemas = schemas | binding.narrowed_schemas.get(unquote(entry), {})
     query = read_query(request.query, schemas) if request.query else _NOTHING
@@ -422,6 +440,7 @@ def _format_for(endpoint: Endpoint, accept: str, reading: Format) -> Format | No
 
 
 def _to_store(endpoint: Endpoint, value: Any) -> Any:
+    """Convert a result to the plain values that are stored under its idempotency key."""
     return to_stored(value) if isinstance(value, FileResponse) else endpoint.results.values(value)
 
 
@@ -449,6 +468,7 @@ def _problem(endpoint: Endpoint, request: Request, call: Call, answer: Answer) -
 
 
 def _unsendable(endpoint: Endpoint, request: Request, value: Any, error: Exception) -> Response:
+    """Log that a flow's result cannot be encoded or read, and return the 500 for that."""
     name = endpoint.served.name
     instance = new_instance()
     _log.error("flow %r: %s (%s, trace %s)", name, error, instance, request.trace_id())

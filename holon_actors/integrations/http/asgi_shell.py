@@ -105,17 +105,18 @@ class _Exchange:
             self._is_read.set()
         loop = asyncio.get_running_loop()
         answering = loop.create_task(self._respond(request, answer))
-        leaving = loop.create_task(self._cancel_when_caller_leaves(answering))
+        disconnect_watch = loop.create_task(self._cancel_when_caller_leaves(answering))
         try:
             await answering
         except asyncio.CancelledError:
             task = asyncio.current_task()
+            # Swallow the cancellation only if it came from the caller's disconnect.
             is_cancelled_itself = task is not None and task.cancelling()
-            if is_cancelled_itself or not leaving.done():
+            if is_cancelled_itself or not disconnect_watch.done():
                 raise
         finally:
             answering.cancel()
-            leaving.cancel()
+            disconnect_watch.cancel()
 
     async def _read(self) -> bytes:
         pieces: list[bytes] = []
@@ -180,6 +181,7 @@ class _Exchange:
         await steps_in(self._server_context, send())
 
     async def _start(self, response: Response, length: int | None = None) -> None:
+        """Send the status and the headers. `length` is None for a streamed body."""
         lines = response.lines() if response.cookies else response.headers.items()
         headers = [
             (name.lower().encode("latin-1"), value.encode("utf-8", "replace"))
@@ -201,6 +203,7 @@ def _raw_path_of(scope: dict[str, Any]) -> str:
 
 
 def _length_of(headers: dict[str, str]) -> int:
+    """Return the `Content-Length`, or 0 if it is missing or invalid."""
     text = headers.get("content-length", "")
     is_number = text.isascii() and text.isdigit() and len(text) < 20
     return int(text) if is_number else 0

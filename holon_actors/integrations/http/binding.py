@@ -9,6 +9,10 @@ default. There are two kinds of binding:
   unknown fields.
 
 Neither drops a value that was sent under a name that the flow has.
+
+The parameters are those of the first function that the flow runs. A setting is *unsettable* if no
+request can pass it to that function. `Parameters.shape` says how many inputs the function has:
+"none", "one" or "many".
 """
 
 from __future__ import annotations
@@ -35,8 +39,8 @@ from holon_actors.typed_values.hints import mentions
 from holon_actors.typed_values.json_values import without_marks
 from holon_actors.typed_values.result_encoder import core_schema_of
 
-NO_BODY: Any = object()
-_NONE = Parameters((), frozenset())
+NO_BODY: Any = object()  # in place of the body's value, if a request has no body
+_NONE = Parameters((), frozenset())  # the parameters of a flow that starts with no function
 # These kinds of flow pass keyword arguments to their first part, and to no other function.
 _PASS_SETTINGS = frozenset(
     {"function", "pipe", "retry", "timeout", "on_error", "result", "maybe", "memoize"}
@@ -53,12 +57,12 @@ class Binding:
 
     def __init__(self, flow: Flow[Any, Any], route: Route | None) -> None:
         self.is_declared = route is not None
-        self.in_path = () if route is None else route.fields
-        body = _first_function(flow, in_branches=self.is_declared or _takes_upload(flow))
+        self.in_path = () if route is None else route.fields  # the names of the path's fields
+        function = _first_function(flow, in_branches=self.is_declared or _takes_upload(flow))
         # An opaque flow, such as a `map`, starts with no function. It has one input, without a
         # name.
-        self.is_opaque = body is None
-        self.parameters = parameters = _NONE if body is None else body.parameters
+        self.is_opaque = function is None
+        self.parameters = parameters = _NONE if function is None else function.parameters
         # The input of a flow with several parameters is a dict of their names.
         self.is_named = parameters.shape == "many"
         passes_settings = all(stage.body.kind in _PASS_SETTINGS for stage in entry_chain(flow))
@@ -66,28 +70,32 @@ class Binding:
         is_settable = self.is_named or route_can_set
         self.settings = tuple(sorted(parameters.settings)) if is_settable else ()
         self._unsettable = _settings_of(flow) - {*self.settings}
-        hints = {} if body is None else body.contract.hints
+        hints = {} if function is None else function.contract.hints
         self.hints = {name: hints.get(name, Any) for name in (*parameters.inputs, *self.settings)}
         self.schemas = {name: schema_of(hint) for name, hint in self.hints.items()}
-        self.defaults = {} if body is None else body.contract.defaults
+        self.defaults = {} if function is None else function.contract.defaults
         self.uploads = [name for name, hint in self.hints.items() if mentions(hint, UploadFile)]
         self.in_body = [name for name in parameters.inputs if name not in self.in_path]
         self.whole = self._whole_body()  # the parameter that takes the whole body, if any
         self._types = InputTypes(flow)
         self._named_types = InputTypes(flow, by_name=True) if self.settings else self._types
+        # Whether the JSON has to be read with all digits, and with marks on the strings that stand
+        # for bytes. That is so if a parameter has a `Decimal` or bytes.
         self.exact = self._types.exact or self._named_types.exact
         body_schema = {} if self.whole is None else self.schemas[self.whole]
-        self._members = _members_of(body_schema)  # the fields of that parameter's model
+        # The schemas of the fields of the model that takes the whole body, if there is one.
+        self._members = _members_of(body_schema)
         file_members = [name for name, schema in self._members.items() if is_file(schema)]
         self.file_fields = [*self.uploads, *file_members]
         is_posted = route is not None and route.method == "POST" and not self.in_path
         # Whether a request without a body means the input None.
         self._takes_none = is_posted and _allows_null(body_schema) and not self.uploads
-        self.form_schemas = self._members | self.schemas
-        self.narrowed_schemas = narrowed(self.schemas)
+        self.form_schemas = self._members | self.schemas  # by the names that a form may use
+        self.narrowed_schemas = narrowed(self.schemas)  # see `forms.narrowed`
         self._check(flow, route)
 
     def _check(self, flow: Flow[Any, Any], route: Route | None) -> None:
+        """Reject a required parameter that no request can fill, and an unknown path field."""
         for name in self.parameters.inputs:
             if name in self.parameters.required and _is_unsendable(self.hints[name]):
                 text = (
@@ -115,6 +123,7 @@ class Binding:
         return models[0] if len(models) == 1 and not has_files else None
 
     def _takes_any(self, name: str) -> bool:
+        """Return whether the function's `**kwargs` would take a field with this name."""
         return self.parameters.takes_any_keyword and name not in self.parameters.resources
 
     @property
@@ -214,6 +223,11 @@ class Binding:
         return dict(zip(self.in_body, values, strict=False))
 
     def _merge(self, named: dict[str, Any], fields: Mapping[str, Any], where: str) -> None:
+        """Add the `fields` of the query or the body to `named`. `where` says which, for errors.
+
+        Raises `ContentError` for a field that is unsettable or unknown, or already has another
+        value.
+        """
         for name, value in fields.items():
             if name in self._unsettable:
                 raise ContentError(f"field {name!r} of the {where}: {UNSETTABLE}")
@@ -247,6 +261,7 @@ class Binding:
         return None
 
     def _fitted(self, value: Any) -> Any:
+        """Return a JSON value as the flow's input, with any decimals and bytes kept exact."""
         if value is NO_INPUT:
             return value
         if self._types.exact:
@@ -260,6 +275,10 @@ def _is_same(first: Any, second: Any) -> bool:
 
 
 def _first_function(flow: Flow[Any, Any], *, in_branches: bool) -> FunctionBody | None:
+    """Return the function that gets the flow's input, or None if it starts with no function.
+
+    With `in_branches`, this also looks into the branches of a `parallel`.
+    """
     body = entry_of(flow).body
     if in_branches and isinstance(body, ParallelBody):
         functions = (_first_function(branch, in_branches=True) for branch in body.branches)

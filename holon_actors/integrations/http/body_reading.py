@@ -1,7 +1,8 @@
 """Reads the body of a request within limits of size and time.
 
-A caller that sends a byte a second would otherwise hold a connection for as long as it likes. The
-time grows with what has arrived, so that large uploads over slow lines are possible.
+Without a time limit, a caller that sends one byte a second could hold a connection for as long as
+it likes. The limit grows with the bytes that have arrived, so that large uploads over slow lines
+are possible.
 """
 
 from __future__ import annotations
@@ -13,10 +14,11 @@ from collections.abc import AsyncIterator
 from holon_actors.integrations.content import ContentError
 from holon_actors.integrations.http.messages import BodyTooLarge, BodyTooSlow, Take
 
-_GZIP_OR_ZLIB = 32 + zlib.MAX_WBITS
-# A gzip stream may have many members, and each costs a copy of the rest of its piece.
+_GZIP_OR_ZLIB = 32 + zlib.MAX_WBITS  # makes zlib detect which of the two headers the data has
+# gzip data may consist of several compressed streams in a row, called *members*. Their number is
+# limited, because at the end of each, the remaining input is copied.
 _MEMBERS_MAX = 1_000
-_PIECE_BYTES = 1 << 18
+_PIECE_BYTES = 1 << 18  # the most output of one step of decompression
 
 
 class BodyLimits:
@@ -103,11 +105,12 @@ class _Decompressor:
                 has_more = False
 
     def _next_member(self, first_byte: int) -> zlib._Decompress:
+        """Return a decompressor for the member that starts with `first_byte`."""
         self._members += 1
         if self._members > _MEMBERS_MAX:
             raise ContentError(f"the body has more than {_MEMBERS_MAX} compressed members")
-        # Some clients send "deflate" without a header. That of zlib has the method 8 in its low
-        # bits, and that of gzip starts with 0x1F.
+        # Some clients send "deflate" data without a header. A zlib header has 8 in the low four
+        # bits of its first byte, and a gzip header starts with 0x1F.
         has_header = first_byte & 0x0F == 8 or first_byte == 0x1F
         if self._may_be_raw and not has_header:
             return zlib.decompressobj(-zlib.MAX_WBITS)

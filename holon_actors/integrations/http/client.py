@@ -6,6 +6,11 @@ the client polls its job.
 
 Most inputs are simply sent as JSON. For some, such as `Args`, bytes or None, the right form depends
 on the flow's parameters. The client then reads the server's OpenAPI document, see `operations`.
+
+A *durable* flow runs as a *job*, which the server stores and which outlives the request. `Args` has
+the arguments of a Python call; any other input is *plain*. A variable `sent` mostly has an input
+that is converted to JSON values and bytes. *Unset* fields are those of a model that the caller has
+left at their defaults. A *problem* is the JSON body of an error response (RFC 9457).
 """
 
 from __future__ import annotations
@@ -64,7 +69,7 @@ _EVENTS = "text/event-stream"
 _PATH_FIELD = re.compile(r"\{\w+(:path)?\}")
 _WITHOUT_BODY = ("GET", "DELETE")
 _PAUSE_S = 0.2  # the pause between attempts, unless the server sends `Retry-After`
-_POLL_MAX_S = 1.0
+_POLL_MAX_S = 1.0  # the longest pause between two polls of a job
 # The longest wait for a job within one request. Proxies end requests that stay silent for long.
 _WAIT_MAX_S = 20
 # The server's schema is cached only this long, because a deployment may change it.
@@ -101,13 +106,15 @@ class _Request:
         # The path that is sent. Errors and spans show `path`, which has no arguments filled in.
         self.target = quote(self.path)
         self.query: list[tuple[str, str]] = []
+        # The entries of the header `SINGLE_FIELDS`, which names the query fields that are no lists.
         self.single_fields: list[str] = []
         self.body: bytes | None = None
-        self._sent: Any = None
+        self._sent: Any = None  # the input as JSON values
         self.content_type = "application/json"
         self.timeout_s = timeout_s
         self.ends_at = asyncio.get_running_loop().time() + timeout_s
-        self.key = key
+        self.key = key  # the idempotency key
+        # False if the caller has turned retries off
         self.again = again
         # Whether the request may be sent again even if the server may have handled it.
         self.is_repeatable = key is not None
@@ -219,9 +226,13 @@ class _Request:
         return response
 
     def _loses_input(self, redirect: aiohttp.ClientResponse, sent: aiohttp.ClientRequest) -> bool:
-        """Return whether a redirect asks for the same flow elsewhere, without its input."""
+        """Return whether a redirect asks for the same flow elsewhere, but without its input.
+
+        `sent` is the request with which aiohttp is about to follow `redirect`.
+        """
         old = redirect.url.with_query(None)
         new = sent.url.with_query(None)
+        # The flow counts as moved if the new path ends with the old, as `/v2/add` does with `/add`.
         is_moved = old != new and new.path.rstrip("/").endswith(old.path.rstrip("/"))
         if self.body is not None and sent.method != redirect.method:
             if redirect.status == 302:
@@ -256,6 +267,7 @@ def _is_plain_text(value: Any) -> bool:
 
 
 def _query_of(path: str, fields: Any, operation: Operation | None) -> list[tuple[str, str]]:
+    """Return the pairs of a query for `fields`. Raises `FlowInputError` if it cannot hold one."""
     query = []
     for name, sent in fields.items():
         value = operation.without_bytes(name, sent) if operation else with_text(path, name, sent)
@@ -300,6 +312,7 @@ class HttpClient(ClosedByBlock):
         self._document_ends_at = 0.0
 
     def _opened(self) -> aiohttp.ClientSession:
+        """Return the aiohttp session of the running event loop, which is created at first use."""
         session = self._sessions.get()
         if session is not None:
             return session
@@ -338,6 +351,8 @@ class HttpClient(ClosedByBlock):
         try:
             return await self._call(request)
         except HttpCallError as error:
+            # The server knows the key with another input. That may be this same input as a client
+            # of Holon 0.3.0 encoded it, so try that form.
             may_match = error.code is Code.KEY_REUSED and again and request.left_s
             if not (may_match and request.take_as_earlier_release(data)):
                 raise
@@ -351,6 +366,8 @@ class HttpClient(ClosedByBlock):
         return await self._call(request)
 
     async def _call(self, request: _Request) -> Any:
+        """Send a filled request and return the flow's result. For a job, wait until it has one."""
+
         async def read(response: aiohttp.ClientResponse) -> Any:
             async with response:
                 content = await response.read()
@@ -396,6 +413,7 @@ class HttpClient(ClosedByBlock):
         return Args(**data)
 
     async def _fill_plain(self, request: _Request, data: Any) -> None:
+        """Put an input other than `Args` in a request, using the server's schema if needed."""
         if request.method in _WITHOUT_BODY and not isinstance(data, Mapping | None):
             text = "the input of a GET or DELETE request must be a dict of its query fields"
             raise ConfigError(text)
@@ -419,6 +437,7 @@ class HttpClient(ClosedByBlock):
         request.take(sent, operation)
 
     async def _operation(self, request: _Request) -> Operation:
+        """Return the server's description of the request's route. Raises `HttpCallError`."""
         self._opened()  # This raises `MissingExtra` before the import below can fail.
         from holon_actors.integrations.http.operations import operation_at  # noqa: PLC0415
 
@@ -429,6 +448,7 @@ class HttpClient(ClosedByBlock):
         return operation
 
     async def _document_for(self, request: _Request) -> Any:
+        """Return the server's OpenAPI document, which is fetched again after `_DOCUMENT_S`."""
         now = asyncio.get_running_loop().time()
         if now >= self._document_ends_at:
             document = await self._get("/openapi.json", request.left_s, again=request.again)
@@ -579,7 +599,10 @@ class HttpClient(ClosedByBlock):
 
 
 def _is_of_proxy(error: HttpCallError) -> bool:
-    """Return whether an error is a 503 that does not report what became of the call."""
+    """Return whether an error is a 503 of a proxy, which leaves open whether the flow has run.
+
+    Holon's own errors all have an `instance`.
+    """
     return error.status == 503 and error.instance is None
 
 
@@ -602,7 +625,10 @@ def _value_of(path: str, status: int, kind: str, content: bytes) -> Any:
 
 
 def _error_of(path: str, status: int | None, headers: Any, content: bytes) -> HttpCallError:
-    """Return the error for a problem. Without `status`, as in a stream, the problem's counts."""
+    """Return the error for the problem in `content`.
+
+    `status` is None for a problem in a stream or a job. The status in the problem is used then.
+    """
     try:
         problem = json.loads(content)
         text = str(problem["detail"])

@@ -15,9 +15,10 @@ from holon_actors.integrations.http.messages import Request, Response
 from holon_actors.integrations.http.problems import problem
 
 READS = ("GET", "HEAD")
-# A tag may contain commas. One without quotes is invalid, but flows send such tags.
+# One ETag in a list. A quoted tag may contain commas. A tag without quotes is invalid, but is
+# accepted because flows send such tags.
 _TAG = re.compile(r'(?:W/)?"[^"]*"|[^,\s]+')
-# A 304 keeps its `Content-Type`, which existing clients may read.
+# The headers that a 304 leaves out. It keeps `Content-Type`, which existing clients may read.
 _OF_BODY = ("Content-Length", "Content-Disposition", "Content-Encoding")
 
 
@@ -61,6 +62,10 @@ def allows_range(request: Request, response_headers: Mapping[str, str]) -> bool:
 
 
 def _has_tag(header: str, tag: str | None, *, is_strong: bool) -> bool:
+    """Return whether a header lists the ETag `tag`.
+
+    With `is_strong`, a weak tag (`W/"..."`) never matches.
+    """
     listed = _TAG.findall(header)
     if listed == ["*"]:
         return True

@@ -1,7 +1,8 @@
 """Content negotiation: which format a body has, and which one a caller wants back.
 
-It also converts between values and the text of queries and forms, and defines the content types and
-the header with which `HttpClient` tells a server what such text cannot show.
+It also converts between values and the text of queries and forms. Such text is ambiguous: `?x=1`
+may be a number, a string or a list of one item. This module defines the header and the content
+types with which `HttpClient` tells a server what it means.
 """
 
 from __future__ import annotations
@@ -69,6 +70,7 @@ def wanted_format(accept: str, default: Format) -> Format | None:
 
 
 def _weight(parameters: list[str]) -> float:
+    """Return the quality `q=` among the parameters of one entry of an `Accept` header."""
     for parameter in parameters:
         if parameter.startswith("q="):
             try:

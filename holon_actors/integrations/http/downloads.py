@@ -2,6 +2,9 @@
 
 A file on disk is streamed, and supports `Range` and conditional requests. A call with an
 idempotency key stores the file's content instead, so that a repeated call gets the same bytes.
+
+A parameter `settings` is the `Response` in which the flow has wrapped the file to set a status,
+headers or cookies, or None. A *problem* is an error response.
 """
 
 from __future__ import annotations
@@ -61,15 +64,18 @@ def download(
     headers["ETag"] = f'"{stat.st_mtime_ns:x}-{stat.st_size:x}"'
     headers["Last-Modified"] = formatdate(stat.st_mtime, usegmt=True)
     with_settings_of(settings, response)
-    instead = unmet_condition(request, response) or _fill(response, request, opened, stat.st_size)
-    if instead is not None:
+    replacement = unmet_condition(request, response) or _fill(
+        response, request, opened, stat.st_size
+    )
+    if replacement is not None:
         opened.close()
-    return instead or response
+    return replacement or response
 
 
 def _fill(response: Response, request: Request, opened: IO[bytes], size: int) -> Response | None:
-    """Make the file, or the range that is asked for, the body. Returns the problem of a range that
-    is outside of the file.
+    """Make the file, or the requested range of it, the body of `response`, and return None.
+
+    If the range is outside of the file, return the 416 to send instead.
     """
     start = 0
     stop = size
@@ -105,14 +111,18 @@ def _range_of(header: str, size: int) -> tuple[int, int] | None:
 
 
 def _disposition(filename: str) -> str:
-    """Return the header with a name: in ASCII for all clients, and exactly as in RFC 6266."""
+    """Return the `Content-Disposition` for a download.
+
+    It has an ASCII form of the name, which all clients read. If that form differs from the name, it
+    also has the exact name, as in RFC 6266.
+    """
     simple = re.sub(r'[^ -~]|["\\%;]', "_", filename)
     exact = "" if simple == filename else f"; filename*=UTF-8''{quote(filename, safe='')}"
     return f'attachment; filename="{simple}"{exact}' if filename else "attachment"
 
 
 class _Pieces:
-    """A part of an open file."""
+    """A streamed body with the bytes of an open file from `start` up to `stop`."""
 
     def __init__(self, file: IO[bytes], start: int, stop: int) -> None:
         self._file = file

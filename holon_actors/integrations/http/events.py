@@ -6,6 +6,9 @@ status. A later error is the last event or line of the stream. Server-sent event
 
 The first item may be a `Response`. Its status, headers and cookies apply if the response has not
 started yet.
+
+A *problem* is an error in the JSON format of RFC 9457. To *frame* an item is to wrap its JSON text
+as one event or one line.
 """
 
 from __future__ import annotations
@@ -24,7 +27,7 @@ from holon_actors.serving.errors import StoreUnavailable, late_response
 from holon_actors.typed_values.responses import Response as FlowResponse
 from holon_actors.typed_values.result_encoder import ResultEncoder
 
-Frame = Callable[[str, bytes], bytes]
+Frame = Callable[[str, bytes], bytes]  # takes the event's name, such as "item", and its JSON text
 # An idle stream sends a comment this often, because proxies end connections that are silent for a
 # minute.
 ALIVE_S = 15.0
@@ -105,12 +108,12 @@ async def event_stream(
         response.headers["Content-Type"] = kind
         response.headers |= _UNBUFFERED
     with_settings_of(settings, response)
-    instead = None if settings is None else unmet_condition(request, response)
-    if sends_items and instead is None and request.method != "HEAD":
+    replacement = None if settings is None else unmet_condition(request, response)
+    if sends_items and replacement is None and request.method != "HEAD":
         response.body = items
     else:
         await items.aclose()
-    return instead or response
+    return replacement or response
 
 
 class _Items:
@@ -130,11 +133,13 @@ class _Items:
         self._frame = frame
         self._results = results
         self._problem_of = problem_of
+        # The time after which an idle stream sends a comment. Lines of JSON have no comments.
         self._alive_s = ALIVE_S if frame is server_sent_event else None
         self._item: bytes | None = None  # the framed item that the client has not read yet
         self._changed = asyncio.Event()  # set when there is an item, or the flow has ended
-        self._taken = asyncio.Event()
+        self._taken = asyncio.Event()  # set when the client has read `_item`
         self._ended = False
+        # The task that runs the flow. Its result is the call's outcome.
         self.answering = asyncio.get_running_loop().create_task(server.answer(call, self._put))
         self.answering.add_done_callback(lambda _: self._changed.set())
 

@@ -3,6 +3,9 @@
 All their fields are text, and a name may be repeated. The JSON Schema of the flow's parameter
 decides what a field means: `1` may be a number or a string, one value may be a list, and a blank
 field may be "", None or no value.
+
+A form with files consists of *parts*, each with its own headers and one field. A variable `kind` is
+mostly one of the alternative schemas of a union.
 """
 
 from __future__ import annotations
@@ -28,6 +31,8 @@ _HEAD_MAX = 16_384  # bytes in the headers of one part
 _KEEP_BYTES = "surrogateescape"
 _BOUNDARY = re.compile(r';\s*boundary=(?:"([^"]{1,70})"|([^\s;"]{1,70}))', re.IGNORECASE)
 _CHARSET = re.compile(r';\s*charset="?(?P<name>iso-8859-15?|windows-125[0-8])\b', re.IGNORECASE)
+# A `name=` or `filename=` of a `Content-Disposition`. The groups are the parameter's name, its
+# value if that is quoted, and its value if not.
 _PARAMETER = re.compile(
     r';\s*(name|filename\*?)\s*=\s*(?:"((?:\\"(?!\s*(?:;|$))|[^"])*)"|([^\s;"]+))', re.IGNORECASE
 )
@@ -81,19 +86,21 @@ class MultipartForm:
             raise ContentError("the form is malformed: its Content-Type has no boundary")
         self._uploads = uploads
         self._files = files
-        self._pairs: list[tuple[str, Any]] = []
-        self._head = bytearray()
-        self._name = ""
+        self._pairs: list[tuple[str, Any]] = []  # the name and the value of each finished part
+        self._head = bytearray()  # the headers of the current part, so far
+        self._name = ""  # the field name of the current part
         self._filename: str | None = None
         self._content: UploadFile | bytearray = bytearray()
         self._encoding = ""  # the current part's Content-Transfer-Encoding, if any
         self._encoded = b""  # the end of the last piece, which cannot be decoded yet
-        self._charsets: dict[str, str] = {}
+        self._charsets: dict[str, str] = {}  # the declared character sets, by field name
+        # True after the closing boundary
         self._is_complete = False
         quoted, unquoted = match.groups()
         boundary = (quoted or unquoted).encode("latin-1", "replace")
         # The first boundary, or None once it was found. Any text before it is skipped.
         self._start: bytes | None = b"--" + boundary
+        # The end of the skipped text, in which the first boundary may already have begun.
         self._preamble = b""
         callbacks: Any = {
             "on_header_field": self._on_head,
@@ -104,6 +111,7 @@ class MultipartForm:
             "on_part_end": self._on_content_end,
             "on_end": self._on_end,
         }
+        # True once the value of the current header has started
         self._is_in_value = False
         self._parser = MultipartParser(boundary, callbacks)
 
@@ -148,6 +156,7 @@ class MultipartForm:
         self._is_in_value = False
 
     def _on_content_start(self) -> None:
+        """Parse the headers of a part, and prepare to collect its content."""
         if len(self._pairs) >= _FIELDS_MAX:
             raise ContentError("the form has too many fields")
         lines = (line.partition(":") for line in self._head.decode(errors="replace").split("\r\n"))
@@ -170,6 +179,7 @@ class MultipartForm:
             self._files.callback(self._content.close)
 
     def _on_content(self, data: bytes, start: int, end: int) -> None:
+        """Add a piece to the current part, after undoing its transfer encoding."""
         piece = data[start:end]
         if self._encoding == "base64":
             piece = self._encoded + b"".join(piece.split())
@@ -190,6 +200,7 @@ class MultipartForm:
             self._content += piece
 
     def _on_content_end(self) -> None:
+        """Finish the current part, and add its value to `_pairs`."""
         rest, self._encoded = self._encoded, b""
         is_soft_line_break = self._encoding != "base64" and rest in (b"=", b"=\n")
         if rest and not is_soft_line_break:
@@ -245,8 +256,8 @@ def _by_name(
     A name has a list if it is repeated, or if its parameter is a list. A blank field is left out,
     unless its parameter takes any string or None.
     """
-    lists: dict[str, list[Any]] = {}
-    arrays: dict[str, Mapping[str, Any] | None] = {}
+    lists: dict[str, list[Any]] = {}  # the values of each name, in their order
+    arrays: dict[str, Mapping[str, Any] | None] = {}  # by name: its list schema, or None
     counts = Counter(name for name, _ in pairs)
     for sent_name, sent in pairs:
         name = sent_name if sent_name.isascii() else _bytes_of(sent_name).decode(errors="replace")
@@ -280,7 +291,11 @@ def _is_nullable(schema: Mapping[str, Any]) -> bool:
 
 
 def _one_or_all(values: list[Any], array: Mapping[str, Any] | None) -> Any:
-    """Return the value of a parameter, given its fields. `array` is set if it takes a list."""
+    """Return the value of a parameter, given the values of all fields with its name.
+
+    `array` is the parameter's schema if it takes a list. A single value is then put in a list,
+    unless it is one already.
+    """
     if len(values) != 1:
         return values or None
     (value,) = values
@@ -289,6 +304,8 @@ def _one_or_all(values: list[Any], array: Mapping[str, Any] | None) -> Any:
 
 
 def _takes_blank(schema: Mapping[str, Any]) -> bool:
+    """Return whether "" is a valid value for a schema."""
+
     def takes(kind: Mapping[str, Any]) -> bool:
         is_text = kind.get("type") == "string" and kind.get("format", "binary") == "binary"
         return is_text and "" in kind.get("enum", [""]) and "contentMediaType" not in kind

@@ -1,5 +1,8 @@
 """`GET /jobs/ID/stream`: the output and the progress of a job, as server-sent events.
 
+A *job* is a stored run of a durable flow. Its *output* is the values that it emits while it runs,
+each with a rising id.
+
 Only a job that has finished or paused gives the event `end`. For any other cause, such as a
 shutdown, the stream just closes, and the client continues after its last id on any server. The next
 values are read only when the client has taken the last ones, so a slow client uses little memory.
@@ -45,10 +48,10 @@ class JobEvents:
     def __init__(self, jobs: Jobs, limit: int, *, observes_signals: bool) -> None:
         self._jobs = jobs
         self._observes_signals = observes_signals
-        self._open = OpenStreams[_Stream](limit)
-        self._observing = ExitStack()
+        self._open = OpenStreams[_Stream](limit)  # the streams that are open, by caller
+        self._observing = ExitStack()  # holds the signal handlers while any stream is open
         self._clock = asyncio.get_running_loop().time
-        self._closed_until = -inf
+        self._closed_until = -inf  # no new stream opens before this time
 
     def close(self, seconds: float = inf) -> None:
         """Close all streams without `end`, and open no others for some time."""
@@ -69,6 +72,7 @@ class JobEvents:
         except TooManyStreams as error:
             full = Answer(Code.OVERLOADED, error=error, retry_after=error.retry_after)
             return _rejection(full, request)
+        # The stream is removed again, unless it becomes the body of the response.
         with ExitStack() as unsent:
             stream = self._add(request)
             unsent.callback(self._remove, stream)
@@ -101,12 +105,13 @@ class _Stream:
     """The body of a response. It starts with a comment, with which the headers are sent."""
 
     def __init__(self, abort: Callable[[], None] | None, remove: Callable[[_Stream], None]) -> None:
-        self._abort = abort
+        self._abort = abort  # closes the client's connection, if the server can
         self._remove = remove
         self._next_update: Callable[[], Coroutine[Any, Any, StreamUpdate | None]]
-        self._reading: asyncio.Task[Any] | None = None
-        self._aborting: asyncio.TimerHandle | None = None
+        self._reading: asyncio.Task[Any] | None = None  # the current read of the store
+        self._aborting: asyncio.TimerHandle | None = None  # the timer that calls `_abort`
         self._has_started = False
+        # True after the event `end`, or an interruption
         self._is_over = False
 
     async def open(self, following: Coroutine[Any, Any, Answer]) -> Answer:

@@ -2,6 +2,9 @@
 
 A call of a durable flow responds as soon as its job is stored, with the job's path in `Location`.
 There, GET returns the job's status and later its result or error, and DELETE cancels it.
+
+A *job* is one run of a durable flow, which is kept in the server's store and survives restarts. A
+*problem* is an error in the JSON format of RFC 9457. `writing` is the format of the response.
 """
 
 from __future__ import annotations
@@ -99,6 +102,7 @@ def job_problem(state: JobState) -> Response:
 async def _described(
     state: JobState, status: int, writing: Format, extra_fields: dict[str, Any]
 ) -> Response:
+    """Return a response with a job's id, flow and status, and its result or error if it has one."""
     fields = {"id": state.id, "flow": state.name, "status": state.status, **extra_fields}
     write = partial(_body, state, writing, fields)
     is_long = state.answer is not None and is_large(state.answer.value)
@@ -108,6 +112,7 @@ async def _described(
 
 
 def _body(state: JobState, writing: Format, fields: dict[str, Any]) -> bytes:
+    """Encode `fields`, together with the job's "result" or "error" if it has one."""
     if state.answer is None:
         return writing.write(UNTYPED, fields)
     if state.answer.code is not Code.OK:

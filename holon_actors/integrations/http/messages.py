@@ -33,7 +33,7 @@ class CallerLeft(Exception):
     """The caller has closed the connection before the end of the request's body."""
 
 
-Take = Callable[[bytes], None]
+Take = Callable[[bytes], None]  # receives the next piece of a body
 
 
 @dataclass(slots=True, kw_only=True)  # A frozen dataclass would cost a microsecond for each field.
@@ -52,12 +52,14 @@ class Request:
     # returns the client's certificate
     certificate: Callable[[], Mapping[str, Any] | None] | None = None
     abort: Callable[[], None] | None = None  # closes the connection, and drops what is unsent
-    peer: str = ""
+    peer: str = ""  # the address of the client
     prefix: str = ""  # the path at which the server is mounted, which `path` does not include
     # The application sets these.
-    limits: BodyLimits | None = None  # the route's limits, in place of the server's
-    caller: str | None = None
-    call: Call | None = None
+    # The application sets the remaining fields. This one has the route's limits, if they replace
+    # the server's.
+    limits: BodyLimits | None = None
+    caller: str | None = None  # the identity that authentication has found
+    call: Call | None = None  # the call of the flow that the request has led to
     _trace_id: str = ""
 
     def __post_init__(self) -> None:
@@ -108,7 +110,8 @@ class Response:
     status: int
     headers: dict[str, str] = field(default_factory=dict)
     body: bytes | Streamed = b""
-    instance: str = ""  # the id of a problem, for the log
+    # For an error response, the id by which the log names this occurrence.
+    instance: str = ""
     cookies: tuple[str, ...] = ()  # Each becomes a `Set-Cookie` line.
     exposed: tuple[str, ...] = ()  # the names of the headers that the flow has set
 

@@ -3,6 +3,11 @@
 Each endpoint and method becomes an *operation*. Pydantic generates a schema for each parameter and
 result separately, with its classes under `$defs`. `_shared` then moves those definitions to the
 document's `components`, and renames any that collide.
+
+An *endpoint* is one flow at one path. Its `Binding` says which of the flow's parameters are in the
+path, the query and the body. A binding is *declared* if the flow has a route of its own, and its
+`whole` is the parameter that takes the whole body. An operation's id is *derived* if it is not
+simply the flow's name, such as `get_add`.
 """
 
 from __future__ import annotations
@@ -153,6 +158,7 @@ def openapi(
         all_operations += operations.values()
     _make_ids_unique(all_operations)
     for operation in all_operations:
+        # Results come first, so that their classes get the plain names.
         operation["responses"] = _shared(operation["responses"], schemas)
     of_results = frozenset(schemas)
     for operation in all_operations:
@@ -186,6 +192,7 @@ def _make_ids_unique(operations: list[Schema]) -> None:
 
 
 def _in_clients(operation_id: str) -> str:
+    """Return an operation id as generated clients compare it: without case and punctuation."""
     return re.sub(r"[\W_]", "", operation_id).lower()
 
 
@@ -214,6 +221,7 @@ def _stream_operation() -> Schema:
 
 
 def _operation(endpoint: Endpoint, method: str) -> Schema:
+    """Describe one method of an endpoint."""
     served = endpoint.served
     binding = endpoint.binding
     description = served.flow.meta.description
@@ -254,8 +262,10 @@ def _operation(endpoint: Endpoint, method: str) -> Schema:
 
 
 def _parameter(binding: Binding, name: str, place: str) -> Schema:
-    """Describe a field of the path or the query. With a `schema` alone, clients would send each
-    field of an object as a parameter of its own.
+    """Describe a field of the path or the query.
+
+    A field with objects is described as JSON `content`. With a `schema` alone, clients would send
+    each member of the object as a parameter of its own.
     """
     schema = _parameter_schema(binding, name)
     if not schema and place == "path":
@@ -270,6 +280,7 @@ def _parameter(binding: Binding, name: str, place: str) -> Schema:
 
 
 def _request_body(endpoint: Endpoint) -> Schema | None:
+    """Describe the body of an endpoint's requests, or return None if it takes no body."""
     binding = endpoint.binding
     names = binding.in_body if binding.is_declared else [*binding.hints]
     if binding.is_declared and not names and not binding.is_opaque:
@@ -354,7 +365,7 @@ class _InputSchema(GenerateJsonSchema):
         }
 
     def union_schema(self, schema: Any) -> Schema:
-        """Mark choices that look the same, as one has bytes where the other has a string."""
+        """Add `ALSO_BYTES` if a choice with bytes was merged with its twin, as in `str | bytes`."""
         json_schema = super().union_schema(schema)
         is_merged = len(json_schema.get("anyOf", [json_schema])) < len(schema["choices"])
         return (
@@ -387,6 +398,7 @@ def _parameter_schema(binding: Binding, name: str) -> Schema:
 
 
 def _generated(generator: GenerateJsonSchema, core_schema: Any, mode: Any) -> Schema:
+    """Return the JSON Schema for a core schema of pydantic, or {} (any value) if it has none."""
     try:
         return {} if core_schema is None else _named(generator.generate(core_schema, mode=mode))
     except PydanticUserError:
@@ -416,6 +428,7 @@ def _has_objects(schema: Any) -> bool:
 
 
 def _finite(schema: Any) -> Any:
+    """Return a schema without the infinities and NaNs in it, which JSON lacks."""
     if isinstance(schema, list):
         return [_finite(part) for part in schema if _is_json(part)]
     if not isinstance(schema, dict):
@@ -445,6 +458,7 @@ def _shared(schema: Any, schemas: dict[str, Any], of_results: frozenset[str] = f
     definitions = schema.get("$defs")
     if not definitions:
         return without_definitions
+    # For each definition, which of its candidate names to try next: see `_renamed`.
     numbers = dict.fromkeys(definitions, 1)
     while True:  # Repeat, because a new name changes the definitions that refer to it.
         names = {name: _renamed(name, n, name in of_results) for name, n in numbers.items()}
@@ -453,9 +467,8 @@ def _shared(schema: Any, schemas: dict[str, Any], of_results: frozenset[str] = f
         for name, definition in moved.items():
             is_renamed = numbers[name] > 1 or "__" in name
             if "title" in definition and is_renamed:
-                definition["title"] = names[
-                    name
-                ]  # Generated clients name their classes by the title.
+                # Generated clients name their classes by the title.
+                definition["title"] = names[name]
         taken = [
             name
             for name, definition in moved.items()
@@ -469,7 +482,11 @@ def _shared(schema: Any, schemas: dict[str, Any], of_results: frozenset[str] = f
 
 
 def _renamed(name: str, attempt: int, is_of_result: bool) -> str:
-    """Return the name to try. The input form of a result is "-Input", in any order of routes."""
+    """Return the candidate name of a definition for an attempt: `NAME`, `NAME-2` and so on.
+
+    If a result has taken the name, the candidates are `NAME`, `NAME-Input`, `NAME-Input-2` and so
+    on.
+    """
     if is_of_result and attempt > 1:
         name = f"{name}-Input"
         attempt = attempt - 1

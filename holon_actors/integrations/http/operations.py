@@ -7,6 +7,10 @@ sent.
 
 A path or a query holds only text. So each value is read back with the server's own code, and is
 rejected if it would arrive changed.
+
+The *fields* of an operation are its parameters in the path and the query. An input is either
+`Args`, which has the arguments of a Python call, or a *plain* value. *Unset* fields are those of a
+model that the caller has left at their defaults.
 """
 
 from __future__ import annotations
@@ -39,7 +43,7 @@ PARAMETERS_KEY = "x-holon-parameters-1"
 ALSO_BYTES = "x-holon-also-bytes-1"
 
 _FIELD = re.compile(r"\{(\w+)(?::path)?\}")
-_UNNAMED = "body"  # stands for the body's parameter if the document does not name that
+_UNNAMED = "body"  # stands for the body's parameter if the document does not name it
 _JSON_TYPES: dict[type, str] = {list: "array", bytes: "string"}
 _MESSAGE = "a {} cannot hold this value so that the server reads it as it is"
 
@@ -120,10 +124,11 @@ class Operation:
             self._schemas[name] = schema | {"$defs": definitions} if schema else {}
         self._definitions = definitions
         self._has_body = "requestBody" in described
-        self._body = _schema_in(described.get("requestBody", {}))
+        self._body = _schema_in(described.get("requestBody", {}))  # the schema of the body
         kinds = described.get("requestBody", {}).get("content", {})
         self._is_form = [*kinds] == ["multipart/form-data"]
         self._needs_body = described.get("requestBody", {}).get("required", False)
+        # None if the server is too old to list the flow's parameters.
         self._flow_parameters = described.get(PARAMETERS_KEY)
         # A server of 0.3.0 would take a msgpack body for the uploaded file.
         self.needs_json = self._is_form and self._flow_parameters is None
@@ -269,6 +274,11 @@ class Operation:
         return Placed(target, query, body)
 
     def _parameters(self, call: Args) -> Parameters | None:
+        """Return the flow's parameters, or None if it has one input without a name.
+
+        If the server does not list them, they are inferred from the fields and the body. Raises
+        `FlowInputError` if `call` is ambiguous then.
+        """
         if self._flow_parameters is not None:
             return parameters_from_list(self._flow_parameters["parameters"])
         # A body without a schema can be left out if it is optional.
@@ -292,6 +302,7 @@ class Operation:
     def _target(self, named: dict[str, Any]) -> str:
         """Return the path, and take its fields out of `named`."""
         parts = _FIELD.split(self._path)
+        # The split has literal text at the even indexes, and the names of fields at the odd ones.
         for index, name in list(enumerate(parts))[1::2]:
             text = self._in_path.get(name)
             if name in named:
@@ -306,6 +317,7 @@ class Operation:
         )
 
     def _path_text(self, name: str, value: Any) -> str:
+        """Return the text of a path field. Raises if the server would misread that text."""
         value = self.without_bytes(name, value)
         text = _text_of(value)
         read = _reading(lambda: read_path({name: text}, self._schemas))
@@ -320,8 +332,12 @@ class Operation:
         return [(name, text) for text in texts]
 
     def _texts(self, name: str, value: Any) -> list[str] | None:
-        """Return the values of a query field that the server reads as `value`, if any."""
-        # The candidates are a blank field or a field for each item, the plain text, and JSON.
+        """Return the texts to send for a query field, so that the server reads them as `value`.
+
+        Returns None if there are no such texts.
+        """
+        # Three spellings are tried in turn. The first, `plain`, is a blank field for None, or one
+        # field for each item of a list. The second is the value's text, and the third its JSON.
         if value is None:
             plain = [""]
         elif isinstance(value, list):
@@ -361,6 +377,7 @@ def _takes_none(schema: Mapping[str, Any]) -> bool:
 
 
 def _reading(read: Callable[[], Mapping[str, Any]]) -> Mapping[str, Any]:
+    """Return `read()`, or no fields if the server would reject the text."""
     try:
         return read()
     except ContentError:
@@ -368,7 +385,7 @@ def _reading(read: Callable[[], Mapping[str, Any]]) -> Mapping[str, Any]:
 
 
 def _forms_of(value: Any) -> list[Any]:
-    """Return the value that a string has as JSON, if it has one."""
+    """Return a list with the value of a string that is JSON text, or else an empty list."""
     try:
         return [json.loads(value)] if isinstance(value, str) else []
     except ValueError:

@@ -60,8 +60,10 @@ load().then(spec => SwaggerUIBundle({
 _STYLE = """
 .response:not([data-code^="2"])[data-code] :is(.response-controls, .model-example) {display: none}
 """
+# With this digest, `_POLICY` allows the inline script.
 _HASH = base64.b64encode(hashlib.sha256(_SCRIPT.encode()).digest()).decode()
-# Browsers load nothing from elsewhere, whatever the names and descriptions of flows have in them.
+# The Content-Security-Policy of `/docs`. It keeps browsers from loading anything from other hosts,
+# even if the name or the description of a flow refers to one.
 _POLICY = (
     f"default-src 'none'; style-src 'self' 'unsafe-inline'; script-src 'self' 'sha256-{_HASH}';"
     " connect-src 'self'; img-src data: blob:; base-uri 'none'; form-action 'none';"
@@ -126,7 +128,7 @@ class Pages:
     title: str
     version: str
     routes: RouteTable
-    has_tokens: bool
+    has_tokens: bool  # whether callers have to authenticate
     server: Observed
 
     @cached_property

@@ -2,6 +2,9 @@
 
 A problem's `instance` is an id for one occurrence, which is also in the server's log. So a caller
 can report which error it has met, though it never sees the text of a flow's exception.
+
+The outcome of a call is an `Answer`: one of Holon's `Code`s, with an error if the call has failed.
+A *misfit* is one invalid part of an input.
 """
 
 from __future__ import annotations
@@ -34,8 +37,8 @@ CODES = {
     Code.OVERLOADED: 503,
     Code.DRAINING: 503,
     Code.TIMED_OUT: 504,
-    # Only a cancellation by the server's shutdown is ever read: a caller that has left reads no
-    # status.
+    # A call is cancelled either because its caller has left, and then no one reads the status, or
+    # because the server shuts down.
     Code.CANCELLED: 500,
     Code.FAILED: 500,
     Code.OUTCOME_UNKNOWN: 500,
@@ -43,6 +46,7 @@ CODES = {
     Code.KEY_REUSED: 422,
     Code.REJECTED: 422,
 }
+# The statuses for the errors with which a flow rejects a call on purpose.
 _REJECTIONS = {
     errors.Rejected: 422,
     errors.Unauthenticated: 401,
@@ -50,6 +54,8 @@ _REJECTIONS = {
     errors.NotFound: 404,
     errors.Conflict: 409,
 }
+# The statuses for a flow that has failed in a call to an entity (an actor with stored state), by
+# the kind of that failure.
 _OF_ENTITIES = {"timeout": 504, "unavailable": 503, "reused": 422}
 _TITLES = {status.value: status.phrase for status in HTTPStatus}
 _MISFITS_MAX = 20
@@ -185,7 +191,7 @@ def _misfits(
     error: FlowInputError, sent: Any, names: Sequence[str] | None, body_parameter: str | None
 ) -> list[dict[str, str]]:
     """Return each invalid part of the body, with a JSON pointer to it."""
-    above: list[Any] = []
+    above: list[Any] = []  # the path from the top of the body to the invalid parameter
     if body_parameter is not None and error.parameter == body_parameter and isinstance(sent, dict):
         sent = sent.get(body_parameter)
     elif names is not None and error.parameter is not None:
@@ -204,10 +210,10 @@ def _misfits(
 
 
 def _within(value: Any, steps: list[Any], kind: str) -> list[Any]:
-    """Return the steps of pydantic's location of an error that lead into the sent value.
+    """Return the path in the sent `value` to which pydantic's location of an error refers.
 
-    The location also names the members of unions, which are left out. The last step is kept if it
-    names something that is missing.
+    `steps` is that location. Beside keys and indexes it names the members of unions, which are left
+    out here. If the error's `kind` is "missing", the last step is kept although `value` lacks it.
     """
     path = []
     for number, step in enumerate(steps, 1):

@@ -3,6 +3,9 @@
 An `Endpoint` is one flow at one path. A flow is either at a *declared* route, such as `GET
 /documents/{id}`, or at a plain path, which by default is its name. A plain path is found by a dict.
 Paths with *fields* in braces are tried in turn, the most specific first.
+
+The `Catalog` has the served flows by name and version. An endpoint's `Binding` turns a request into
+the flow's input.
 """
 
 from __future__ import annotations
@@ -39,12 +42,12 @@ class Endpoint:
 
     path: str  # a pattern, with any fields in braces
     methods: tuple[str, ...]
-    segments: tuple[Segment, ...]
+    segments: tuple[Segment, ...]  # the parts of the path between its slashes
     served: ServedFlow
     binding: Binding
     results: ResultEncoder
-    sends_files: bool
-    status: int
+    sends_files: bool  # whether the flow may return a `FileResponse`
+    status: int  # the status of a successful response
     responses: Mapping[int, str]  # descriptions of further statuses
     limits: BodyLimits | None  # None means the server's limits.
     timeout_s: float | None  # None means the server's timeout.
@@ -150,6 +153,8 @@ class RouteTable:
 
     @cached_property
     def _with_secret_path(self) -> list[Endpoint]:
+        """The endpoints that have a path field whose type is a secret."""
+
         def has_secret(binding: Binding) -> bool:
             return any(has_secrets(binding.hints.get(name, Any)) for name in binding.in_path)
 
@@ -211,6 +216,7 @@ class RouteTable:
         return self.catalog.add(route.pattern, new_flow)
 
     def _add_at_name(self, path: str | None, new_flow: Flow[Any, Any]) -> None:
+        """Add a flow without a route: at `path` or at its name, and also at `PATH@VERSION`."""
         # A flow at the root keeps its own name.
         name = None if path is None else path.strip("/") or None
         served = self.catalog.add(name, new_flow)
@@ -227,6 +233,7 @@ class RouteTable:
             self._insert(Endpoint.of(served, f"{plain_path}@{served.version}"))
 
     def _insert(self, new: Endpoint) -> None:
+        """Add an endpoint. Raises `ConfigError` if another one would take the same requests."""
         has_fields = any(segment.field for segment in new.segments)
         rivals = self._with_fields if has_fields else self._plain.get(new.path, {}).values()
         for other in rivals:
@@ -247,6 +254,7 @@ _NO_ENDPOINTS: Mapping[str, Endpoint] = {}
 
 
 def _is_pattern(key: str) -> bool:
+    """Return whether a key is a route, such as "GET /a" or "/a/{id}", and not a plain path."""
     method, _, path = key.partition(" ")
     has_method = method in METHODS and bool(path)
     return "{" in key or path.startswith("/") or has_method
@@ -270,7 +278,11 @@ def _shape(endpoint: Endpoint) -> list[Segment]:
 
 
 def _specificity(endpoint: Endpoint) -> list[tuple[bool, bool, int]]:
-    """Sort text before a field with text around it, before a field, before the rest of a path."""
+    """Return the sort key that puts more specific paths first.
+
+    Segment by segment, the order is: literal text, a field with text around it, a bare field, and a
+    field that takes the rest of the path.
+    """
     return [
         (segment.takes_rest, bool(segment.field), -len(segment.before + segment.after))
         for segment in endpoint.segments

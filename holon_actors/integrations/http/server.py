@@ -6,6 +6,10 @@ proxies, the access log, CORS, authentication, and then either the built-in `Pag
 
 The server can listen by itself with aiohttp, or be mounted in an aiohttp or ASGI application. A
 mounted server may get no start-up event, so the first request starts its engine.
+
+The *engine* runs the flows. With a *store*, each call of a durable flow becomes a *job*, which is
+kept there and survives restarts. To *drain* is to stop accepting calls and to wait for those in
+flight.
 """
 
 from __future__ import annotations
@@ -68,11 +72,14 @@ if TYPE_CHECKING:
 
 RequestHandler = Callable[[Request], Awaitable[Response]]
 TRACE_ID = "X-Trace-Id"
+# The response headers that scripts of other origins may always read.
 _EXPOSED = f"Content-Disposition, ETag, Location, Retry-After, {TRACE_ID}"
 
-# This allows only a path on this host: "//other" would lead to another.
+# A valid path prefix. It cannot start with "//", because "//other" would lead to another host.
 _PREFIX = re.compile(r"(/[^/\\?#\s]+)*/?")
+# The client's address in one element of a `Forwarded` header.
 _FOR = re.compile(r'(?:^|;)\s*for\s*=\s*"?(?P<address>[^";]*)', re.IGNORECASE)
+# An IPv6 address in brackets, with or without a port, or an IPv4 address with a port.
 _WITH_PORT = re.compile(r"\[(.*)\](?::\d+)?|([\d.]+):\d+")
 
 # the time that a connection may be idle between requests, or within the headers of one
@@ -131,11 +138,13 @@ def with_cors(
 
 
 def _exposed(response: Response) -> str:
+    """Return `Access-Control-Expose-Headers`: the usual names, and the flow's own headers."""
     usual = _EXPOSED.lower().split(", ")
     return ", ".join([_EXPOSED, *(name for name in response.exposed if name.lower() not in usual)])
 
 
 def _check_named(origins: Collection[str]) -> None:
+    """Raise `ConfigError` unless there are origins, and none is a wildcard or "null"."""
     setting = "cors_credentials (--cors-credentials)"
     if not origins:
         raise ConfigError(f"{setting} needs the origins that may send cookies, in cors (--cors)")
@@ -148,6 +157,7 @@ def _check_named(origins: Collection[str]) -> None:
 
 
 def _varied(response: Response) -> Response:
+    """Add `Origin` to the `Vary` header of a response, and return the response."""
     before = response.headers.get("Vary")
     response.headers["Vary"] = "Origin" if before is None else f"{before}, Origin"
     return response
@@ -356,7 +366,7 @@ class HttpServer(FlowServing):
         self._store = idempotency_store
         if store is not None:
             check_routes(self._routes)
-        self._memory: MemoryStore | None = None
+        self._memory: MemoryStore | None = None  # the default idempotency store
         drain_delay = to_seconds("drain_delay", drain_delay)
         check_seconds("drain_delay", drain_delay)
         self._drain_delay_s = drain_delay
@@ -368,10 +378,11 @@ class HttpServer(FlowServing):
         self._loop: asyncio.AbstractEventLoop | None = None
         self._starting = asyncio.Lock()  # held while the engine starts
         self._changing = asyncio.Lock()  # held by `start` and `stop`
-        self._keeper: AsyncGenerator[None, None] | None = None  # see `_ending_with_loop`
+        # Stops the engine of a mounted server when its event loop closes: see `_ending_with_loop`.
+        self._keeper: AsyncGenerator[None, None] | None = None
         self._runner: web.BaseRunner | None = None
         self._shell: Shell | None = None
-        self._closes_connections = False
+        self._closes_connections = False  # if True, each response ends its connection
         self._pages = Pages(title, version, self._routes, self._is_guarded, self)
         answer = with_cors(self._respond, cors, credentials=cors_credentials)
         logged_routes = self._routes if access_log else None
@@ -591,6 +602,7 @@ class HttpServer(FlowServing):
         return await super().drain(timeout)
 
     async def _tell_end(self) -> None:
+        """Close the streams of jobs when a drain starts, so that their clients reconnect."""
         self._close_job_streams(0.0)  # During `drain_delay`, new streams are still accepted.
 
     async def _drain_with_jobs(self, calls: Coroutine[Any, Any, int], timeout: float) -> int:
@@ -632,6 +644,7 @@ class HttpServer(FlowServing):
 def _wrapped(
     answer: RequestHandler, logged: RouteTable | None, root_path: str, proxies: Collection[str]
 ) -> RequestHandler:
+    """Wrap a handler in the access log, if `logged` has the routes, and in the proxy layer."""
     if logged is not None:
         answer = with_access_log(answer, logged)
     return with_proxies(answer, root_path, proxies) if root_path or proxies else answer
@@ -642,10 +655,11 @@ def _loop_time() -> float:
 
 
 async def _ending_with_loop(end: Callable[[], Awaitable[None]]) -> AsyncGenerator[None, None]:
-    """Call `end` before the event loop closes, which would leave the engine's threads behind.
+    """An async generator that calls `end` when the event loop closes.
 
-    Nothing notifies a mounted server of that, but a loop closes the async generators that have
-    started in it.
+    Nothing notifies a mounted server that its loop closes, and the engine's threads would be left
+    behind. But a loop closes the async generators that have started in it, which runs their
+    `finally` blocks.
     """
     try:
         yield
@@ -662,6 +676,7 @@ def _server_log() -> logging.Logger:
 
 
 def _is_of_server(record: logging.LogRecord) -> bool:
+    """Return False for a log record about a malformed request, which is the client's fault."""
     from aiohttp.http_exceptions import HttpProcessingError  # noqa: PLC0415  # an extra
 
     error = record.exc_info[1] if record.exc_info else None
