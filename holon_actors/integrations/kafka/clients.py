@@ -3,6 +3,9 @@
 A runner has three clients, which `Clients` keeps together: a consumer, a producer and an admin
 client. The user gives one dict of settings, and each client takes those that it knows.
 
+A *runner* is a `KafkaRunner`, which runs a flow on each record of a topic, as one *member* of a
+consumer group.
+
 This module also works around faults of aiokafka, and is the only one that uses its private names.
 `tests/private_names/test_aiokafka.py` checks those.
 
@@ -32,8 +35,10 @@ CANCEL_S = 3.0  # A start that was cancelled gets this long to finish.
 STOP_S = 5.0  # The time limit of a stop, which may hang if the broker is unreachable.
 
 REQUEST_MAX = 1_048_576  # bytes, the default of aiokafka
+# the settings `ssl_NAME` from which Holon builds a TLS context
 _TLS = ("cafile", "certfile", "keyfile", "password")
-_REJECTING_ALERTS = ("CERTIFICATE", "UNKNOWN_CA")  # parts of the names that OpenSSL has for them
+# Parts of OpenSSL's names for the TLS alerts with which a broker rejects a client certificate.
+_REJECTING_ALERTS = ("CERTIFICATE", "UNKNOWN_CA")
 OnPartitions = Callable[[set[Any]], Awaitable[None]]
 
 _logger = logging.getLogger("holon_actors")
@@ -115,6 +120,7 @@ async def stop_client(client: Any) -> None:
 
 
 async def _stop(client: Any) -> None:
+    """Stop a client. If that fails or hangs, cancel its tasks and close its connections."""
     from aiokafka import AIOKafkaClient  # noqa: PLC0415  # an extra
 
     end = client.close if hasattr(client, "close") else client.stop
@@ -257,6 +263,7 @@ def record_max(settings: Mapping[str, Any]) -> int:
 
 
 def _kinds() -> tuple[type[Any], ...]:
+    """Return the three client classes of aiokafka."""
     from aiokafka import AIOKafkaConsumer, AIOKafkaProducer  # noqa: PLC0415  # an extra
     from aiokafka.admin import AIOKafkaAdminClient  # noqa: PLC0415  # an extra
 
@@ -264,6 +271,7 @@ def _kinds() -> tuple[type[Any], ...]:
 
 
 def _names_of(kind: type[Any]) -> frozenset[str]:
+    """Return the names of the settings that a client class takes."""
     return frozenset(signature(kind).parameters)
 
 

@@ -1,6 +1,8 @@
 """Lists, replays and drops the dead letters of a Kafka consumer group.
 
-Several groups may share one dead-letter topic. The id of a dead letter is `PARTITION:OFFSET`.
+A *dead letter* is a record that the group has given up on, and has copied to the dead-letter topic.
+To *replay* it is to deliver it to the group again. Several groups may share one dead-letter topic.
+The id of a dead letter is `PARTITION:OFFSET`.
 
 A replay cannot go to the source topic, where every other group would process it again. It goes to
 the group's own *retry topic*, with a *mark*: a header that refers to the dead letter. The mark is
@@ -104,16 +106,20 @@ class KafkaDeadLetters:
         return is_group and headers.get("holon-topic") in sources
 
     def _mark(self, record: Any) -> bytes:
-        """Return a dead letter's mark. It has the time, as a recreated topic repeats offsets."""
+        """Return the mark that refers to a dead letter: `TOPIC/PARTITION:OFFSET@TIME`.
+
+        It includes the time, because a topic that is deleted and created again repeats its offsets.
+        """
         return f"{self._letters}/{record.partition}:{record.offset}@{record.timestamp}".encode()
 
     def _marks(self, record: Any) -> tuple[bytes, bytes]:
+        """Return both marks that a replay of this dead letter may have."""
         mark = self._mark(record)
         without_time, _, _ = mark.rpartition(b"@")  # as earlier versions wrote it
         return mark, without_time
 
     async def _records(self, topic: str) -> AsyncIterator[Any]:
-        """Yield all records that are there now."""
+        """Yield the records that a topic has at this moment, or none if it does not exist."""
         from aiokafka import AIOKafkaConsumer, TopicPartition  # noqa: PLC0415  # an extra
 
         if topic not in await self._clients.admin.list_topics():
@@ -206,6 +212,7 @@ class KafkaDeadLetters:
         from aiokafka import TopicPartition  # noqa: PLC0415  # an extra
         from aiokafka.admin import RecordsToDelete  # noqa: PLC0415  # an extra
 
+        # The mark of each replay, by its partition and offset in the retry topic.
         marks: dict[Any, dict[int, bytes | None]] = {}
         async for record in self._records(self._retries):
             partition = TopicPartition(self._retries, record.partition)

@@ -1,5 +1,9 @@
 """Writes the results of a partition in the same transaction as its offset.
 
+This is the writer for `guarantee="exactly-once"`. A *member* is one consumer of the group, and a
+parameter `state` is this member's `Partition`. Starting a producer for a partition *fences* the
+earlier producers: the broker rejects their transactions from then on.
+
 A result stays in memory until that transaction has succeeded. After a failure the commit is *in
 doubt*: it may have happened. Starting a new producer ends the transaction, and the offset at the
 broker then shows one of three outcomes:
@@ -57,6 +61,7 @@ class ExactWriter:
             if state.in_doubt is not None and not await self._recover(state):
                 state.is_taken = True
                 return False
+            # `change` is the offset and the metadata that the broker does not have yet.
             change = state.to_commit(attempts=attempts)
             if change is not None:
                 state.in_doubt = change
@@ -105,8 +110,9 @@ class ExactWriter:
     async def _sort_out(self, state: Partition) -> None:
         """Find the records that have made the broker reject a batch.
 
-        Each suspect is sent alone, in a transaction that is then aborted. A record that is rejected
-        again gets a fallback, or is held.
+        The records of that batch are the *suspects*. Each is sent alone, in a transaction that is
+        then aborted. A record that is rejected again is replaced by a plainer one, such as a dead
+        letter. If there is none, the record is held for a later attempt, and its partition waits.
         """
         transactions = state.transactions
         assert transactions is not None

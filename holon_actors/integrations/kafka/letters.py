@@ -3,6 +3,9 @@
 A dead letter is a copy of the original record, with further headers that say where and why it
 failed. The copy has to fit the producer's size limit, so the reason and the traceback are cut as
 needed.
+
+A `Settled` is a message whose processing has ended. For a dead letter it has the reason, the
+traceback (`stack`), and the places of the secrets in the content.
 """
 
 from __future__ import annotations
@@ -24,8 +27,9 @@ LETTER_HEADERS = frozenset(
 ) | {KEYLESS, SECRETS}
 Headers = Sequence[tuple[str, bytes]]
 
-# Bytes. The overheads are upper bounds of Kafka's format, for a record alone in its batch.
-_REASON_MAX = 4_000
+_REASON_MAX = 4_000  # bytes
+# Upper bounds on the bytes that Kafka's format adds to a record that is alone in its batch, and to
+# each of its headers.
 _RECORD_OVERHEAD = 100
 _HEADER_OVERHEAD = 8
 
@@ -73,6 +77,7 @@ def least_dead_letter_size(record: Any, group: str, attempts: int) -> int:
 
 
 def _headers(record: Any, group: str, attempts: int, reason: bytes, stack: bytes) -> Headers:
+    """Return the record's own headers, followed by those that say where and why it failed."""
     failure = {
         # Decoding drops a character that was cut in two.
         "holon-error": reason.decode("utf-8", "ignore").encode(),

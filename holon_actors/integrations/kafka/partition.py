@@ -1,8 +1,11 @@
 """The state of one partition that is assigned to this member.
 
-Fetched records wait in a buffer until they become messages for the session. A partition starts
-*carefully* (see `progress`): its first messages wait in `due` until their attempts are committed.
-If they then crash the process, the next owner knows that.
+A *member* is one consumer of a group, and the member that has a partition is its *owner*. Fetched
+records wait in a buffer until they become messages for the *session*, which runs the flow on them.
+
+A partition starts *carefully* (see `progress`): its first messages wait in `due` until a commit has
+recorded that they are being attempted. If one of them then crashes the process, the next owner sees
+that attempt in the commit's metadata.
 """
 
 from __future__ import annotations
@@ -23,10 +26,12 @@ class Partition:
 
     name: Any  # a `TopicPartition` of aiokafka
     progress: PartitionProgress
+    # None without the guarantee "exactly-once"
     transactions: PartitionTransactions | None
     buffer: deque[Any] = field(default_factory=deque)  # fetched records that are not yet messages
     due: list[Message] = field(default_factory=list)  # These start after the next commit.
     is_retry: bool = False  # whether the partition belongs to the retry topic
+    # True once no more records may start
     is_leaving: bool = False
     saved: tuple[int, str] = (-1, "")  # the offset and metadata that the broker has
     # Kafka has deleted the records between the end of the buffer and this offset.
@@ -35,10 +40,11 @@ class Partition:
     held: dict[int, Settled] = field(default_factory=dict)
     # By offset, the messages that were held and are not written yet. They halt the partition.
     halted_by: dict[int, Message] = field(default_factory=dict)
-    # Only with transactions:
+    # The remaining fields are used only with transactions. This one has, by offset, the finished
+    # messages whose results wait for the next commit.
     uncommitted: dict[int, Settled] = field(default_factory=dict)
     in_doubt: tuple[int, str] | None = None  # a commit whose outcome is unknown
-    retry_at: float = 0.0
+    retry_at: float = 0.0  # after a failed commit, the earliest time of the next one
     is_taken: bool = False  # True once another member turns out to have committed
 
     def add(self, records: list[Any]) -> None:

@@ -1,8 +1,9 @@
 """Tracks which records of a partition are done, and so which offset may be committed. No I/O.
 
-Records finish in any order, and the committed offset is that of the first unfinished one. So a
-crash repeats records, and loses none. Offsets have gaps, because a topic also holds transaction
-markers.
+Records finish in any order, and the committed offset is that of the first unfinished record. So
+after a crash some records run again, but none is lost. Offsets have gaps, because a topic also
+holds transaction markers. The *owner* of a partition is the member of the consumer group that reads
+it, and `slots` is the number of records that a member may run at a time.
 
 Kafka stores a string of *metadata* with each committed offset. Holon tells the next owner two
 things in it:
@@ -25,13 +26,13 @@ from itertools import accumulate, pairwise
 
 from holon_actors.integrations.consuming.source import Message
 
-_PREFIX = "done1:"
+_PREFIX = "done1:"  # starts the entry of `Finished` in the metadata
 # A broker rejects metadata of more than 4,096 bytes. The finished ranges get this many characters
-# of it, and the attempts get `_METADATA_MAX`.
+# of it.
 _TEXT_MAX = 2_000
 
 _REPORTED_MAX = 100  # The attempts of this many records fit into `_METADATA_MAX`.
-_METADATA_MAX = 2_000
+_METADATA_MAX = 2_000  # the characters that the attempts get
 
 
 class Finished:
@@ -105,7 +106,7 @@ class PartitionProgress:
     def __init__(
         self, committed: int | None, metadata: str | None = "", *, stays_careful: bool = False
     ) -> None:
-        self._committed = committed
+        self._committed = committed  # the offset that the broker has
         self._reported = metadata or ""  # the metadata that the broker has
         self._next = committed  # the offset after the last record that was added
         self._open: OrderedDict[int, Message] = OrderedDict()
@@ -207,7 +208,11 @@ class PartitionProgress:
         return reached, metadata
 
     def _done_ranges(self) -> Iterator[tuple[int, int]]:
-        """Yield a range for each record that is done, with the gap before it."""
+        """Yield a range of offsets for each record that is done.
+
+        The range also covers the unused offsets just before the record, so that neighbours can
+        merge.
+        """
         first = 0
         for offset in self._open:
             if offset in self._done:
@@ -216,10 +221,12 @@ class PartitionProgress:
 
     def _metadata(self) -> str:
         """Return the attempts that have started, as `OFFSET:ATTEMPTS,` for each record."""
+        # `attempts` includes the current attempt, which counts only if it has started.
         begun = {
             offset: message.attempts - (not message.has_started)
             for offset, message in self._open.items()
-            # A done record runs again after a crash, and was not its cause.
+            # A record that is done runs again after a crash, but has not caused the crash. So its
+            # attempt is left out, unless the flow may run only once.
             if self.stays_careful or offset not in self._done
         }
         text = ""

@@ -2,6 +2,11 @@
 
 A rejected result becomes a dead letter. A rejected dead letter is tried in a plainer form. If
 nothing is accepted, the record is held: its partition waits, and the write is retried.
+
+A *dead letter* is a copy of a failed record, with the reason, for the dead-letter topic. A
+`Settled` is a message whose processing has ended, and a `Sent` is the record to write for it. The
+`origin` of a message is the pair of its `Partition` and its Kafka record. The session's *outbox* is
+the queue of the messages that wait to be written.
 """
 
 from __future__ import annotations
@@ -23,7 +28,7 @@ from holon_actors.integrations.kafka.transactions import Sent, send
 # A send that has had no response for this long is reported. The producer itself never gives up.
 SEND_S = 10.0
 HOLD_S = 10.0  # the interval between attempts to write what a topic has rejected
-_SHORT_REASON = 200  # characters
+_SHORT_REASON = 200  # the characters of a reason that the plainer form of a dead letter keeps
 
 _logger = logging.getLogger("holon_actors")
 
@@ -36,7 +41,7 @@ class Results:
         self._size_max = size_max
         self._session = session
         self._keyed: set[Settled] = set()  # dead letters that get a key, as their record has none
-        self._retry_at = 0.0
+        self._retry_at = 0.0  # when `retry_held` may next release the held messages
 
     def sent_for(self, settled: Settled) -> Sent | None:
         """Return the result or the dead letter to write for a message, if it has one."""
@@ -138,6 +143,7 @@ class Writer:
                 state.progress.finish(record.offset)
 
     async def _write_together(self, done: Sequence[Settled]) -> None:
+        """Send all records at once, and mark those that the broker has accepted as written."""
         producer = None
         async with asyncio.timeout(SEND_S):
             for settled in done:

@@ -1,7 +1,7 @@
 """`KafkaRunner`, the public class that runs a flow on the records of a Kafka topic.
 
-It only checks its arguments and creates a `KafkaSource` for each session. The package `consuming`
-does the rest.
+It only checks its arguments, and creates a `KafkaSource` for each *session*: one connection to the
+broker, which is replaced if it fails. The package `consuming` does the rest.
 """
 
 from __future__ import annotations

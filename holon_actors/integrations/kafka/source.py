@@ -1,5 +1,8 @@
 """A Kafka topic as the `Source` of a consumer: one member of a consumer group.
 
+The consumer's `Session` calls `read` for messages, runs the flow on them, and hands them back to
+`settle`, which writes their results. A *dead letter* is a record that the group has given up on.
+
 The member reads the source topic and the group's retry topic, which has the replayed dead letters.
 Each call of `read` polls, commits if that is due, and returns the messages that may start. A
 partition that has enough to do is *full*, and is paused. Polling goes on even if all are full, or
@@ -10,6 +13,10 @@ running flows finish and commits, and afterwards `assigned`, which starts at the
 Both run concurrently with `read`, so a partition may be gone after any `await`.
 
 `Partition` has the state of one partition, and `progress` explains what a commit contains.
+
+A newly assigned partition starts *carefully*: the attempts of its first records are committed
+before they run, so that a record which crashes the process can be found. With transactions,
+starting a partition's producer *fences* its last owner, whose commits the broker then rejects.
 """
 
 from __future__ import annotations
@@ -47,11 +54,13 @@ COMMIT_S = 1.0  # the interval between commits
 LAST_COMMIT_S = 5.0  # the time limit of the last commit of a partition
 LAG_S = 5.0  # the interval between measurements of the lag
 ASK_S = 10.0  # the time limit of a request for topics or offsets
-# A fetch that stays rejected fails again within this time, so afterwards the rejection is over.
+# While the broker keeps rejecting fetches, the next rejection comes within this time. So after this
+# long without one, the problem counts as over.
 REJECTION_S = 3.0
 READ_MAX = 500  # records per poll, by default
 AHEAD = 1_000  # A partition is full when this many of its records wait to start.
-OPEN_MAX = 10_000  # So is one with this many records from its first unfinished record on.
+# A partition is also full when it has started this many records from its first unfinished one on.
+OPEN_MAX = 10_000
 
 _logger = logging.getLogger("holon_actors")
 
@@ -138,18 +147,18 @@ class KafkaSource:
         # For partitions whose last commit has failed: what the broker had, and what it should have.
         self._unsaved: dict[Any, tuple[tuple[int, str], tuple[int, str]]] = {}
         self._opening = asyncio.Lock()
-        self._revoke_s = revoke_s(settings, grace_s)
+        self._revoke_s = revoke_s(settings, grace_s)  # how long flows get in a rebalance
         self._defaults = consumer_defaults(settings, grace_s)
         self._read_max = settings.get("max_poll_records") or READ_MAX
-        self._rejected_until = 0.0
+        self._rejected_until = 0.0  # until then, fetches count as rejected: see `REJECTION_S`
         self._committing = asyncio.Lock()
         # Commits in flight. Their callers may be cancelled, so this set keeps the tasks alive.
         self._commits: set[asyncio.Future[set[Any]]] = set()
         self._is_closed = True
         self._is_revoking = False  # True during a rebalance
-        self._commit_at = 0.0
-        self._lag_at = 0.0
-        self._poll_at = 0.0
+        self._commit_at = 0.0  # when the next commit is due
+        self._lag_at = 0.0  # when the lag is next measured
+        self._poll_at = 0.0  # when the next poll is due if all partitions are full
 
     # --- life ---
 
@@ -235,6 +244,7 @@ class KafkaSource:
         await self._drop(partitions)
 
     async def _hand_over(self, partitions: set[Any]) -> None:
+        """Wait for the running flows of these partitions, and commit for their next owner."""
         given_up = await self._session.release(partitions, self._revoke_s)
         if given_up:
             _logger.warning("%s: records that did not finish in time: %d", self.name, given_up)
@@ -251,6 +261,7 @@ class KafkaSource:
                 self._partitions[partition].leave()
 
     async def _drop(self, partitions: Iterable[Any]) -> None:
+        """Forget partitions, and stop their transactional producers."""
         popped = [self._partitions.pop(name, None) for name in partitions]
         states = [state for state in popped if state is not None]
         for state in states:
@@ -277,6 +288,7 @@ class KafkaSource:
             _logger.warning("%s: partitions could not be opened: %r", self.name, error)
 
     async def _open_partitions(self) -> None:
+        """Create the state of each assigned partition that has none, from its committed offset."""
         async with self._opening:
             names = self._unopened & self._clients.consumer.assignment()
             if not names:
@@ -343,7 +355,7 @@ class KafkaSource:
         return str(self._settings.get("auto_offset_reset", "earliest")) if is_source else "earliest"
 
     async def _reset(self, name: Any, offset: int) -> None:
-        """Continue a partition that does not have the next offset any more."""
+        """Continue a partition that no longer has `offset`, by the policy, and report the loss."""
         consumer = self._clients.consumer
         state = self._partitions.get(name)
         async with asyncio.timeout(ASK_S):
@@ -383,6 +395,7 @@ class KafkaSource:
             return await self._read(session)
 
     async def _read(self, session: Session) -> Sequence[Message]:
+        """Poll, commit and measure the lag when due, and return the messages that may start."""
         clock = asyncio.get_running_loop().time
         consumer = self._clients.consumer
         if self._unopened:
@@ -422,8 +435,10 @@ class KafkaSource:
         return POLL_MS // 20 if self._has_waiting() else POLL_MS
 
     async def _skip_markers(self) -> None:
-        """Let the offset pass transaction markers and aborted records at the end of a partition.
-        Else the group would always lag, and its offset would be gone once retention deletes them.
+        """Let the offset to commit pass the transaction markers and aborted records at the end.
+
+        No poll returns those. If the offset stayed before them, the group would always seem to lag,
+        and the offset would become invalid once retention had deleted them.
         """
         consumer = self._clients.consumer
         for name in self._partitions.keys() & consumer.assignment():
@@ -508,6 +523,7 @@ class KafkaSource:
         return messages
 
     async def _measure_lag(self, session: Session) -> None:
+        """Set `lag` to the number of this member's records that have not started yet."""
         from aiokafka.errors import (  # noqa: PLC0415  # an extra
             IllegalStateError,
             UnknownTopicOrPartitionError,
@@ -635,6 +651,7 @@ class KafkaSource:
             return set()
 
     async def _commit_offsets(self, changes: Mapping[Any, tuple[int, str]]) -> bool:
+        """Commit offsets and metadata without a transaction. Return whether that has succeeded."""
         from aiokafka.errors import (  # noqa: PLC0415  # an extra
             CommitFailedError,
             IllegalStateError,

@@ -1,8 +1,9 @@
 """The topics of a runner, and the client settings that it needs as a member of its group.
 
-In a rebalance, the group waits only `rebalance_timeout_ms` for each member. A member needs
-`grace_s` to let its running flows finish, so the defaults of the timeouts follow from that. A
-setting of the user's is used or rejected, never replaced.
+A *runner* is a `KafkaRunner`, which runs a flow on each record of a topic. In a *rebalance*, its
+consumer group reassigns the partitions, and waits only `rebalance_timeout_ms` for each member. A
+member needs `grace_s` seconds to let its running flows finish, so the defaults of the timeouts are
+computed from `grace_s`. A setting that the user has given is used or rejected, never replaced.
 """
 
 from __future__ import annotations
@@ -17,7 +18,8 @@ from holon_actors.errors import ConfigError
 from holon_actors.integrations.kafka.letters import retry_topic
 
 COMMIT_MS = 7_000  # the part of a rebalance that is for the last commit and the request to rejoin
-# The default of `request_timeout_ms` is at most this. A longer wait to join repeats its request.
+# The upper limit of the default `request_timeout_ms`. If joining the group takes longer, the
+# request to join is repeated.
 JOIN_MAX_MS = 300_000
 # The defaults of aiokafka.
 _HEARTBEAT_MS = 3_000
@@ -102,8 +104,8 @@ class Topics:
 
     source: str
     group: str
-    output: str | None
-    letters: str | None
+    output: str | None  # the topic for results
+    letters: str | None  # the dead-letter topic
 
     @property
     def retry(self) -> str:
@@ -137,6 +139,7 @@ class Topics:
                     await asyncio.sleep(0.02)
 
     async def _make_retry(self, admin: Any, bootstrap: str) -> None:
+        """Create the retry topic, with one partition and as many replicas as the source has."""
         from aiokafka import errors  # noqa: PLC0415  # an extra
         from aiokafka.admin import NewTopic  # noqa: PLC0415  # an extra
 

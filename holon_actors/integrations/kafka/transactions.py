@@ -3,6 +3,9 @@
 Each partition has a producer of its own, with a transactional id that belongs to the partition.
 Starting that producer *fences* the last owner: the broker rejects its commits from then on, even if
 it does not know that it has lost the partition. The committed offset is read only after that.
+
+The *owner* of a partition is the member of the consumer group that reads it. A commit *covers* the
+input records before its offset, and the later ones that its metadata lists as `Finished`.
 """
 
 from __future__ import annotations
@@ -49,7 +52,7 @@ class PartitionTransactions:
         self._partition = partition
         self._group = group
         self._settings = settings
-        self._buffered: dict[int, Sent | None] = {}
+        self._buffered: dict[int, Sent | None] = {}  # by the offset of the input record
         self._producer: Any = None
         self._is_in_doubt = False  # a commit has started, and its outcome is unknown
         self._is_trying = False  # `fault_of` has opened a transaction to be aborted
