@@ -1,5 +1,8 @@
 """The clients and connections of redis-py, extended to follow the primary and classify errors.
 
+The *primary* is the server that takes writes, and its *replicas* copy it. *Sentinel* is the service
+of Redis that promotes a replica when the primary fails.
+
 `make_client` returns one of three clients: for a single server, for a primary that Sentinel names,
 or for a cluster. Unlike those of redis-py, they
 
@@ -50,14 +53,14 @@ from holon_actors.integrations.redis.urls import RedisUrl
 from holon_actors.util.loops.loop_states import LoopStates
 from holon_actors.util.private_names import missing_private_name
 
-RESPONSES_PER_TIMEOUT = 32
+RESPONSES_PER_TIMEOUT = 32  # `AppendingPipeline` reads this many responses under one timer
 
 # The time limit of a response. Reads that wait for entries ask Redis to wait for less.
 RESPONSE_S = 10.0
-TRIES = 3
+TRIES = 3  # how often redis-py retries a command
 # Practically no limit: each call in flight needs a connection, and a full pool rejects the call.
 CONNECTIONS_MAX = 2**31
-ROLE_CHECK_S = 1.0
+ROLE_CHECK_S = 1.0  # how often a publishing connection checks that its server is the primary
 # Options that a connection to one node does not take.
 _OF_CLUSTER = {
     "require_full_coverage",
@@ -120,6 +123,7 @@ def _packed(commands: Any, encode: Callable[[Any], bytes]) -> bytes:
 
 
 async def _read(connection: Any, count: int, timeout_s: float | None) -> list[Any]:
+    """Read `count` responses. An error response is returned as its exception, and not raised."""
     responses = []
     for _ in range(count):
         try:
@@ -241,6 +245,7 @@ async def _drop_connections(client: Any) -> None:
 class _ClosedWithLoop:
     """Closes the connections of a client when their event loop ends. The next one gets new ones."""
 
+    # True from `close_own` until the next command
     _was_closed = False
 
     @cached_property
@@ -248,6 +253,7 @@ class _ClosedWithLoop:
         return LoopStates(_drop_connections)
 
     def _note_loop(self) -> None:
+        """Make sure that the connections are closed with the running event loop."""
         if self._loops.get() is None:
             if self._loops.is_inherited() and not self._was_closed:
                 self._leave_parent()
@@ -264,12 +270,15 @@ class _ClosedWithLoop:
         """Set aside the connections of the parent of a forked process, without closing them."""
         if type(self) is not _Client:
             raise ConfigError("with Sentinel or Cluster, connect to Redis after the fork")
+        # Keep a reference to the parent's connections, so that they are not garbage collected.
         vars(self).setdefault(f"_inherited_by_{os.getpid()}", vars(self.connection_pool).copy())
         self.connection_pool.reset()  # type: ignore[no-untyped-call]
 
 
 # redis-py's own base classes conflict.
 class _Client(_ClosedWithLoop, Redis):  # type: ignore[misc]
+    """A client for a single server."""
+
     def appending_pipeline(self) -> Pipeline:
         if not _can_replace_execution():
             return self.pipeline(transaction=False)  # slower, with the same effect
@@ -285,6 +294,8 @@ class _Client(_ClosedWithLoop, Redis):  # type: ignore[misc]
 
 
 class _SentinelClient(_Client):
+    """A client whose connections all go to the primary that Sentinel currently names."""
+
     def __init__(self, url: RedisUrl, options: dict[str, Any]) -> None:
         _check_private_names_for_sentinel()
         login = {key: options.pop(f"sentinel_{key}", None) for key in ("username", "password")}
@@ -400,7 +411,10 @@ class ClusterClient(_ClosedWithLoop, RedisCluster):  # type: ignore[misc]
 
 
 def _of_discovery(error: exceptions.RedisClusterException) -> Exception:
-    """Return why the nodes of a cluster could not be listed."""
+    """Return the error to raise when the nodes of a cluster could not be listed.
+
+    redis-py hides the real cause, such as a wrong login, in the chain of `error`.
+    """
     cause = error.__cause__
     if isinstance(cause, exceptions.AuthenticationError):
         return exceptions.AuthenticationError(str(cause))

@@ -59,6 +59,7 @@ def socket_timeout_s(client: Any) -> float | None:
 
 
 def _without_password(url: str) -> str:
+    """Return a URL for an error message: without its login and its query."""
     scheme, separator, rest = url.partition("://")
     if not separator:
         scheme = ""

@@ -1,7 +1,7 @@
 """`RedisStreamConsumer`, the public class that runs a flow on the entries of a Redis stream.
 
-It only checks its arguments and creates a `RedisSource` for each session. The package `consuming`
-does the rest.
+It only checks its arguments, and creates a `RedisSource` for each *session*: one connection to
+Redis, which is replaced if it fails. The package `consuming` does the rest.
 """
 
 from __future__ import annotations
@@ -113,8 +113,8 @@ class RedisStreamConsumer(Consumer):
         connect(url, "RedisStreamConsumer")
         self._url = url
         self._name = consumer
-        # Created at the start, because the default name has the process id, and a fork may come
-        # first.
+        # This is created with the first session. The default name contains the process id, and the
+        # process may still fork before the consumer starts.
         self._member: Membership | None = None
         self._streams = StreamSettings(
             stream=stream,

@@ -1,7 +1,8 @@
 """Warns if Redis may evict keys that are not a cache: idempotency keys, locks and rate limits.
 
-A full Redis deletes keys silently unless its `maxmemory-policy` is `noeviction`. So their users
-read the policy and the count of evicted keys from `INFO` about once a minute.
+A full Redis deletes keys silently unless its `maxmemory-policy` is `noeviction`. So `RedisStore`
+and `RedisLock` run an `EvictionCheck` about once a minute, which reads the policy and the count of
+evicted keys from `INFO`.
 """
 
 from __future__ import annotations
@@ -32,9 +33,9 @@ class EvictionCheck:
     """Reads the eviction policy now and then, and logs what is new."""
 
     def __init__(self, risk: str) -> None:
-        self._risk = risk
+        self._risk = risk  # `KEYS`, `LOCKS` or `LIMITS`
         self._due_at = 0.0
-        self._policy = ""
+        self._policy = ""  # the policy at the last check, or "?" if Redis has not reported it
         # the last count of evicted keys, by the server's `run_id`
         self._evicted: dict[str, int] = {}
 
@@ -55,6 +56,7 @@ class EvictionCheck:
         self._note(dict(line.split(":", 1) for line in lines if ":" in line))
 
     def _note(self, info: dict[str, str]) -> None:
+        """Warn of a new policy that evicts, and of newly evicted keys. `info` has INFO's fields."""
         # Only a reported 0 means no limit, because hosted servers may hide their limit.
         has_no_limit = info.get("maxmemory") == "0"
         policy = "noeviction" if has_no_limit else info.get("maxmemory_policy", "?")

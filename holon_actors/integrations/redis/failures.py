@@ -32,7 +32,8 @@ OUTAGES: tuple[type[Exception], ...] = (
     OSError,
 )
 
-# The code starts the response. Redis 6.2 puts the error of a script behind a prefix of its own.
+# The error code, such as "BUSY", is the first word of a response. For an error in a script, Redis
+# 6.2 puts a prefix of its own before the code.
 _CODE = re.compile(r"(?:^|@user_script: ?\d+: +-)([A-Z]{3,}) ")
 _TEMPORARY = ("BUSY", "CLUSTERDOWN", "LOADING", "MISCONF", "NOREPLICAS", "TRYAGAIN")
 _DENIED_IN_SCRIPT = ("The user executing the script can't", "ACL failure in script")

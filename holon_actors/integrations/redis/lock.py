@@ -2,7 +2,10 @@
 
 The lock is a key that names its owner and expires after `ttl`. A background task renews it three
 times per `ttl`. A local timer runs out slightly before the key can expire, and cancels the owner's
-block unless a renewal has succeeded by then. A second key counts the fencing tokens.
+block unless a renewal has succeeded by then.
+
+A second key counts the *fencing tokens*. Each new owner gets a higher number, by which the
+protected resource can reject an earlier owner.
 """
 
 from __future__ import annotations
@@ -69,7 +72,7 @@ class RedisLock:
         self._lost_at = 0.0  # when the lock counts as lost, unless it is renewed before
         self._id = secrets.token_hex(8)
         self._cancelling = 0  # the holder's count of cancellations when it entered the block
-        self._loss = ""
+        self._loss = ""  # how the lock was lost, for the message of `LockLost`
         self._start()
 
     def _start(self) -> None:
@@ -158,6 +161,7 @@ class RedisLock:
             expiry.cancel()
 
     def _lose(self, how: str = _EXPIRED) -> None:
+        """Note that the lock is lost, and cancel the task that is in the block."""
         self._loss = how
         holder, self._holder = self._holder, None
         if holder is not None and self._renewing is not None:
@@ -191,6 +195,10 @@ class RedisLock:
             await self._end_turn(frees=not is_lost)
 
     async def _end_turn(self, *, frees: bool = False) -> None:
+        """Disconnect, and let the next task use this object.
+
+        With `frees`, the lock is released first.
+        """
         try:
             if frees and not await free(self._client, self._key, self._owner):
                 count_loss("lock")

@@ -1,11 +1,13 @@
 """Detects entries that were removed before a group read them, and writes that a failover lost.
 
-Redis skips removed entries without a sign. From version 7 on, it counts the entries that were added
-to a stream and those that a group has read. The difference, less the unread entries that still
-exist, is the loss. The next read resets that evidence, so the check comes before a read.
+When entries of a stream are trimmed or deleted before a consumer group has read them, Redis skips
+them silently. From version 7 on, it counts the entries that were added to a stream and those that a
+group has read. So the loss is `added - read - unread entries that still exist`. The group's next
+read corrects its counter and so hides the loss, which is why the check comes before a read.
 
-A group's only member can also tell afterwards: the group's counter has grown by more than the
-member has read. Redis 6.2 has no counters, so there only a gap in the ids proves a loss.
+A consumer that is the only member of its group can also detect a loss afterwards: the group's
+counter has then grown by more than the entries that this consumer has read. Redis 6.2 has no
+counters, so with it only a gap in the ids proves a loss.
 
 A failover shows as a *rollback*: the group's position or the stream's last id goes back.
 """
@@ -25,8 +27,10 @@ from holon_actors.integrations.redis.scripts import SERVER_INFO
 CHECK_S = 0.1
 REJECTED_S = 60.0  # the pause before a check that Redis has rejected is tried again
 
-# For the group ARGV[1]. ARGV[2] is the last deleted id that the caller knows of. A loss is added to
-# the group's read counter, so that one member reports it, once. Returns the fields of `_State`.
+# Checks the stream KEYS[1] for the group ARGV[1]. ARGV[2] is the last deleted id that the caller
+# knows of. Returns the fields of `_State`, or nothing if the stream or the group is missing. The
+# script adds a loss to the group's read counter, so that only one member reports the loss, and only
+# once.
 _CHECK = """
 local function map(list)
   local found = {}
@@ -75,13 +79,13 @@ class _State(NamedTuple):
     """A stream and its group. A number is -1 if Redis does not know it."""
 
     lost: int  # unread entries that were removed since any member's last check
-    added: int
-    read: int  # includes the entries that were reported as lost
-    length: int
-    consumers: int
+    added: int  # all entries that were ever added to the stream
+    read: int  # the entries that the group has read, including those reported as lost
+    length: int  # the entries that the stream has
+    consumers: int  # the members of the group
     last: bytes  # the last id that was delivered
     first: bytes  # the first id in the stream, or b"" if it is empty
-    newest: bytes
+    newest: bytes  # the last id that was added
     deleted: bytes  # the largest id that XDEL has removed
 
     @property
@@ -228,5 +232,6 @@ def _skipped(before: _State, after: _State, read_count: int) -> int:
 
 
 def _order(entry_id: bytes) -> tuple[int, int]:
+    """Return an entry id as two numbers, which sort as Redis sorts the ids."""
     time, _, number = entry_id.partition(b"-")
     return int(time), int(number)

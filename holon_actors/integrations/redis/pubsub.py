@@ -64,6 +64,8 @@ class RedisPubSub(ClosedByBlock):
 
     def __init__(self, *, url: str) -> None:
         self._client = connect(url, "RedisPubSub")
+        # By channel and actor: the subscription's task, and a future that is done once Redis has
+        # confirmed the subscription.
         self._listening: dict[str, tuple[asyncio.Task[None], asyncio.Future[None]]] = {}
 
     async def subscribe(self, channel: str, actor: ActorRef[Any]) -> None:
@@ -85,6 +87,10 @@ class RedisPubSub(ClosedByBlock):
     async def _listen(
         self, channel: str, actor: ActorRef[Any], subscribed: asyncio.Future[None]
     ) -> None:
+        """Keep a subscription going until the actor stops, and reconnect after each failure.
+
+        An error is raised only before the first confirmation, and only if it is no outage.
+        """
         from redis.exceptions import AuthenticationError, RedisError  # noqa: PLC0415  # an extra
 
         failures = 0
@@ -141,6 +147,7 @@ class RedisPubSub(ClosedByBlock):
             silent_s = 0.0
             if message["type"] == "message":
                 actor.tell(ChannelMessage(channel, _value(message["data"])))
+            # Redis has confirmed the subscription. That is news only on a new connection.
             elif connects.is_new:
                 connects.is_new = False
                 on_subscribed()

@@ -1,7 +1,8 @@
 """Turns the error responses that a consumer gets from Redis into `BrokerRefused`.
 
-The new error names the command and the key, and has the response as its cause. The predicates here
-look at that cause.
+`BrokerRefused` tells a consumer that Redis responds but has rejected a request. The error names the
+command and the key, and has redis-py's error as its `__cause__`. The functions `is_...` look at
+that cause.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ from __future__ import annotations
 from holon_actors.integrations.consuming.source import BrokerRefused
 from holon_actors.integrations.redis.connection import is_outage
 
+# Parts of the responses that mean that a stream or its group does not exist.
 _MISSING = ("NOGROUP", "no such key", "key no longer exists")
 
 

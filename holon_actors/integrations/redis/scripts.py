@@ -1,7 +1,13 @@
 """The Lua scripts for steps that Redis has to do atomically.
 
-They serve locks, rate limits and idempotency keys. Times are in milliseconds, by the server's
-clock. A client sends a script again if its response was lost.
+They serve locks, rate limits and idempotency keys, and remove a consumer from its group. Times are
+in milliseconds, by the server's clock. A client sends a script again if its response was lost, so a
+script may run twice for one request.
+
+A *fencing token* is a number that rises with each new owner of a lock. The record of an idempotency
+key is a hash. Its `state` is "running" or "done", and `print` is the *fingerprint*, a digest of the
+call's input. `answer` is the stored result. The server in `owner` has the key until the time in
+`held`; a call that is still "running" after that time is *lost*.
 """
 
 from __future__ import annotations
@@ -30,13 +36,14 @@ local info = redis.pcall('INFO')
 return type(info) == 'string' and info
 """
 
-# Extend a lock to ARGV[2] milliseconds from now, or release it, if ARGV[1] still owns it.
+# Extend the lock KEYS[1] to ARGV[2] milliseconds from now, if ARGV[1] still owns it.
 RENEW = """
 if redis.call('GET', KEYS[1]) == ARGV[1] then
   return redis.call('PEXPIRE', KEYS[1], ARGV[2])
 end
 return 0
 """
+# Release the lock KEYS[1], if ARGV[1] still owns it.
 UNLOCK = """
 if redis.call('GET', KEYS[1]) == ARGV[1] then
   return redis.call('DEL', KEYS[1])
@@ -72,9 +79,10 @@ redis.call('SET', KEYS[1], string.format('%.3f', free), 'PX', math.ceil(free - n
 return 0
 """
 
-# Take an idempotency key, or return its record: state, fingerprint and result. ARGV has the
-# fingerprint, how long to hold the key, whether to take over a lost call, how long to remember one,
-# the owner, and an id by which a repeated request is recognized.
+# Take an idempotency key and return nothing, or else return its state, fingerprint and result.
+# ARGV[1] is the fingerprint, and ARGV[2] how long to hold the key. If ARGV[3] is 1, a lost call is
+# taken over. ARGV[4] is how long a lost call is remembered, and ARGV[5] is the owner. ARGV[6] is an
+# id by which a repetition of this request is recognized.
 BEGIN_KEY = """
 local state, print, answer, held, request = unpack(
   redis.call('HMGET', KEYS[1], 'state', 'print', 'answer', 'held', 'request'))
@@ -120,6 +128,7 @@ redis.call('HSET', KEYS[1], 'state', 'done', 'answer', ARGV[2])
 redis.call('PEXPIRE', KEYS[1], ARGV[3])
 return outcome
 """
+# Delete the record of a running call, so that the key is free again.
 FORGET_KEY = f"""{_IF_OWNER}
 return redis.call('DEL', KEYS[1])
 """

@@ -1,5 +1,8 @@
 """Follows the primary that Sentinel names.
 
+The *primary* is the Redis server that takes writes. *Sentinels* are processes that watch it, and in
+a *failover* promote one of its replicas. Each failover raises the *configuration epoch*.
+
 After a planned failover the old primary accepts writes for about ten seconds, and then discards
 them. So a client cannot wait for an error. It listens to every Sentinel, sends nothing while a
 replica is being promoted, and drops its connections when the primary has changed.
@@ -23,7 +26,8 @@ from holon_actors.telemetry.store_losses import count_loss
 POLL_S = 1.0  # Polling backs up the events, which can be missed or denied.
 RETRY_S = 0.25
 PAUSE_MAX_S = 3.0  # the longest pause for a promotion, which usually takes about a second
-_STARTS = "+elected-leader"
+_STARTS = "+elected-leader"  # the event with which a failover starts
+# The events with which a failover is given up.
 _ABORTS = ("-failover-abort-no-good-slave", "-failover-abort-slave-timeout")
 _EVENTS = (_STARTS, "+promoted-slave", "+switch-master", *_ABORTS)
 
@@ -49,13 +53,13 @@ class PrimaryWatcher:
         self.current: Address | None = None
         self._name = name
         self._sentinels = sentinels
-        self._others_min = others_min
+        self._others_min = others_min  # a Sentinel that knows fewer others is not trusted
         self._on_switch = on_switch
         # By the number of each Sentinel: its configuration epoch and primary, or its last error.
         self._responses: dict[int, tuple[int, Address] | Exception] = {}
         self._tasks: list[asyncio.Task[None]] = []
         self._changed = asyncio.Event()
-        self._paused_until = 0.0
+        self._paused_until = 0.0  # the end of the wait for a promotion, or 0.0 if there is none
 
     async def address(self) -> Address:
         """Return the address of the primary. Raises redis-py's `ConnectionError`."""
@@ -104,6 +108,7 @@ class PrimaryWatcher:
         ]
 
     def _notify(self) -> None:
+        """Wake all tasks that wait for a change."""
         self._changed.set()
         self._changed = asyncio.Event()
 
@@ -116,6 +121,7 @@ class PrimaryWatcher:
                 await asyncio.sleep(RETRY_S)
 
     async def _listen(self, number: int) -> None:
+        """Ask Sentinel `number` for the primary after each of its events, and every `POLL_S`."""
         sentinel = self._sentinels[number]
         async with sentinel.pubsub() as events:
             await events.subscribe(*_EVENTS)
@@ -160,7 +166,7 @@ class PrimaryWatcher:
         return int(state["config-epoch"]), (host, int(port))
 
     def _rank(self, answer: tuple[int, Address]) -> tuple[int, bool]:
-        """The latest epoch wins. Within one epoch, the current primary stays."""
+        """Return a response's sort key: the latest epoch wins, and then the current primary."""
         epoch, address = answer
         return epoch, address == self.current
 

@@ -1,5 +1,9 @@
 """A Redis stream as the `Source` of a consumer: one member of a consumer group.
 
+The consumer's `Session` calls `read` for messages, runs the flow on them, and hands them back to
+`settle`, which writes their results. A *dead letter* is an entry that the group has given up on. A
+`Key` is a stream's name with the id of an entry.
+
 Redis delivers each entry to one member, and keeps it *pending* under that member's name until it is
 acknowledged. It also counts the entry's *deliveries*, which Holon uses as its attempts.
 
@@ -52,13 +56,15 @@ if TYPE_CHECKING:
 
 # After this many deliveries, the next attempt runs alone: see `Message.may_have_killed`.
 SUSPECT_DELIVERIES = 2
+# The limits of `Finished`: how long it remembers an outcome, how many, and their total size.
 FINISHED_S = 300.0
 FINISHED_MAX = 10_000
 FINISHED_BYTES_MAX = 32 * 2**20
+# The default name of a consumer: HOST-PID-RANDOM.
 _GENERATED = re.compile(r".*-\d+-[0-9a-f]{12}")
 
 WAIT_MS = 1_000  # the longest wait for new entries, which is below a connection's timeout
-LAG_S = 5.0
+LAG_S = 5.0  # the interval between measurements of the lag
 # This long without a response counts as an outage, even if the client's retries have hidden all
 # errors. It has to exceed `LAG_S`.
 OUTAGE_S = 8.0
@@ -159,11 +165,11 @@ class StreamSettings:
     group: str
     output: str | None
     output_maxlen: int | None
-    letters: str | None
+    letters: str | None  # the dead-letter stream
     dead_letters_maxlen: int | None
     min_idle_s: float
-    slots: int
-    runs_once: bool
+    slots: int  # how many entries may run at a time
+    runs_once: bool  # whether the flow must not run twice on an entry
 
 
 class RedisSource:
@@ -197,12 +203,13 @@ class RedisSource:
         self._renewing: asyncio.Task[None] | None = None
         self._has_failed = False  # whether a request has failed since the last response
         self._is_group_missing = False
+        # True once `flush` has released this member's entries
         self._is_flushed = False
-        self._claim_at = 0.0
+        self._claim_at = 0.0  # when to look next for idle entries to claim
         # After an outage, only released entries are claimed until this time.
         self._renewals_until = 0.0
-        self._sweep_at = 0.0
-        self._lag_at = 0.0
+        self._sweep_at = 0.0  # when `_release_unreceived` is next due
+        self._lag_at = 0.0  # when the lag is next measured
 
     # --- opening ---
 
@@ -268,6 +275,10 @@ class RedisSource:
         return []
 
     async def _read(self, session: Session) -> list[Entry]:
+        """Return the next entries: a reserved suspect, or else claimed ones, or else new ones.
+
+        Without capacity for more, this waits for a moment and returns none.
+        """
         now = asyncio.get_running_loop().time()
         await self._measure_lag(now)  # This request also shows whether the server responds.
         if now >= self._sweep_at:
@@ -313,7 +324,12 @@ class RedisSource:
         return 0 if session.outbox and not intake.in_flight else capacity
 
     async def _accept(self, entries: Sequence[Entry]) -> list[Message]:
-        """Return the messages of entries, without those that a failover has brought back."""
+        """Return the messages for entries, and note them as held.
+
+        After a failover, Redis may deliver an entry again. One that this member still holds is
+        skipped. For one whose outcome it remembers, that outcome is written again, and the flow
+        does not run.
+        """
         messages = []
         finished = []
         now = asyncio.get_running_loop().time()
@@ -338,10 +354,12 @@ class RedisSource:
         return messages
 
     def _note_response(self) -> None:
+        """Note that Redis has responded. If that ends an outage, hold back claims for a while."""
         now = asyncio.get_running_loop().time()
         is_late = self.last_response is not None and now - self.last_response > OUTAGE_S
         if self._has_failed or is_late:
-            # The other members could not renew their entries either, and get the time for that.
+            # The other members could not renew their entries during the outage either. Give them
+            # time to do so before their entries are claimed.
             self._renewals_until = now + self._min_idle_s / 2
             self._sweep_at = 0.0
         self._has_failed = False
@@ -378,6 +396,7 @@ class RedisSource:
         return claimed
 
     async def _deliver_reserved(self, entry: Entry) -> list[Entry]:
+        """Count a delivery of the reserved suspect and return it, unless another member has it."""
         is_ours = await self._reader.deliver_again(entry, entry.deliveries + 1)
         self._reserved = None
         self._runs_alone = is_ours
@@ -408,11 +427,13 @@ class RedisSource:
             self._claim_at = 0.0
 
     async def _release_own(self, attempted: Collection[Key] | None) -> None:
+        """Release all entries that are pending under this member's name: see `released_counts`."""
         await self._release(
             released_counts(await self._reader.pending(0, only_own=True), attempted)
         )
 
     async def _release(self, counts: dict[Key, int]) -> None:
+        """Release entries with these delivery counts. Trimmed ones are reported as lost."""
         gone = await self._drop_missing(list(counts))
         await self._reader.release({key: count for key, count in counts.items() if key not in gone})
 
@@ -539,6 +560,7 @@ class RedisSource:
                 _logger.warning(text, self.name, letters, limit)
 
     def _fields_of(self, settled: Settled) -> dict[Any, Any]:
+        """Return the fields of the result or the dead letter to write for a finished message."""
         if settled.reason is not None:
             return letter_fields(settled, self._settings.stream, self._settings.group)
         message = settled.message
@@ -572,7 +594,8 @@ class RedisSource:
     async def flush(self) -> None:
         """See `Source`. Finished entries are already acknowledged, so this releases the others."""
         await end_tasks(self._renewing)
-        # A renewal removes a trimmed entry from the pending ones, so no other member would see it.
+        # Redis drops a trimmed entry from the pending list when it is renewed. No other member
+        # would then notice its loss, so this member looks for such entries among its own.
         gone = [] if self._is_flushed else await self._reader.missing(self._keys())
         if gone:
             await self._reader.acknowledge(gone)

@@ -2,6 +2,11 @@
 
 A cached result has a lock beside it, so that only one replica computes it while the others poll.
 Rate limits and idempotency keys each change in one atomic step, with the Lua scripts in `scripts`.
+
+A *replica* here is one of several processes of a program, and not a Redis server. An idempotency
+key has a *record* with the *fingerprint* (a digest) of its call's input, and later the response. A
+server *holds* the key while the call runs. If the hold expires first, the call is *lost*, and its
+outcome is unknown.
 """
 
 from __future__ import annotations
@@ -34,7 +39,7 @@ LOOK_S = 0.05  # the interval between polls for a result that another process co
 LOST_S = 24 * 3600.0  # how long the outcome of a lost call is remembered as unknown
 RETRY_S = 0.5  # the interval between attempts to store a response
 _RESTORED = 2  # what a script returns if it had to write a lost record again
-_UNKNOWN = object()
+_UNKNOWN = object()  # in place of a cached result, if none is stored
 
 T = TypeVar("T")
 
@@ -70,11 +75,11 @@ class RedisStore(ClosedByBlock):
         self._forget = client.register_script(scripts.FORGET_KEY)
         self._key_eviction = eviction_check(url, KEYS)
         self._limit_eviction = eviction_check(url, LIMITS)
-        self._requests = itertools.count()
+        self._requests = itertools.count()  # numbers the requests of `begin`
         self._running: dict[str, str] = {}  # the fingerprints of this store's calls, by key
         # By idempotency key, the arguments of FINISH_KEY for responses that are not stored yet.
         self._unstored: dict[str, list[Any]] = {}
-        self._storing: asyncio.Task[None] | None = None
+        self._storing: asyncio.Task[None] | None = None  # the task that retries `_unstored`
         self._is_rejecting = False  # Redis did not accept the last result
         self._unreadable = ""  # the last key that was logged as unreadable
 
@@ -194,10 +199,12 @@ class RedisStore(ClosedByBlock):
         key = f"{self._prefix}:rate:{name}"
         if self._limit_eviction.is_due:
             await _marked(self._limit_eviction.run(self._client, key))
+        # `distance` is the seconds between two permits, and `burst` how many seconds ahead of that
+        # pace callers may get.
         rate = [1000 * distance, 1000 * burst]
         wait_ms = await _marked(self._take([key], rate))
-        # Replicas with a slower rate have used this key and may still run, so this rate gets its
-        # own.
+        # A negative wait means that replicas with a slower rate have used this key. They may still
+        # be running, so this rate gets a key of its own.
         if wait_ms < 0:
             wait_ms = await _marked(self._take([f"{key}:{distance}:{burst}"], [*rate, 1]))
         return float(wait_ms) / 1000
@@ -247,6 +254,7 @@ class RedisStore(ClosedByBlock):
             raise
 
     async def _store_response(self, key: str) -> None:
+        """Store the pending response of a key. After an outage, it stays in `_unstored`."""
         try:
             _note_outcome(await self._finish([self._key(key)], self._unstored[key]))
         except Exception as error:
@@ -256,6 +264,7 @@ class RedisStore(ClosedByBlock):
         self._unstored.pop(key, None)
 
     async def _store_responses(self) -> None:
+        """Keep trying to store the pending responses, until none is left."""
         while self._unstored:
             await asyncio.sleep(RETRY_S)
             for key in list(self._unstored):
@@ -277,6 +286,7 @@ def _to_restore(fingerprint: str | None) -> list[Any]:
 
 
 def _note_outcome(outcome: int) -> None:
+    """Count and log it if a script has found the record of a running call missing."""
     if outcome == _RESTORED:
         count_loss("idempotency-key")
         _logger.warning(
@@ -286,7 +296,7 @@ def _note_outcome(outcome: int) -> None:
 
 
 async def _marked(command: Awaitable[T]) -> T:
-    """Await a command for a flow, and mark the error of an outage."""
+    """Await a command for a flow. Mark an outage, so that a consumer counts no attempt for it."""
     try:
         return await command
     except Exception as error:
@@ -296,7 +306,7 @@ async def _marked(command: Awaitable[T]) -> T:
 
 
 def _in_order(value: Any) -> Any:
-    """Return a value whose dicts are sorted, as equal ones have to give equal keys."""
+    """Return a value whose dicts are sorted, so that equal inputs give the same cache key."""
     if type(value) is dict:
         return {key: _in_order(value[key]) for key in sorted(value, key=repr)}
     if type(value) in (list, tuple):

@@ -24,10 +24,12 @@ if TYPE_CHECKING:
     from redis.asyncio import Redis
 
 
-_RELEASED_MS = 10**9  # the idle time of entries that were released
-_HELD_MAX = 10_000
-_SLOTS = 16_384
-_NO_ENTRY = b"0-0"
+# An entry is released by setting its idle time to this, so that any member may claim it at once.
+_RELEASED_MS = 10**9
+_HELD_MAX = 10_000  # the most pending entries that one request lists, by default
+_SLOTS = 16_384  # the number of hash slots in a cluster
+_NO_ENTRY = b"0-0"  # an id that no entry can have
+# an id with the highest possible time, after which a read finds nothing
 _LAST_ID = b"%d-0" % (2**64 - 1)
 
 Fields = dict[bytes, bytes]
@@ -57,7 +59,7 @@ class Pending:
     id: bytes
     consumer: str
     deliveries: int
-    is_released: bool = False
+    is_released: bool = False  # whether its consumer has given it back to the group
 
     @property
     def key(self) -> Key:
@@ -107,6 +109,7 @@ class GroupReader:
         return [stream for stream in self.streams if await self._group_of(stream) is None]
 
     async def _group_of(self, stream: str) -> dict[str, Any] | None:
+        """Return what XINFO reports of the group, or None if the stream or the group is missing."""
         try:
             with Naming("XINFO GROUPS", stream):
                 groups = await self.client.xinfo_groups(stream)
@@ -133,6 +136,7 @@ class GroupReader:
                     raise
 
     async def _removed_from(self, stream: str) -> int:
+        """Return how many entries were ever removed from a stream, or 0 if Redis does not say."""
         try:
             with Naming("XINFO STREAM", stream):
                 info = await self.client.xinfo_stream(stream)
@@ -262,6 +266,10 @@ class GroupReader:
             await self._claim_ids(stream, ids)
 
     async def _claim_ids(self, stream: str, ids: list[Any], deliveries: int | None = None) -> None:
+        """Claim entries for this consumer, which resets their idle time.
+
+        Their delivery count is set to `deliveries`, or stays as it is for None.
+        """
         with Naming("XCLAIM", stream):
             await self.client.xclaim(
                 stream, self.group, self.consumer, 0, ids, retrycount=deliveries, justid=True

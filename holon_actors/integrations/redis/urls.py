@@ -100,6 +100,7 @@ def _address(text: str, default_port: int) -> tuple[str, int]:
 
 
 def _options(url: str, query: str) -> dict[str, Any]:
+    """Return the options of a single server's URL, checked and converted."""
     pairs = parse_qsl(query)
     for name, count in Counter(name for name, _ in set(pairs)).items():
         if count > 1:
@@ -120,7 +121,10 @@ def _options(url: str, query: str) -> dict[str, Any]:
 
 @cache  # once in a process
 def _warn_of_decoding() -> None:
-    """Earlier releases accept the option, so that other clients can share the URL."""
+    """Warn that `decode_responses` is ignored.
+
+    It is no error, because earlier releases accept it, so that other clients can share the URL.
+    """
     _logger.warning(
         "decode_responses in a Redis URL has no effect on Holon, which decodes values itself: "
         "pass it to your own client as an argument"
@@ -128,7 +132,10 @@ def _warn_of_decoding() -> None:
 
 
 def _converted(name: str, text: str, parsed: Any) -> Any:
-    """Convert what redis-py leaves as a string: it would take "false" for true."""
+    """Return the value of an option whose `text` redis-py has parsed as `parsed`.
+
+    redis-py leaves some flags and numbers as strings, and would then take "false" for true.
+    """
     if name in _FLAGS:
         if text.lower() not in _FALSE + _TRUE:
             raise ValueError(f"{name} is true or false, not {text!r}")
@@ -141,6 +148,7 @@ def _converted(name: str, text: str, parsed: Any) -> Any:
 
 
 def _set_database(options: dict[str, Any], path: str, kind: str) -> None:
+    """Put the database number in a URL's path into `options`. Raises `ValueError`."""
     if path:
         if not path.isdecimal():
             raise ValueError(f"the database is a number, not {path!r}")
@@ -151,6 +159,7 @@ def _set_database(options: dict[str, Any], path: str, kind: str) -> None:
 
 
 def _uses_tls(scheme: str, options: dict[str, Any]) -> bool:
+    """Return whether to use TLS, and take "ssl" out of `options`. Raises for a contradiction."""
     uses_tls = bool(options.pop("ssl", scheme == "rediss"))
     if scheme == "rediss" and not uses_tls:
         raise ValueError("ssl=false contradicts rediss")
