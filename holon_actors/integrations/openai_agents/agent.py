@@ -1,4 +1,8 @@
-"""`durable`: copies an agent, and replaces all that does I/O in the copy with steps.
+"""`durable`: copies an agent, and makes each part of the copy that does I/O a step of a job.
+
+A *job* is one run of a durable function, and a *step* is a call whose result the job stores. To
+continue after a restart, the job is *replayed*: its code runs again, and finished steps return
+their stored results.
 
 The library's runner stays in the job's code. A replay runs it again with the stored responses and
 tool results, and so rebuilds its state, including handoffs and pending approvals.
@@ -86,7 +90,10 @@ class _Copier:
 
 
 def _is_durable(agent: agents.Agent[Any]) -> bool:
-    """Return False for a clone of a durable agent, which may have further tools."""
+    """Return whether `durable` has made this very agent.
+
+    A clone of such an agent does not count, because it may have further tools.
+    """
     return getattr(agent.model, "durable_agent", None) is agent
 
 
@@ -108,5 +115,6 @@ def _clone_with_fixed_settings(agent: agents.Agent[Any]) -> agents.Agent[Any]:
     if name is not None:
         _, _, name = name.rpartition("openai/")
     clone = agent.clone(model=name)
+    # Assigning a setting its own value is enough to make the runner keep the settings.
     clone.model_settings.metadata = clone.model_settings.metadata
     return clone

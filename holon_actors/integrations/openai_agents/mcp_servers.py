@@ -1,4 +1,9 @@
-"""Makes the calls of an MCP server steps. The program connects the server, outside of its jobs."""
+"""Makes each call to an MCP server a step of the running job.
+
+A *job* is one run of a durable function. A *step* (`flows.record`) is a call whose result the job
+stores, so that a *replay* of the job's code gets that result without repeating the call. The
+program connects to the server itself, outside of its jobs.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Makes each request of a model a step, which has the name of the agent."""
+"""Makes each request of a model a step, which has the name of the agent.
+
+A *job* is one run of a durable function. A *step* (`flows.record`) is a call whose result the job
+stores, so that the call is not repeated when the job continues after a restart.
+"""
 
 from __future__ import annotations
 

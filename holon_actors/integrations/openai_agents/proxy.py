@@ -3,6 +3,8 @@
 An ordinary wrapper would change what the agent does. The library's runner looks at the class of a
 model or tool, and calls methods that only the library's own classes have. From these it decides,
 for example, which settings go into a request and which tool calls need approval.
+
+A *step* is a call whose result a durable job stores.
 """
 
 from __future__ import annotations

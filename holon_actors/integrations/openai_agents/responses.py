@@ -4,8 +4,10 @@ The next request returns parts of a response to the server, so a stored response
 the fields that the server has sent. It is also read without validation, as OpenAI's client does:
 servers leave out fields that the client's types require.
 
-A stored response is a dict with a version. `bytes` or a string is what the recipe in the manual of
-Holon 0.4 has stored: the JSON of a whole response, or of the last event of a stream.
+A *job* is one run of a durable function, and stores each response so that it can continue after a
+restart. A stored response is a dict with a version. Jobs that were written by the recipe in the
+manual of Holon 0.4 have other forms: `bytes` with the JSON of a whole response, or a string with
+the JSON of a stream's last event.
 """
 
 from __future__ import annotations
@@ -76,7 +78,8 @@ def dump_stream(events: Iterable[TResponseStreamEvent]) -> dict[str, Any]:
         else:
             stored_events.append(fields)
         if event.type == "response.completed":
-            # No attribute shows this decision of the model, but making it again changes nothing.
+            # The event may carry the model's decision to continue its turn, which no attribute
+            # shows. So apply that decision to the event: if nothing changes, it had it already.
             with_decision = agents.Model.with_turn_decision(event, end_turn=False)
             continues_turn = vars(with_decision) == vars(event)
     return {"version": _VERSION, "events": stored_events, "continues_turn": continues_turn}
@@ -106,6 +109,7 @@ def load_usage(stored: Any) -> agents.Usage:
 
 
 def _as_sent(value: Any) -> dict[str, Any]:
+    """Return an object of OpenAI's client as JSON values, with only the fields that were set."""
     fields: dict[str, Any] = value.model_dump(
         mode="json", by_alias=True, exclude_unset=True, warnings=False
     )

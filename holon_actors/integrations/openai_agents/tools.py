@@ -1,5 +1,8 @@
 """Makes each call of a tool a step, which has the name of the tool and the call's id as its key.
 
+A *job* is one run of a durable function. A *step* (`flows.record`) is a call whose result the job
+stores, so that a *replay* of the job's code gets that result without repeating the call.
+
 An agent can be the tool of another one, through `as_tool`. If the inner agent is durable, the tool
 is no step: the inner run is a part of the job's code, and has steps of its own. Otherwise the whole
 inner run is one step. That cannot wait for an approval, because the library keeps an interrupted
@@ -28,7 +31,8 @@ from holon_actors.typed_values.hints import hints_of
 
 _Invocable = agents.FunctionTool | agents.CustomTool
 
-# Keys of a stored result that has more than the tool's own. Another form needs another key.
+# If more than the tool's result has to be stored, the step returns a dict with "result" and one of
+# these two keys. A change of that format needs a new key.
 _STORED_FLAGS = "holon_flags_1"
 _STORED_USAGE = "holon_usage_1"
 _STRUCTURED_OUTPUT = agents.ToolOutputText | agents.ToolOutputImage | agents.ToolOutputFileContent
@@ -113,7 +117,9 @@ class _StepInvoker(_Invoker):
         values.allow_type(_return_hint(self._tool))
         stored = await flows.record(self._tool.name, call, key=context.tool_call_id)
         if not (isinstance(stored, dict) and _STORED_FLAGS in stored):
+            # This is a plain result, without flags.
             return stored
+        # Set the flags that the call has set, because a replay skips the call.
         vars(context).update(dict.fromkeys(stored[_STORED_FLAGS], True))
         return stored["result"]
 
@@ -150,8 +156,10 @@ def _return_hint(tool: Any) -> Any:
 
 
 def _flags_of(context: ToolContext[Any]) -> set[str]:
-    """Return the attributes that are True. With one of them, the library notes that a result is the
-    message of a failure, which then need not match the tool's output schema.
+    """Return the names of the context's attributes that are True.
+
+    The library sets such a flag to note that a result is the message of a failure, which then need
+    not match the tool's output schema.
     """
     return {name for name, value in vars(context).items() if value is True}
 

@@ -1,5 +1,9 @@
 """`HolonDurability`: connects the hooks that pydantic-ai has for durable engines with a job.
 
+A *job* is one run of a durable function, and a *step* is a call whose result the job stores. To
+continue after a restart, the job is *replayed*: its code runs again, and finished steps return
+their stored results.
+
 The agent's own loop runs in the job's code, and so again in every replay. Each model request and
 tool call is a step. For a replay to repeat the same steps, the run takes its ids and its clock from
 the job.
@@ -68,6 +72,7 @@ class HolonDurability(durable_exec.BaseDurabilityCapability[Any]):
         models: Mapping[str, Model] | None = None,
         name: str | None = None,
     ) -> None:
+        # Whether the model's text goes to `job.stream()`.
         self._emits_text = stream and event_stream_handler is None
         if self._emits_text:
             event_stream_handler = streaming.emit_text

@@ -1,7 +1,10 @@
 """Gives an agent's messages the same timestamps in every replay.
 
-A job that passes messages to a step, for example to save them, would otherwise pause, because the
-step's input differs in the replay. pydantic-ai has only a private function for this.
+A durable *job* continues after a restart by a *replay*: its code runs again, and each finished
+*step* returns its stored result. If a step gets another input than before, the job pauses. That
+would happen to a job that passes an agent's messages to a step, for example to save them, because
+the messages would have new timestamps. pydantic-ai has only a private function to replace its
+clock.
 """
 
 from __future__ import annotations

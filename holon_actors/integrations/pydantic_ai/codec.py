@@ -1,5 +1,8 @@
 """Converts the results of an agent's steps to the JSON values that a job stores, and back.
 
+A *job* is one run of a durable function. Its *steps*, here the model requests and tool calls, are
+the calls whose results it stores.
+
 pydantic-ai has a codec for this, but it changes two things that the model would notice. It turns
 infinity and NaN into None, and it writes a tool's result without aliases and with bytes as UTF-8.
 """
@@ -27,7 +30,8 @@ class Codec:
         by_alias = True if is_tool_result else None
         as_json = adapter.dump_python([value], mode="json", by_alias=by_alias)
 
-        # A set of models has only a JSON form, so the second dump may fail.
+        # Dump the value as Python objects too, to recover its infinities and NaNs. That fails for a
+        # set of models, which has only a JSON form.
         with suppress(TypeError):
             as_python = adapter.dump_python([value], by_alias=by_alias, warnings=False)
             as_json = _with_special_floats(as_json, as_python)
@@ -40,7 +44,11 @@ class Codec:
 
 @lru_cache(maxsize=256)
 def _list_adapter(item_type: Any, *, is_tool_result: bool) -> TypeAdapter[Any]:
-    """Return an adapter for a list, because the adapter of a dataclass takes no config."""
+    """Return an adapter for `list[item_type]`.
+
+    The value is wrapped in a list because pydantic accepts no config for the adapter of a
+    dataclass.
+    """
     config = ConfigDict(ser_json_inf_nan="constants")
     if is_tool_result:
         config["ser_json_bytes"] = "base64"

@@ -1,5 +1,9 @@
 """Keeps one session with an MCP server for a whole run, as without a job.
 
+A *job* is one run of a durable function, and a *run* here is one run of an agent within it. The
+job's own code is replayed after a restart. Its I/O happens in *steps*, whose results are stored,
+and which run on the event loop of the *engine* that executes the job.
+
 A server may keep state for each session, such as the page of a browser. pydantic-ai can open a
 session in the first step that needs it, and close it at the end of the run. Two parts of that would
 run in the job's own code, which must do no I/O, so this module moves them to the engine's loop:
@@ -26,7 +30,8 @@ from pydantic_ai.toolsets import AbstractToolset, DynamicToolset, FunctionToolse
 
 _log = logging.getLogger("holon_actors.durable")
 
-# A loop holds its tasks only weakly, and no other object outlives the run.
+# The tasks that close sessions. An event loop holds its tasks only weakly, and the objects of a run
+# may be gone before its task ends, so this set keeps the tasks alive.
 _closing_tasks: set[asyncio.Task[None]] = set()
 
 

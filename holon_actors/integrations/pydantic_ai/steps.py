@@ -1,5 +1,9 @@
 """Runs the operations of an agent as steps: model requests, tool calls and waits for events.
 
+A *job* is one run of a durable function. A *step* (`flows.record`) is a call whose result the job
+stores. When the job's code runs again after a restart, each step is checked against the stored one
+by its name and its *key*, and a job whose steps differ pauses.
+
 The name and the key of a step are stored, so changing how they are made would pause running jobs.
 """
 
@@ -57,7 +61,8 @@ class StepBackend(durable_exec.JournalCallableOperationBackend[Options | None]):
             return await body()
 
         contexts = [part for part in cache_key if isinstance(part, RunContext)]
-        # The messages would be no stable key, as jobs of earlier releases have random ids in them.
+        # The key is the id of the tool call, or else the prompt. The run's messages would be no
+        # stable key, because in jobs of earlier releases they contain random ids.
         key = [context.tool_call_id or _key_of(context.prompt) for context in contexts]
 
         for context in contexts:
@@ -122,6 +127,8 @@ def check_options(options: Options) -> None:
 
 
 async def _record(name: str, body: _Body, key: object, options: Options) -> object:
+    """Run `body` as a step. `options` are those of `flow`, such as retries."""
+
     async def step() -> object:
         restore_threads()
         note_step_loop()
@@ -136,7 +143,10 @@ async def _record(name: str, body: _Body, key: object, options: Options) -> obje
 
 
 def _is_request_with_fallback(operation_id: durable_exec.DurableOperationId) -> bool:
-    """Return False also if the job's own code streams the request, as with `run_stream`."""
+    """Return whether an operation is an unstreamed request to a `FallbackModel`.
+
+    A request is streamed if the job's own code asks for that, as with `run_stream`.
+    """
     if not isinstance(operation_id, durable_exec.ModelRequestId) or operation_id.streaming:
         return False
     return streaming.has_fallback(streaming.model_of_run.get())

@@ -2,6 +2,9 @@
 
 Responses are streamed where that changes nothing else. A `FallbackModel` is not streamed, because
 pydantic-ai then skips its checks of a response. Its text is emitted once the response is accepted.
+
+A *job* is one run of a durable function. `flows.emit` adds a value to the job's output, which
+clients read with `job.stream()`.
 """
 
 from __future__ import annotations
@@ -16,6 +19,7 @@ from pydantic_ai.models.fallback import FallbackModel
 
 from holon_actors import flows
 
+# The model of the agent run that is in progress in a job. `HolonDurability.wrap_run` sets it.
 model_of_run: ContextVar[object] = ContextVar("holon_model_of_run", default=None)
 
 

@@ -1,5 +1,8 @@
 """Keeps the threads of pydantic-ai out of a job's own code, but not out of its steps.
 
+A *job* is one run of a durable function. Its own code has to be repeatable, and runs on a special
+event loop. Everything else happens in *steps*, whose results the job stores.
+
 pydantic-ai calls sync functions in a thread, and a job pauses if its code waits for one. So during
 a run, pydantic-ai gets a placeholder as its executor. It then calls `loop.run_in_executor`, which
 the job's loop carries out in place. A step inherits the context of the job's code, and so has to
@@ -20,6 +23,7 @@ from holon_actors import flows
 # It never starts a thread, as the loop of a job ignores the executor that it is given.
 _PLACEHOLDER = ThreadPoolExecutor()
 
+# The context variables from before the agent's run, which have the user's executor.
 _context_before_run: ContextVar[Context] = ContextVar("holon_context_before_run")
 
 

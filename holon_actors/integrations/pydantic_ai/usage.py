@@ -1,5 +1,8 @@
 """Stores what a tool adds to `ctx.usage`, so that a replay adds it too.
 
+In a durable *job*, each tool call is a *step*, whose result is stored. A *replay* runs the job's
+code again after a restart, with the stored results in place of the calls.
+
 A tool may run another agent with `usage=ctx.usage`. A replay skips the tool, so the run's usage
 and its limits would differ. The tool therefore gets a copy of the usage, and the increase is stored
 with its result or error. The job's code then adds that to the run, in the first run and in replays.
@@ -14,7 +17,8 @@ from typing import Any
 from pydantic import TypeAdapter
 from pydantic_ai import RunContext, RunUsage
 
-# A key of the stored result, or an attribute of the stored error. Another form needs another name.
+# The name under which the added usage is stored: as a key beside the result, or as an attribute of
+# the error. A change of that format needs a new name.
 _STORED_USAGE = "holon_usage_1"
 _ADAPTER = TypeAdapter(RunUsage)
 
@@ -52,6 +56,7 @@ class ToolUsage:
         return stored
 
     async def _call_with_copy(self, call_tool: Callable[[], Awaitable[object]]) -> object:
+        """Call the tool with a copy of the run's usage, and note in `_added` what it adds."""
         before = deepcopy(self._of_run) + self._added
         after = deepcopy(before)
         self._tool_context.usage = after
