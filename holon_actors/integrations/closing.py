@@ -1,4 +1,4 @@
-"""The end of clients that are used in an `async with` block."""
+"""A base class for clients that are closed when their `async with` block exits."""
 
 from __future__ import annotations
 

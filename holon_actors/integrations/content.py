@@ -2,6 +2,10 @@
 
 A `Format` is JSON, msgpack or plain bytes. Content that cannot be read raises `ContentError`, whose
 message is fit for the sender.
+
+A `ResultEncoder` turns a flow's result into JSON values, by the flow's return type. JSON has no
+bytes, so a string that was written for bytes is *marked* with a prefix when it is read: see
+`typed_values.json_values`.
 """
 
 from __future__ import annotations
@@ -38,6 +42,7 @@ class Format:
 
 
 def _read_json(body: bytes, exact: bool) -> Any:
+    """Parse a JSON body. Raises `ContentError`. `Format` explains `exact`."""
     if not exact and not _may_overflow(body):
         try:
             return from_json(body, allow_inf_nan=False)
@@ -78,11 +83,12 @@ def _text_of(body: bytes) -> str:
 def _may_overflow(text: bytes) -> bool:
     """Return whether JSON text may have a number that is too large for a float.
 
-    Such a number has an exponent of three digits, or hundreds of digits. Turning all digits into
-    zeros and searching for those two shapes is several times as fast as a regular expression.
+    Such a number has an exponent of three digits, or hundreds of digits. All digits are first
+    turned into zeros, so that `1E+999` becomes `0e000`, and two plain searches find both cases.
+    That is several times as fast as a regular expression.
     """
-    shape = text.translate(_SHAPES, b"+")
-    return b"0e000" in shape or _MANY_DIGITS in shape
+    with_zeros = text.translate(_SHAPES, b"+")
+    return b"0e000" in with_zeros or _MANY_DIGITS in with_zeros
 
 
 _SHAPES = bytes.maketrans(b"123456789E", b"000000000e")
@@ -149,5 +155,6 @@ def plain_json(text: str) -> Any:
 JSON = Format("application/json", _read_json, _write_json)
 MSGPACK = Format("application/msgpack", _read_msgpack, _write_msgpack)
 BYTES = Format("application/octet-stream", lambda body, _: body, _write_bytes)
-# `UNTYPED` also writes results that were encoded before they were stored.
+# The encoder for values without a declared type. It also writes results that were converted to
+# plain values before they were stored.
 UNTYPED = ResultEncoder(Any)

@@ -1,7 +1,8 @@
 """Marks the errors that a flow gets from an unavailable store, such as that of its rate limit.
 
-A consumer does not count such an error as a failed attempt, because its message is not the cause.
-The mark is a note on the exception, so the error keeps its class.
+A Kafka or Redis consumer does not count such an error as a failed attempt, because the record that
+it was processing is not the cause. The mark is a note on the exception, so the error keeps its
+class.
 """
 
 from __future__ import annotations
