@@ -18,8 +18,9 @@ if TYPE_CHECKING:
     from prometheus_client.metrics_core import Metric as Family
 
 
-_WAIT_S = 0.2  # for the collectors of the default registry, which may do I/O
-_ADDITIVE = ("counter", "histogram", "summary")
+# How long a scrape waits for the collectors of the default registry, which may do I/O.
+_WAIT_S = 0.2
+_ADDITIVE = ("counter", "histogram", "summary")  # the types whose values add up over processes
 
 _log = logging.getLogger("holon_actors")
 
@@ -101,7 +102,9 @@ class ApplicationTotals:
     def add(self, texts: Iterable[str], pid: int | None) -> None:
         """Add the metrics of a process. Without `pid`, only those that are added up."""
         for text in texts:
-            family = next(_parsed(text), None)  # a second one has the times of creation
+            # The text may parse as two families. The second has only the `_created` times, and is
+            # ignored.
+            family = next(_parsed(text), None)
             if family is None:
                 continue
             if pid is None and family.type not in _ADDITIVE:

@@ -1,11 +1,12 @@
 """Describes metrics, and collects their values at one moment.
 
-A part of the system declares its metrics as constants, and has a function that adds their values
-to `Readings`. Nothing is counted twice for that: the function reads the state that the part has
-anyway. `Readings.text()` is the text format of Prometheus, which needs no library.
+A part of the system declares its metrics as constants, and has a function that adds their current
+values to a `Readings` object. That function reads the state that the part keeps anyway, so metrics
+need no counters of their own. `Readings.text()` is the text format of Prometheus, which needs no
+library.
 
-Values with the same labels add up, so that the readings of several systems in one process can be
-taken together. Of a metric with `largest`, such as an age, the highest value is kept.
+Values with the same labels add up, so that the readings of several actor systems in one process can
+be combined. For a metric with `largest`, such as an age, the highest value is kept instead.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ class Distribution:
 
     bounds: Sequence[float]  # the upper bounds of the buckets
     counts: Sequence[int]  # by bucket, with one more for the values above all bounds
-    total: float
+    total: float  # the sum of all observed values
 
     def __add__(self, other: Distribution) -> Distribution:
         counts = list(map(add, self.counts, other.counts))
@@ -110,10 +111,11 @@ class Readings:
         return "\n".join([*lines, ""]) + "".join(foreign_texts)
 
 
-Source: TypeAlias = Callable[[Readings], None]
+Source: TypeAlias = Callable[[Readings], None]  # a function that adds its part's values
 
 
 def _samples(metric: Metric, labels: tuple[str, ...], value: Value) -> Iterator[str]:
+    """Yield the lines of one value in the text format. A histogram has a line for each bucket."""
     pairs = [f'{n}="{_escaped(text)}"' for n, text in zip(metric.labels, labels, strict=True)]
     braces = f"{{{','.join(pairs)}}}" if pairs else ""
     if not isinstance(value, Distribution):

@@ -1,8 +1,8 @@
 """Records spans: what a part of a program did within a trace, and how long it took.
 
-An actor system with tracing on has a `Tracer`, and otherwise None. Every part that
-makes spans looks there, and at `current_trace`, which shows to which trace the running code
-belongs.
+A *trace* is all the work that one request or message causes, and a *span* is one piece of that
+work. An actor system with tracing on has a `Tracer`, and otherwise None. Code that makes spans gets
+the tracer from its system, and reads in `current_trace` to which trace it belongs.
 
 Whether a trace is recorded is decided where it starts. Everything that the trace causes is then
 recorded too, also on other hosts, which receive the decision with the trace's context.
@@ -24,8 +24,8 @@ from holon_actors.util.values.secret_errors import without_secrets
 from holon_actors.util.wire_names import wire_named
 
 Attributes: TypeAlias = Mapping[str, str | int | float]
-# A run of a flow's node; a message in its handler; a call that came in, and one that went out; a
-# durable job.
+# "node" is a run of one part of a flow, and "message" an actor's handling of a message. "served" is
+# a call that came in, and "call" one that went out. "job" is a durable job.
 SpanKind: TypeAlias = Literal["node", "message", "served", "call", "job"]
 
 # If only a sample of traces is recorded, these limit the recorded messages of one second, in total
@@ -34,7 +34,8 @@ MESSAGES_MAX = 2_000
 MESSAGES_PER_TRACE = 500
 _NONE: Attributes = MappingProxyType({})
 _PAUSE = 10_000  # how many messages are skipped before the next trace, once the limit is reached
-_TURN = 64  # messages that an actor handles in one turn, at most
+# The most messages that an actor handles in a row, which is called a *turn*.
+_TURN = 64
 
 
 @wire_named("holon_actors.tracer.SpanRecord")
@@ -105,14 +106,15 @@ class Tracer:
         self.clock = clock
         # Name and attributes of the spans of messages, by actor and class of the message.
         self.labels: dict[tuple[int, type], tuple[str, Attributes]] = {}
-        self._origin_s = wall - clock()
-        # The end of the current second, and the messages recorded in it, in total and by trace.
-        self._period_ends = 0.0
-        self._recorded = 0
-        self._messages: dict[str, int] = {}
+        self._origin_s = wall - clock()  # added to a time of `clock`, this gives the time of day
+        self._period_ends = 0.0  # the end of the current second
+        self._recorded = 0  # the messages that were to be recorded in this second
+        self._messages: dict[str, int] = {}  # the same, by the id of the trace
         # How many messages are left until the next one that starts a trace. Actors count them a
         # turn at a time, so this may fall below 0, and the next gap is then that much shorter.
         self.left: float = math.inf if sample <= 0 else 0
+        # The factor with which `begin` turns a random number into the gap between two traces. The
+        # gaps have a geometric distribution.
         self._scale = 0.0 if not 0 < sample < 1 else 1 / math.log(1 - sample)
 
     def begin(self) -> TraceContext | None:
@@ -143,6 +145,7 @@ class Tracer:
         return count <= MESSAGES_PER_TRACE
 
     def _has_capacity(self) -> bool:
+        """Count one more message, and return whether this second is still within `MESSAGES_MAX`."""
         now = self.clock()
         if now >= self._period_ends:
             self._period_ends = now + 1.0
