@@ -4,6 +4,9 @@ A leaf of the flow is a box, a composition is a frame around its parts. If the p
 one another (parallel, race, ...), the composition forks to all parts and joins after them. A `when`
 or `loop` is a decision. So every frame has a single entry and a single exit for values, however
 many branches there are.
+
+The graph has a *node* for each function and each composition of the flow, and a *leaf* is a node
+without parts. A *span* is the record of one run of a node.
 """
 
 from __future__ import annotations
@@ -51,6 +54,7 @@ class _Layout:
         self._times = times
         self._total_s = sum(time.own_s for time in (times or {}).values())
         self._ids = {node.id: f"n{number}" for number, node in enumerate(graph.nodes)}
+        # The pairs of nodes in which the first passes its result to the second.
         self._chained = {(edge.source, edge.target) for edge in graph.edges}
         self._parts: defaultdict[str, list[FlowNode]] = defaultdict(list)
         for node in graph.nodes:

@@ -1,4 +1,7 @@
-"""Writes a drawing as a Mermaid flowchart."""
+"""Writes a drawing as a Mermaid flowchart.
+
+A `Drawing` is a diagram of boxes, frames and arrows that is independent of any format.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +10,8 @@ from collections.abc import Iterator
 
 from holon_actors.viz.drawing import Arrow, Box, Drawing, Item, Subgraph
 
-# All other characters below U+0080 may have a meaning in Mermaid, Markdown or HTML.
+# Beside letters and digits, only these ASCII characters are written as they are. All others may
+# have a meaning in Mermaid, Markdown or HTML.
 PLAIN = frozenset(" .,:()=-+/'")
 # Some versions of Mermaid read a label as Markdown. This matches the start of a list or of a link.
 # Each alternative has two groups: the text before the character to mask, and that character.
@@ -31,6 +35,7 @@ def quote(*lines: str) -> str:
 
 
 def _masked(match: re.Match[str]) -> str:
+    """Return a match of `LIST_OR_LINK` with its special character as a numbered entity."""
     before, character = (group for group in match.groups() if group is not None)
     return f"{before}#{ord(character)};"
 

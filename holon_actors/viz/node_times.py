@@ -1,7 +1,8 @@
 """Sums up the spans of a trace per node of the flow, to show where the time went.
 
-A *span* is one run of a node. A node's *own time* is the time in which none of its parts was
-running. Parts that overlap count once, so own times never exceed the elapsed time.
+A *node* is a function within the flow, or a composition whose *parts* are other nodes. Its *path*
+identifies it, and a *span* is one run of it. A node's *own time* is the time in which none of its
+parts was running. Parts that overlap count once, so own times never exceed the elapsed time.
 """
 
 from __future__ import annotations
@@ -71,6 +72,7 @@ def _covered(intervals: list[tuple[float, float]]) -> float:
 
 
 def _parent_paths(spans: Iterable[Span]) -> dict[str, str]:
+    """Return the path of each node's parent, by the node's own path."""
     paths = {span.id: span.path for span in spans}
     return {
         span.path: paths[span.parent]

@@ -1,6 +1,9 @@
 """Draws running systems: the supervision tree, the mesh, and a Raft group.
 
 The functions take plain values, as the command line gets them from other machines.
+
+The *mesh* is a network of processes, its *nodes*, which offer flows to each other as *services*. An
+*endpoint* is one service on one node.
 """
 
 from __future__ import annotations

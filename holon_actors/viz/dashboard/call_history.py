@@ -4,6 +4,8 @@ An engine counts the calls of each flow in *intervals* of `INTERVAL_S` seconds, 
 clock. The dashboard keeps them for each engine, renumbered on the dashboard's clock. From these it
 computes a flow's *figures* (counts, rates and percentiles), their *course* over time, and alerts.
 A parameter `parts` is a list of such intervals, typically those of one flow on each engine.
+
+An *engine* runs the flows of a process, and a *call* is one run of a flow.
 """
 
 from __future__ import annotations
@@ -16,6 +18,7 @@ from typing import Any
 from holon_actors.runtime.monitoring.call_log import INTERVAL_S, INTERVALS, CallCounts
 
 _POINTS = 60  # The most points in a chart.
+# A chart reaches back at least this many intervals.
 _POINTS_MIN = 15
 
 # An alert compares the last minute with the four before it. Each period starts this many
@@ -35,10 +38,11 @@ Intervals = dict[int, CallCounts]  # by their number on the dashboard's clock
 class EngineHistory:
     """What is known of one engine. `shift` converts its intervals to those of the dashboard."""
 
-    flows: dict[str, Intervals] = field(default_factory=dict)
+    flows: dict[str, Intervals] = field(default_factory=dict)  # by the name of the flow
     failures: dict[str, dict[str, Any]] = field(default_factory=dict)  # the last of each flow
-    running: dict[str, int] = field(default_factory=dict)
+    running: dict[str, int] = field(default_factory=dict)  # the calls in flight, by flow
     since: int | None = None  # the first of the engine's intervals that may still change
+    # added to the number of an engine's interval, it gives the dashboard's
     shift: int | None = None
     # For an engine of an older version: its last counts of all runs and of failed ones, by flow.
     totals: dict[str, tuple[int, int]] = field(default_factory=dict)
@@ -100,11 +104,11 @@ def _between(parts: Iterable[Intervals], first: float, end: float = float("inf")
 
 
 def _first(parts: list[Intervals], now: float, window_s: float) -> int:
-    """Return the first interval of a window, or that of the first call if that is later."""
+    """Return the number of a window's first interval. It is never before that of the first call."""
     last = int(now // INTERVAL_S)
-    of_first_call = min((min(part) for part in parts if part), default=last)
+    first_with_calls = min((min(part) for part in parts if part), default=last)
     window_start = last + 1 - int(window_s // INTERVAL_S)
-    return min(last, max(of_first_call, window_start))
+    return min(last, max(first_with_calls, window_start))
 
 
 def _figures(counts: CallCounts, seconds: float) -> dict[str, Any]:
@@ -158,6 +162,7 @@ def alerts_of(flows: Mapping[str, list[Intervals]], now: float) -> list[dict[str
 
 
 def _alert(parts: list[Intervals], now: float) -> dict[str, Any] | None:
+    """Return the alert for a flow that has failed or become slow in the last minutes, or None."""
     end = now // INTERVAL_S + 1
     recent = _between(parts, end - _RECENT)
     earlier = _between(parts, end - _EARLIER, end - _RECENT)

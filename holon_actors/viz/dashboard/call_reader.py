@@ -2,6 +2,9 @@
 
 Every few seconds the reader looks for the engines of each process, and about once a second it asks
 them for their new counts. It reads only while a page asks for them.
+
+An *engine* runs the flows of a process, and counts their calls. A `Source` is the dashboard's
+connection to one process, and a *page* is a browser tab that shows the dashboard.
 """
 
 from __future__ import annotations
@@ -21,11 +24,11 @@ from holon_actors.viz.dashboard.call_history import EngineHistory
 from holon_actors.viz.dashboard.parts import KINDS
 from holon_actors.viz.dashboard.routes import Source
 
-_ENGINE = KINDS["flows"].actor_class
+_ENGINE = KINDS["flows"].actor_class  # the class name of the actor that speaks for an engine
 _ENGINES_MAX = 50  # for each process
 _FIND_EVERY_S = 5.0
 _READ_EVERY_S = 0.9
-_ASK_S = 2.0
+_ASK_S = 2.0  # the time limit of a question to an engine
 _WAIT_S = 0.4  # A page waits so long for a slow process, and then gets the data of the others.
 
 
@@ -36,8 +39,8 @@ class SeenEngine:
     id: str
     process: str
     source: Source
-    path: str
-    read_at: float
+    path: str  # the path of the engine's actor
+    read_at: float  # when its counts were last read
     described: Mapping[str, Any]  # its last reply to `WatchFlows`
     history: EngineHistory = field(default_factory=EngineHistory)
     is_running: bool = True
@@ -66,7 +69,7 @@ class CallReader:
         self._read_at = -inf
         # By process: when its engines were last looked for. Without an entry, that is due.
         self._found_at: dict[str, float] = {}
-        self._reading: dict[str, asyncio.Task[None]] = {}
+        self._reading: dict[str, asyncio.Task[None]] = {}  # the reads in flight, by process
 
     @property
     def is_complete(self) -> bool:
@@ -108,6 +111,7 @@ class CallReader:
                     del self.engines[engine.id]
 
     async def _read(self, name: str, source: Source) -> None:
+        """Read the engines of the process `name`, after looking for new ones if that is due."""
         try:
             is_search_due = self.clock() - self._found_at.get(name, -inf) >= _FIND_EVERY_S
             if is_search_due:
@@ -130,6 +134,7 @@ class CallReader:
         for path in (await source.ask(FindActors([_ENGINE])))[_ENGINE][:_ENGINES_MAX]:
             with suppress(HolonError):  # the engine has just ended
                 described = (await source.ask(AskActor(path, WatchFlows(), _ASK_S))).value
+                # "calls" has the engine's id. An older engine has none, and is known by its place.
                 engine_id = described.get("calls", f"{name}:{path}")
                 engines.append(SeenEngine(engine_id, name, source, path, self.clock(), described))
         for engine in self.engines.values():

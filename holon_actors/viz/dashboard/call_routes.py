@@ -1,7 +1,9 @@
 """The routes of the Flows view: figures by flow, and the failed and slow calls of one flow.
 
-`call_history` defines figures and their course. A *cause* is a group of failed calls that have
-raised the same class of error at the same place.
+The view is a part of the dashboard's page, and shows the calls (runs of flows) of all engines. A
+flow's *figures* are its counts, rates and percentiles, and their *course* is the figures over time.
+`call_history` computes both from `parts`: the counts of each engine, by interval. A *cause* is a
+group of failed calls that have raised the same class of error at the same place.
 """
 
 from __future__ import annotations
@@ -53,7 +55,8 @@ class CallRoutes:
 
     def __init__(self, reader: CallReader) -> None:
         self._reader = reader
-        # An engine soon replaces a call with a newer one, and its URL should go on working.
+        # The calls that a page has shown. An engine soon replaces a kept call with a newer one, and
+        # this copy keeps the call's URL working.
         self._viewed: dict[_CallKey, dict[str, Any]] = {}
 
     async def _engines(self) -> list[SeenEngine]:
@@ -183,6 +186,7 @@ def _window_of(request: Request) -> float:
 
 
 def _running(engines: list[SeenEngine]) -> Counter[str]:
+    """Return the number of calls in flight on all engines, by flow."""
     return sum((Counter(engine.history.running) for engine in engines), Counter())
 
 
@@ -205,6 +209,7 @@ def _graph(graphs: list[dict[str, Any]]) -> dict[str, Any] | None:
 
 
 def _total(timings: list[dict[str, Any]]) -> dict[str, Any] | None:
+    """Combine the timings of one node from several engines. Returns None if it never ran."""
     runs = sum(timing["runs"] for timing in timings)
     if not runs:
         return None
@@ -249,7 +254,7 @@ def _causes(causes: list[dict[str, Any]]) -> list[dict[str, Any]]:
 
 
 def _slowest(calls: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    """Return the slowest calls with a trace, and the slower ones without."""
+    """Return the slowest calls that have a trace, after a few even slower ones without."""
     calls.sort(key=lambda call: -call["took_s"])
     traced = [call for call in calls if call["traced"]][: _LISTED_MAX // 2]
     limit_s = traced[0]["took_s"] if traced else 0.0

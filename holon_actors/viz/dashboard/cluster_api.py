@@ -1,4 +1,9 @@
-"""The routes for the jobs and workers of a coordinator."""
+"""The routes for the jobs and workers of a coordinator.
+
+A *coordinator* is the actor that hands the jobs of a cluster to its workers. Of several
+coordinators, only one *leads*, and only the leader replies to these questions. A `Source` is the
+dashboard's connection to one actor system.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +22,7 @@ COORDINATOR = "holon_actors.distributed.coordinator.coordinator_actor.Coordinato
 PAGE_SIZE = 50
 # A coordinator of an earlier release cannot search, so the dashboard filters its newest jobs.
 _EARLIER_MOST = 1_000
-_FAILED_SHOWN = 3
+_FAILED_SHOWN = 3  # the number of failed jobs that `facts` lists
 _FIND_EVERY_S = 5.0
 _ASK_S = 3.0
 _Json = dict[str, Any]
@@ -41,7 +46,7 @@ class Cluster:
         self._sources = sources
         self._clock = clock
         self._located: list[tuple[Source, str]] = []  # The system and path of each coordinator.
-        self._found_at = float("-inf")
+        self._found_at = float("-inf")  # when the coordinators were last looked for
 
     async def facts(self) -> _Json:
         """Return whether there is a coordinator, its last failed jobs, and where code differs."""
@@ -70,12 +75,17 @@ class Cluster:
 
     async def workers(self, _request: Request) -> _Json:
         """Return the workers, or None for them if the coordinator is of an earlier release."""
+        # Only a coordinator of an earlier release replies to this question with a list.
         if isinstance(await self._ask("DescribeJobs", 0, offset=0), list):
             return {"workers": None, "differences": []}
         workers = await self._ask("DescribeWorkers")
         return {"workers": workers, "differences": code_differences(workers)}
 
     async def _search(self, text: str, status: str, offset: int, most: int) -> _Json:
+        """Return up to `most` matching jobs from `offset` on.
+
+        "searched" is the number of newest jobs that were searched, or None if all were.
+        """
         reply = await self._ask("DescribeJobs", most, offset=offset, text=text, status=status)
         if not isinstance(reply, list):
             return {"jobs": reply["jobs"], "has_more": reply["has_more"], "searched": None}
@@ -119,6 +129,7 @@ class Cluster:
         return self._located
 
     async def _coordinators_of(self, source: Source) -> list[tuple[Source, str]]:
+        """Return the coordinators of one system, or the last known ones if it does not respond."""
         try:
             paths_by_class = await source.ask(FindActors([COORDINATOR]), _ASK_S)
         except HolonError:

@@ -1,4 +1,8 @@
-"""Translates the commands of a page, such as "stop this actor", to the admin protocol."""
+"""Translates the commands of a page, such as "stop this actor", to the admin protocol.
+
+A *page* is a browser tab that shows the dashboard. The *admin protocol* is the set of requests that
+the actor `/system/admin` of every actor system serves.
+"""
 
 from __future__ import annotations
 

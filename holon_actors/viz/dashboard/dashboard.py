@@ -1,4 +1,9 @@
-"""`Dashboard`: a page that shows a running system."""
+"""`Dashboard`: a page that shows a running system.
+
+This module has the settings and the life cycle, and `server` handles the requests. The dashboard
+reads each actor system through a `Source`, which is a connection to it, and reads durable jobs from
+a *store*, which is their database.
+"""
 
 from __future__ import annotations
 
@@ -86,7 +91,7 @@ class Dashboard(Lifecycle):
         self._tokens = BearerTokens(tokens)
         self._server: PageServer | None = None
         self._runner: web.AppRunner | None = None
-        self._turn = asyncio.Lock()  # a stop waits for a start that is running
+        self._turn = asyncio.Lock()  # held by `start` and `stop`, so that they do not overlap
 
     async def start(self) -> None:
         """Start listening. Raises `EndpointInUse`, an `OSError`, if the port is taken,

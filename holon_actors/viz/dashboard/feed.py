@@ -1,5 +1,9 @@
 """Decides what a page is sent: which changes, how many, and how often.
 
+A *page* is a browser tab that shows the dashboard. The actor system keeps a *table* of its actors,
+whose *revision* rises as they change. Its *parts* are its engines, mesh nodes, coordinators and
+Raft members.
+
 A `Look` is what a system has replied at one time, and the *news* is the part of it that a page does
 not have yet. A `Cursor` records what the page has. The page sends it back when it reconnects, and
 then misses nothing. So the server keeps nothing for pages that are gone.
@@ -13,10 +17,12 @@ from typing import Any, Self
 
 from holon_actors.actors.admin import ActorChanges, LoopBlocked, SystemEventPage, SystemLogPage
 
-PAUSE_S = 1.0
+PAUSE_S = 1.0  # the shortest regular pause between two looks
 PAUSE_MAX_S = 60.0
-# A walk over all actors takes at most this share of the system's time.
+# A look makes the system visit all its actors. The pause is long enough that this takes at most
+# this share of the system's time.
 _WALK_SHARE = 0.05
+# The pause also keeps the changed rows that are sent below this rate.
 _ROWS_PER_S = 5_000
 # The directory that Python and its packages are in.
 _LIBRARY = re.compile(r"^.*[/\\](?:site-packages|lib[/\\]python3\.\d+)[/\\]")
@@ -45,6 +51,7 @@ class Cursor:
 
     def at(self, table: str) -> Self:
         """Return this cursor, or an empty one if `table` is of a restarted or another system."""
+        # A table is named PREFIX.NUMBER, and all tables of one running system share the prefix.
         same = self.table.rpartition(".")[0] == table.rpartition(".")[0]
         return self if same else replace(self, table="", revision=0, event=0, line=0)
 
@@ -74,7 +81,7 @@ class Feed:
         # The parts take longest to read. The first look leaves them out, so that the page has
         # something to show at once.
         self.wants_parts = False
-        self._sent: dict[str, Any] = {}
+        self._sent: dict[str, Any] = {}  # the parts as the page has last received them, by name
 
     def news(self, look: Look) -> dict[str, Any]:
         """Return what the page lacks, as the types of JSON."""
@@ -82,6 +89,7 @@ class Feed:
         if look.actors is not None:
             earlier = self.cursor
             self.cursor = earlier.at(look.actors.table)
+            # "anew" is true if the cursor was reset, so that what the page has is outdated.
             news["anew"] = self.cursor is not earlier
             news["actors"] = self._actors(look.actors)
         if look.events is not None:
@@ -104,6 +112,7 @@ class Feed:
         return news
 
     def _actors(self, changes: ActorChanges) -> dict[str, Any]:
+        """Return the news about actors, and adapt the pause to how costly they were."""
         rows = len(changes.changed)
         self.pause_s = min(
             max(PAUSE_S, changes.took_s / _WALK_SHARE, rows / _ROWS_PER_S), PAUSE_MAX_S

@@ -1,12 +1,14 @@
 """Decides who may read the pages, and who may change the system.
 
-The dashboard listens at loopback only, and serves the user that runs it and root, as the local
-socket of a system does. Linux reports the owner of a connection; elsewhere all users of the machine
-are served.
+The dashboard listens on loopback only. It serves two users: the one that runs it, and root. The
+local socket of an actor system has the same rule. Linux reports which user owns a connection, in
+the *tables* `/proc/net/tcp` and `/proc/net/tcp6`. On other platforms all users of the machine are
+served.
 
-A web page from elsewhere can still send requests there from the user's browser. It cannot read the
-responses unless it has made its own name point to loopback (DNS rebinding), so requests have to
-name loopback as their host. Changes need a token, which no other page has.
+A foreign web page can still send requests to the dashboard from the user's browser. That page
+cannot read the responses, unless it has made its own host name point to loopback (DNS rebinding).
+To prevent that, a request must name loopback in its `Host` header. Changes need a token, which no
+foreign page has.
 """
 
 from __future__ import annotations
@@ -30,8 +32,8 @@ HEADERS = {
     "X-Content-Type-Options": "nosniff",
 }
 
-_READS_MAX = 5
-_USER_COLUMN = 6  # In a line of the table, counted from the local address.
+_READS_MAX = 5  # how often the tables are read in search of a connection
+_USER_COLUMN = 6  # the user id's column in a table, counted from that of the local address
 _LOOPBACK = frozenset({"localhost", "127.0.0.1", "[::1]"})
 # A socket of IPv6 can connect to an address of IPv4. Its line has "::ffff:" in front of both ends.
 _MAPPED = "0" * 16 + ("FFFF0000" if sys.byteorder == "little" else "0000FFFF")
@@ -80,6 +82,7 @@ def owner_of(client: tuple[str, int], server: tuple[str, int], table: str) -> in
 
 
 def _hexadecimal(address: tuple[str, int]) -> str:
+    """Return an IPv4 address and a port as the tables write them, such as "0100007F:0D48"."""
     host, port = address
     return f"{int.from_bytes(ip_address(host).packed, sys.byteorder):08X}:{port:04X}"
 

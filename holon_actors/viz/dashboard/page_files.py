@@ -33,7 +33,11 @@ def page_files() -> dict[str, tuple[bytes, str]]:
 
 
 def _add_module(path: Path, modules: dict[Path, str]) -> str:
-    """Add a module after those that it imports. Returns the constant that has its exports."""
+    """Add the script of a JavaScript module to `modules`, after the modules that it imports.
+
+    The script runs the module in a function, and puts its exports in a constant. Returns the name
+    of that constant.
+    """
 
     def replace_import(statement: re.Match[str]) -> str:
         names, file = statement.groups()

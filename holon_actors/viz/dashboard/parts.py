@@ -2,6 +2,8 @@
 
 Each part is an actor of Holon's that describes itself when asked. The reader finds these actors by
 the names of their classes, and imports the class of a question only if there is such an actor.
+
+The dashboard shows the parts beside the actors. A `Source` is its connection to one actor system.
 """
 
 from __future__ import annotations
@@ -56,11 +58,11 @@ class PartsReader:
     def __init__(self, source: Source, clock: Callable[[], float]) -> None:
         self._source = source
         self._clock = clock
-        self._turn = asyncio.Lock()
+        self._turn = asyncio.Lock()  # held during a read, which other pages then share
         self._parts: dict[str, Any] = {}
         self._read_at = self._found_at = float("-inf")
         self._paths_by_part: dict[str, list[str]] = {}
-        self._facts: dict[str, Any] = {}
+        self._facts: dict[str, Any] = {}  # the system's identity, and its nodes and links
 
     async def read(self) -> dict[str, Any]:
         """Return the parts by name. Raises `HolonError` if the system does not respond."""
@@ -71,6 +73,7 @@ class PartsReader:
             return self._parts
 
     async def _read(self) -> dict[str, Any]:
+        """Ask each part to describe itself. The parts are looked for only every `_FIND_EVERY_S`."""
         if self._clock() - self._found_at >= _FIND_EVERY_S:
             classes = [kind.actor_class for kind in KINDS.values()]
             paths = await self._source.ask(admin.FindActors(classes))

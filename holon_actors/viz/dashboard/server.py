@@ -2,6 +2,10 @@
 
 It serves the page's files, the JSON routes of the views, and a stream of *news*: the changes of
 actors, events and log lines. `feed` decides what that stream has, and `guards` who may ask.
+
+A *page* is a browser tab that shows the dashboard, and a *view* is one of its screens. A `Source`
+is the connection to the actor system of one process. A `Look` is what that system has replied at
+one time, and a `Cursor` records how much of it a page already has.
 """
 
 from __future__ import annotations
@@ -45,15 +49,17 @@ from holon_actors.viz.dashboard.routes import (
 )
 
 _WAIT_S = 0.5  # A page waits so long for fresh facts.
-_Read = Callable[[], Awaitable[Mapping[str, Any]]]
+_Read = Callable[[], Awaitable[Mapping[str, Any]]]  # the function `facts` of an `Api`
 
 PAGES_MAX = 50  # The most pages that may be open at a time.
 _BODY_MAX = 1_000_000
-_UNREAD_MAX = 20
-# Classes of actors whose messages have the inputs of flows and entities.
+_UNREAD_MAX = 20  # the most messages of an actor's mailbox that are shown
+# Matches the classes of Holon's own actors outside of `holon_actors.actors`. Their messages contain
+# the inputs of flows and entities.
 _WITH_INPUTS = re.compile(r"holon_actors\.(?!actors\.)")
 _CONNECTIONS = (Path("/proc/net/tcp"), Path("/proc/net/tcp6"))
-# Without the second header, nginx holds the events back until its buffer is full.
+# The headers of an event stream. Without `X-Accel-Buffering`, nginx holds the events back until its
+# buffer is full.
 _OF_STREAMS = {"Content-Type": "text/event-stream", "X-Accel-Buffering": "no", **HEADERS}
 _Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
@@ -139,6 +145,8 @@ class PageServer:
         return application
 
     def _handler(self, route: Route) -> _Handler:
+        """Return the aiohttp handler of a JSON route, which checks the token if required."""
+
         async def respond(request: web.Request) -> web.Response:
             allowed = self._allows(request)
             if route.control and not allowed:
@@ -166,6 +174,7 @@ class PageServer:
         return name, sources[name]
 
     async def _look(self, query: Mapping[str, str], feed: Feed) -> Look:
+        """Ask the process that `query` names for what the page of `feed` lacks."""
         try:
             name, source = self._process(query)
         except RequestRefused as error:
@@ -208,6 +217,7 @@ class PageServer:
         return news | {"cursor": str(feed.cursor)}
 
     async def _pause(self, seconds: float) -> None:
+        """Sleep for `seconds`, or until the server ends."""
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 await self._ended.wait()
@@ -245,8 +255,10 @@ class PageServer:
         return web.json_response(await self._ask(request, command))
 
     async def _ask(self, request: web.Request, question: Any) -> dict[str, Any]:
-        """Return the system's reply. A rejection is a reply, too: browsers log a status of
-        400 or more as an error of the page.
+        """Return the system's reply as a dict, or `{"error": text}` if the request has failed.
+
+        Such an error is sent with the status 200, because browsers log any status from 400 on as an
+        error of the page.
         """
         try:
             _, source = self._process(request.query)
@@ -273,6 +285,7 @@ class _Guard:
         return ""
 
     async def _is_ours(self, transport: asyncio.Transport | None) -> bool:
+        """Return whether the client of a connection is this process's user or root."""
         if transport is None:  # the client has gone
             return False
         if transport not in self._ours:

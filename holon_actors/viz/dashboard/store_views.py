@@ -1,5 +1,8 @@
 """The routes for a store: `GET /api/store/VIEW`, and `POST /api/store/command`.
 
+A *store* is the database of durable jobs, schedules and entities (actors with stored state). A
+request has *control rights* if it comes with a valid token.
+
 Every response has `store` (its name) and `now` (its time). Instead of the data, it has
 `unreachable` if the store does not respond, or `error` if the request cannot be served.
 
@@ -43,7 +46,7 @@ from holon_actors.jobs import FINISHED, STATUSES
 from holon_actors.storage.store import Store, StoreFailure
 from holon_actors.viz.dashboard.routes import Api, Request, Route, Shown
 
-PAGE = 50
+PAGE = 50  # the rows in one page of a list
 
 _FILTERS = frozenset({"prefix", "status", "flow", "key", "tag"})
 
@@ -51,6 +54,7 @@ Query = Mapping[str, str]
 Data = dict[str, Any]
 
 _PROBE_S = 5.0  # The time limit for checking whether the store responds.
+# The time limit of a view or a command.
 _REQUEST_S = 20.0
 # How long a job is kept that is cancelled before it starts. `holon jobs` has the same default.
 _RETENTION_S = 7 * 86_400.0
@@ -135,6 +139,7 @@ async def _letters(jobs: JobStore, query: Query, with_values: bool) -> Data:
 
 
 def _message(message: Plain, with_values: bool) -> dict[str, Any]:
+    """Describe a message or an event: its class, and with `with_values` also its value."""
     return {"class": message.type, "value": json_text(message.value) if with_values else None}
 
 
@@ -178,6 +183,7 @@ async def _change_many_jobs(jobs: JobStore, command: Mapping[str, Any]) -> dict[
 
 
 async def _selected(jobs: JobStore, command: Mapping[str, Any]) -> JobFilter:
+    """Return the jobs that a command's `ids` or `filter` selects. Raises `ValueError`."""
     match command.get("ids"), command.get("filter"):
         case list(ids), None if all(isinstance(job_id, str) for job_id in ids):
             return JobFilter(ids=frozenset(ids))
@@ -251,6 +257,10 @@ class _Views:
         advice: str = "",
         limit_s: float | None = _REQUEST_S,
     ) -> Data:
+        """Run `work`, and return its data with the store's name and time, or why it has failed.
+
+        `advice` is appended to the reason if the store stops responding during the work.
+        """
         try:
             about = {"store": self.name, "now": await _time_of(self._store)}
         except (StoreFailure, ConfigError) as error:
@@ -345,6 +355,7 @@ _VIEWS: Mapping[str, Callable[[JobStore, Query, bool], Awaitable[Data]]] = {
 
 
 async def _carry_out(jobs: JobStore, command: Any) -> Data:
+    """Run a command for one job or dead letter, and return the message for the page."""
     match command:
         case {"do": "cancel" | "terminate" as verb, "id": str(job_id)}:
             stop = jobs.cancel if verb == "cancel" else jobs.terminate

@@ -1,5 +1,8 @@
 """Decides where a debugged flow stops, and what a step means.
 
+A *node* is one part of a flow: a function, or a *composition* of other nodes, such as a pipe. A
+`NodeRun` is one run of a node.
+
 Nodes report that they are entered or have failed, and `Control` replies whether they pause. It does
 no I/O and no waiting. The rules:
 
@@ -48,6 +51,7 @@ class _Step:
         """Return whether a node comes after `run`, at the same level or further out."""
         if not self.run.has_ended or entered.parent is None:
             return False
+        # `line()` yields a run and the runs that enclose it.
         return any(entered.parent is around for around in self.run.line() if around is not self.run)
 
     def ends_at(self, entered: NodeRun) -> bool:
@@ -62,10 +66,10 @@ class Control(Generic[W]):
     def __init__(self, history_max: int, *, stop_first: bool) -> None:
         self.history: deque[NodeRun] = deque(maxlen=history_max)
         self.pauses: deque[Pause[W]] = deque()
-        self._stop_first = stop_first
-        self._pause_next = False
-        self._steps: list[_Step] = []
-        self._entered = 0
+        self._stop_first = stop_first  # whether to pause at the very first node
+        self._pause_next = False  # set by `pause_next`, until the next node is entered
+        self._steps: list[_Step] = []  # the steps that have not ended yet
+        self._entered = 0  # the number of nodes that were entered so far
 
     # --- what nodes report ---
 
@@ -108,6 +112,7 @@ class Control(Generic[W]):
         self._pause_next = True
 
     def _step_reason(self, run: NodeRun) -> str:
+        """Return why a node pauses although it has no breakpoint, or "" if it runs on."""
         if self._pause_next:
             self._pause_next = False
             return "pause"

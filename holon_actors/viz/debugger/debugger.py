@@ -1,4 +1,9 @@
-"""`Debugger`: runs a flow, stops it at breakpoints, and steps through it."""
+"""`Debugger`: runs a flow, stops it at breakpoints, and steps through it.
+
+A *node* is one part of a flow: a function, or a composition of other nodes. This module has the
+commands. `Control` decides where the flow pauses, `PausingRunner` runs the nodes and makes them
+wait, and `Launched` is the task or thread in which the flow runs.
+"""
 
 from __future__ import annotations
 
@@ -73,10 +78,12 @@ class Debugger:
         self._launched: Launched | None = None
         # Once the flow has finished, this is (True, result) or (False, error).
         self._outcome: tuple[bool, Any] | None = None
+        # The futures of the callers that wait for the next pause, or for the end.
         self._waiting: list[asyncio.Future[DebugState]] = []
         self._begin(stop_first=False)
 
     def _begin(self, *, stop_first: bool) -> None:
+        """Reset the state for a new run."""
         self._outcome = None
         # A recording must report an edit even if the history has dropped that run.
         self._first_edited: NodeRun | None = None
@@ -304,6 +311,7 @@ class Debugger:
     def _go_on(
         self, command: str, *, step: bool = False, into: bool = False, out: bool = False
     ) -> Awaitable[DebugState]:
+        """End the current pause, and return an awaitable for the next. `command` is for errors."""
         self._check_paused(command)
         self._check_loop()
         with self._runner.lock:
@@ -342,6 +350,7 @@ class Debugger:
             pass
 
     def _changed(self) -> None:
+        """Give the state to the callers that wait, if the flow has paused or finished."""
         state = self.state
         if state.status == "running":
             return

@@ -1,4 +1,9 @@
-"""Starts a debugged flow where an engine would run it."""
+"""Starts a debugged flow where an engine would run it.
+
+An *engine* runs flows in production: on the event loop, in a thread or in a process, by the flow's
+*isolation* setting. The debugger needs no engine, and makes the same choice here. Each node of the
+flow runs through the `PausingRunner`, which can stop it.
+"""
 
 from __future__ import annotations
 
@@ -65,6 +70,7 @@ class Launched:
                 self._cancel()
 
     async def _drive(self, running: Coroutine[Any, Any, Any]) -> None:
+        """Await the flow on the debugger's own event loop, and report its outcome."""
         # `_cancel` is set only here, because a task that is cancelled before its first step would
         # never report its end.
         task = asyncio.current_task()
@@ -86,6 +92,7 @@ class Launched:
         call: Callable[[Any], Any],
         value: Any,
     ) -> None:
+        """Call `run(call, value)` in this thread, and report its outcome to the debugger's loop."""
         with using_clock(PausedClock(current_clock())):
             outcome = run(call, value)
         with suppress(RuntimeError):  # the loop has closed, and no caller is left

@@ -1,5 +1,8 @@
 """Runs a synchronous composition of an async flow in a thread, and its functions on the loop.
 
+A *composition* is a flow that is made of other flows, such as `parse | check`. It is synchronous if
+all of them are, and may still be a part of an async flow.
+
 Without a debugger, such a composition runs on the event loop. A pause between two of its functions
 would block that loop, so here it blocks a thread. The functions themselves still run on the loop,
 and see the same thread and context variables as without a debugger.
@@ -29,7 +32,8 @@ class LoopCalls:
         self, loop: asyncio.AbstractEventLoop, context: Context, takes_functions: bool
     ) -> None:
         self._context = context
-        # False for a stage with an isolation of its own, whose functions may block the loop.
+        # Whether the functions are to be called on the loop. False for a part of the flow that asks
+        # for a thread or a process of its own, because its functions may block.
         self.takes_functions = takes_functions
         self.loop = loop
 
@@ -52,6 +56,7 @@ class LoopCalls:
             done.set_result(result)
 
 
+# In a thread of `run_in_thread`, the way back to the event loop that waits for the thread.
 current_loop_calls: ContextVar[LoopCalls | None] = ContextVar("holon_debug_loop", default=None)
 
 

@@ -1,4 +1,8 @@
-"""The runs of the nodes of a debugged flow, and the breakpoints that stop at them."""
+"""The runs of the nodes of a debugged flow, and the breakpoints that stop at them.
+
+A *node* is one part of a flow: a function, or a composition of other nodes, such as a pipe. A node
+may run several times, as in a retry, and has a `NodeRun` for each time.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +29,7 @@ class NodeRun:
     number: int  # from 1, in the order in which nodes were entered
     node: str  # the name of the node
     path: str  # the node's id in `Flow.graph()`
-    value: Any
+    value: Any  # the node's input
     parent: NodeRun | None = field(default=None, repr=False)
     tags: tuple[str, ...] = field(default=(), repr=False)
     flow: Flow[Any, Any] | None = field(default=None, repr=False)  # the node as a flow

@@ -1,5 +1,8 @@
 """Runs the nodes of a debugged flow: reports them to `Control`, and waits where it pauses them.
 
+A *node* is one part of a flow: a function, or a composition of other nodes. `Control` decides at
+which nodes the flow pauses. While a node is paused, the timeouts around it are stopped.
+
 Nodes run in tasks and in threads, so `Control` is used under a lock. A paused node in a task awaits
 its release, and one in a thread blocks its thread. Conditions of breakpoints are the user's code
 and run without the lock.
@@ -24,6 +27,7 @@ from holon_actors.viz.debugger.node_run import Breakpoint, Hit, NodeRun, hit_by,
 from holon_actors.viz.debugger.paused_time import PausedClock, StoppedLimits
 
 Release: TypeAlias = concurrent.futures.Future[None]  # done when the node may go on
+# Timeouts, grouped by the event loop to which they belong.
 _Limits: TypeAlias = tuple[tuple[asyncio.AbstractEventLoop, tuple[asyncio.Timeout, ...]], ...]
 
 # The run of the node whose code is running.
@@ -129,10 +133,15 @@ class PausingRunner:
         return run
 
     def _enter(self, run: NodeRun) -> Pause[Release] | None:
+        """Report that a node is about to run. Return its pause, or None if it runs on."""
         hit = hit_by(tuple(self._breakpoints), run)
         return self._paused(hit, lambda reason: self._control.enter(run, reason, Release()))
 
     def _fail(self, run: NodeRun, error: BaseException) -> Pause[Release] | None:
+        """Report a node's error, and return its pause, if any.
+
+        Only the node that has first raised the error can hit a breakpoint with it.
+        """
         hit = None
         if isinstance(error, Exception) and not run._passes_on(error):
             hit = hit_by_error(tuple(self._breakpoints), run, error)
@@ -163,6 +172,7 @@ class PausingRunner:
     # --- pauses ---
 
     def _block(self, pause: Pause[Release] | None) -> None:
+        """Block this thread until a pause ends, without counting that time towards timeouts."""
         if pause is None:
             return
         clock = current_clock()
@@ -179,6 +189,7 @@ class PausingRunner:
         _note_error(pause)
 
     async def _wait(self, pause: Pause[Release] | None) -> None:
+        """Wait in a task until a pause ends, without counting that time towards timeouts."""
         if pause is None:
             return
         limits = time_limits.get() or ()
@@ -220,6 +231,7 @@ def _limits_around_thread() -> _Limits:
 
 
 def _on_own_loop(call: Callable[[Any], Any], value: Any) -> Any:
+    """Run an async stage on a new event loop in this thread."""
     _outer_limits.set(_limits_around_thread())
     time_limits.set(())  # the limits around the stage belong to another event loop
     return asyncio.run(call(value))

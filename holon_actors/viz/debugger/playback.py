@@ -1,4 +1,8 @@
-"""`Playback`: looks at a recorded run as a debugger looks at a running one. Nothing runs."""
+"""`Playback`: looks at a recorded run as a debugger looks at a running one. Nothing runs.
+
+A `Recording` lists the runs of a flow's *nodes* (its functions and compositions), in the order in
+which they were entered.
+"""
 
 from __future__ import annotations
 

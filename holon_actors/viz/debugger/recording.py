@@ -1,7 +1,8 @@
 """Recordings: a debugged run as JSON, to be looked at later or to become a test case.
 
-Values that have no JSON form are kept as their `repr`. The file has a format number, and files of
-later versions with another one are rejected.
+A recording has the flow's input and outcome, and the run of each *node*, which is a function or a
+composition within the flow. Values that have no JSON form are kept as their `repr`. The file has a
+format number, and a file with another number is rejected.
 """
 
 from __future__ import annotations
@@ -91,14 +92,16 @@ class Recording:
         history = tuple(history)
         succeeded, result = outcome
         edited = edited or next((run for run in history if run.edited), None)
-        problem = "" if edited is None else f"a value was edited at {edited.node!r}"
+        no_case_reason = "" if edited is None else f"a value was edited at {edited.node!r}"
         if not succeeded and not isinstance(result, Exception):
-            problem = "the run was cancelled"
+            no_case_reason = "the run was cancelled"
         plain_value = as_one_input(value)
         is_args = type(plain_value) is Args
         has_input = bool(plain_value.args or plain_value.kwargs) if is_args else True
         if is_args and has_input:
-            problem = problem or "only Args can pass its arguments, and a case has a plain input"
+            no_case_reason = (
+                no_case_reason or "only Args can pass its arguments, and a case has a plain input"
+            )
         if is_args:
             plain_value = without_flow(plain_value)
         recorded_input = repr(value)
@@ -108,13 +111,13 @@ class Recording:
             if succeeded:
                 plain(result)  # raises for a result that a test case cannot have
         except ResultNotJson as error:
-            problem = problem or f"a value is not serializable ({error.reason})"
+            no_case_reason = no_case_reason or f"a value is not serializable ({error.reason})"
         return cls(
             flow=flow,
             input=recorded_input,
             result=_json_or_repr(result) if succeeded else None,
             error=None if succeeded else _error_text(result),
-            no_case=problem,
+            no_case=no_case_reason,
             has_input=has_input,
             runs=tuple(map(RecordedRun.of, history)),
         )

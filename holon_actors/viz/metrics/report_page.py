@@ -1,6 +1,8 @@
 """The report of a run as one page of HTML: a timeline, and the distribution of each node's times.
 
 The plots are SVG, made here: the page has no script and loads nothing.
+
+A *node* is a function or a composition within the flow, and a *span* is one run of a node.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """The report of a flow's run, as text, JSON or an HTML page.
 
-It is computed from the spans of the run's trace. `report_page` draws the page.
+It is computed from the *spans* of the run's trace. A span is one run of a *node*, which is a
+function or a composition within the flow. `report_page` draws the page.
 """
 
 from __future__ import annotations

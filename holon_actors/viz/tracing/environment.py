@@ -16,7 +16,7 @@ _TIMEOUT_S = 10.0
 # The standard gives a timeout in milliseconds, but the SDK for Python reads it as seconds. So a
 # number below this one counts as seconds.
 _MILLISECONDS_MIN = 100
-# The share of traces that each sampler records. That of the last is in `OTEL_TRACES_SAMPLER_ARG`.
+# The share of traces that each sampler records. For None, it is in `OTEL_TRACES_SAMPLER_ARG`.
 _SAMPLERS = {"always_on": 1.0, "always_off": 0.0, "traceidratio": None}
 
 _logger = logging.getLogger("holon_actors")
@@ -117,7 +117,10 @@ def _ratio(default: float) -> float:
 
 
 def _exporter_setting(suffix: str) -> tuple[str, str]:
-    """Return the name and the value of the variable for traces, or else of that for all signals."""
+    """Return the name and the value of `OTEL_EXPORTER_OTLP_TRACES_<suffix>`.
+
+    If that variable is not set, return those of `OTEL_EXPORTER_OTLP_<suffix>`.
+    """
     name = f"OTEL_EXPORTER_OTLP_TRACES_{suffix}"
     if not _value(name):
         name = f"OTEL_EXPORTER_OTLP_{suffix}"

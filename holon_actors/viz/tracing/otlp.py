@@ -17,10 +17,11 @@ if TYPE_CHECKING:
     from holon_actors.telemetry.tracer import SpanRecord
 
 
-EVERY_S = 1.0
-BATCH = 512
+EVERY_S = 1.0  # the interval between two rounds of sending
+BATCH = 512  # the most spans in one request
 WAITING_MAX = 20_000  # spans; if the collector is slower, the oldest are dropped
 CLOSE_S = 30.0
+# OpenTelemetry's kind for each of Holon's kinds of span. All others are "INTERNAL".
 _KINDS = {"served": "SERVER", "call": "CLIENT", "message": "CONSUMER", "job": "CONSUMER"}
 
 _logger = logging.getLogger("holon_actors")
@@ -117,6 +118,7 @@ class OtlpExporter:
         return self._resources[system]
 
     def _converted(self, span: SpanRecord) -> ReadableSpan:
+        """Return a span of Holon's as a span of OpenTelemetry."""
         from opentelemetry.attributes import BoundedAttributes  # noqa: PLC0415
         from opentelemetry.sdk.trace import ReadableSpan  # noqa: PLC0415
         from opentelemetry.trace import (  # noqa: PLC0415
@@ -182,7 +184,10 @@ def _resource_attributes(service: str | None, default_service: str | None) -> di
 
 
 def _encodable(text: str) -> str:
-    """Escape surrogates, as in some file names. The exporter would lose their whole batch."""
+    """Escape lone surrogates, which some file names have.
+
+    One such character would make the exporter lose the whole batch of spans.
+    """
     return text if text.isascii() else text.encode(errors="backslashreplace").decode()
 
 

@@ -1,4 +1,8 @@
-"""`TraceRecorder`: gives actor systems a tracer, keeps their spans and exports them."""
+"""`TraceRecorder`: gives actor systems a tracer, keeps their spans and exports them.
+
+A *trace* is all the work that one request or message causes, and a *span* is the record of one
+piece of that work. A system's `Tracer` makes the spans.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +26,7 @@ from holon_actors.viz.tracing.trace_text import trace_text
 
 # The number of spans that a recorder keeps in memory.
 KEPT = 100_000
-KEPT_IF_EXPORTED = 10_000
+KEPT_IF_EXPORTED = 10_000  # the number if they go to an exporter, and not to a file
 
 _logger = logging.getLogger("holon_actors")
 
@@ -169,6 +173,7 @@ class TraceRecorder:
         return True
 
     def _finish(self) -> None:
+        """Write the file and close the exporters, which may block."""
         with ExitStack() as steps:  # every exporter is closed, even if something fails
             for exporter in self._exporters:
                 steps.callback(exporter.close)

@@ -1,4 +1,8 @@
-"""Traces as text: what caused what, and when each part ran."""
+"""Traces as text: what caused what, and when each part ran.
+
+A *span* is the record of one piece of work. A `Span` is one run of a node (a part of a flow) within
+one execution. A `SpanRecord` belongs to a *trace*, which may cross actors and hosts.
+"""
 
 from __future__ import annotations
 
@@ -76,6 +80,7 @@ def _label(span: SpanRecord) -> str:
 
 
 def _bar(start_s: float, end_s: float, trace_s: float) -> str:
+    """Return a line of `WIDTH` characters for a whole trace, with blocks where one span ran."""
     scale = WIDTH / trace_s if trace_s > 0 else 0.0
     first = min(int(start_s * scale), WIDTH - 1)
     last = min(int(end_s * scale), WIDTH - 1)
