@@ -13,6 +13,9 @@ from __future__ import annotations
 import asyncio
 import logging
 import secrets
+import threading
+from collections import deque
+from concurrent.futures import Future
 from types import TracebackType
 
 from holon_actors import errors
@@ -40,6 +43,44 @@ _logger = logging.getLogger("holon_actors")
 @wire_named("holon_actors.integrations.redis.lock.LockLost")
 class LockLost(errors.LockLost, RuntimeError):
     """The lock was lost while it was held: it could not be renewed in time, or Redis lost it."""
+
+
+class _Turn:
+    """Lets tasks take turns in the order of their arrival, also if they run in different threads.
+
+    An `asyncio.Lock` would not do, as it cannot wake a task of another event loop.
+    """
+
+    def __init__(self) -> None:
+        self._mutex = threading.Lock()
+        self._is_taken = False
+        self._waiters: deque[Future[None]] = deque()
+
+    async def acquire(self) -> None:
+        """Wait until all earlier tasks have had their turn."""
+        with self._mutex:
+            if not self._is_taken:
+                self._is_taken = True
+                return
+            waiter: Future[None] = Future()
+            self._waiters.append(waiter)
+        try:
+            await asyncio.wrap_future(waiter)
+        except asyncio.CancelledError:
+            # A waiter that cannot be cancelled has just been given the turn, and must pass it on.
+            if not waiter.cancel():
+                self.release()
+            raise
+
+    def release(self) -> None:
+        """Give the turn to the first task that still waits."""
+        with self._mutex:
+            while self._waiters:
+                waiter = self._waiters.popleft()
+                if waiter.set_running_or_notify_cancel():
+                    waiter.set_result(None)
+                    return
+            self._is_taken = False
 
 
 class RedisLock:
@@ -83,7 +124,7 @@ class RedisLock:
         # The task that is in the block. None once it has been told that the lock is lost.
         self._holder: asyncio.Task[object] | None = None
         # Tasks that share this object take turns, because they also share its connection.
-        self._turn = asyncio.Lock()
+        self._turn = _Turn()
 
     @property
     def _owner(self) -> str:

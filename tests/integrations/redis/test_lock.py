@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 from contextlib import suppress
 from typing import Any
 
@@ -14,6 +15,7 @@ from holon_actors.integrations.redis import LockLost, RedisLock
 from holon_actors.integrations.redis.scripts import LOCK, RENEW
 from holon_actors.util import forks
 from tests.support.virtual_time import run_virtual
+from tests.support.waiting import until
 
 TTL_S = 9.0
 
@@ -141,6 +143,44 @@ def test_a_copy_in_another_process_does_not_wait_for_the_turn_of_its_original(mo
         lock = RedisLock(url="redis://127.0.0.1:1", name="report", ttl=TTL_S)
         await lock._turn.acquire()  # as a task of the parent has, which a fork does not copy
         monkeypatch.setattr(forks, "_PROGRAM", "another")
+        async with asyncio.timeout(1), lock as token:
+            return token
+
+    assert run_virtual(main()) == 1
+
+
+def test_tasks_of_two_threads_take_turns(monkeypatch):
+    Server(monkeypatch)
+    lock = RedisLock(url="redis://127.0.0.1:1", name="report", ttl=3600)
+    tokens = []
+
+    async def enter() -> None:
+        async with lock as token:
+            tokens.append(token)
+
+    async def main() -> None:
+        async with lock as token:
+            tokens.append(token)
+            other_thread.start()
+            await until(lambda: lock._turn._waiters)
+
+    other_thread = threading.Thread(target=asyncio.run, args=(enter(),), daemon=True)
+    asyncio.run(main())
+    other_thread.join()
+
+    assert len(tokens) == 2
+
+
+def test_a_task_that_is_cancelled_as_it_gets_its_turn_passes_it_on(monkeypatch):
+    Server(monkeypatch)
+
+    async def main() -> int:
+        lock = RedisLock(url="redis://127.0.0.1:1", name="report", ttl=TTL_S)
+        await lock._turn.acquire()
+        waiter = asyncio.create_task(lock.__aenter__())
+        await asyncio.sleep(0)
+        lock._turn.release()
+        waiter.cancel()
         async with asyncio.timeout(1), lock as token:
             return token
 
