@@ -46,8 +46,8 @@ class BlockedLoop(HolonError, RuntimeError):
 class Loop:
     """An event loop in its own thread."""
 
-    # An open `TestEngine` sets this hook. It takes a function that starts a call, and may do other
-    # work until the call has its result.
+    # An open `TestEngine` sets this hook, to run sync steps while `run` waits. The hook gets a
+    # function that starts the call, and returns the call's future.
     while_waiting: ClassVar[Callable[[Callable[[], Future[Any]]], Future[Any]] | None] = None
 
     def __init__(self, name: str) -> None:
@@ -198,7 +198,7 @@ class Loop:
         """End the loop, its thread and all waiting calls. It is safe to call this repeatedly."""
         if not self._loop.is_closed():
             self.check_may_block()
-            release_loop()
+            release_loop()  # for the same reason as in `run`
             self._is_closed = True
             with suppress(RuntimeError):  # another thread has just closed it
                 self._loop.call_soon_threadsafe(self._start_closing)

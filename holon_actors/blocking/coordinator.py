@@ -100,6 +100,7 @@ class Coordinator(EndedByBlock):
         """Yield the last lines that a job's tasks have logged or printed. With `follow`, also yield
         new lines until the job ends.
         """
+        # `exchanged` passes items to the loop and yields the results. Here there are no items.
         return exchanged(self._loop, lambda _: self._coordinator.logs(id, follow=follow), ())
 
     def cancel(self, id: str) -> JobInfo:  # noqa: A002

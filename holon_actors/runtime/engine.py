@@ -135,9 +135,10 @@ class Handle(concurrent.futures.Future[T]):
             raise WrongThread(
                 self._workload.name, "waiting here would block the event loop that runs the flow"
             )
+        # The caller may be an actor's constructor, for which `spawn` blocks the event loop.
         release_loop()
         parent = current_execution.get()
-        if parent is None or parent.host is not self._workload:
+        if parent is None or parent.host is not self._workload:  # no flow of this engine waits
             yield
             return
         call_on_loop = self._workload.loop.call_soon_threadsafe
@@ -161,6 +162,7 @@ class Handle(concurrent.futures.Future[T]):
             self._execution.cancel()
 
     def _copy_outcome(self, execution: asyncio.Future[T]) -> None:
+        """Give this future the result, the error or the cancellation of the execution."""
         if execution.cancelled():
             super().cancel()
         if not self.set_running_or_notify_cancel():
@@ -297,7 +299,8 @@ class Engine:
         # The task that shuts the engine down, once `shutdown` has been called.
         self._closing: asyncio.Task[EngineStats] | None = None
         self._number = 0  # the number of the latest execution
-        # The servers that run flows here. The engine reports their metrics with its own.
+        # The servers of `holon_actors.serving` that run their flows on this engine. The engine
+        # reports their metrics with its own.
         self._servers: WeakSet[Any] = WeakSet()
         self._isolation = isolation
         self._process_settings = ProcessSettings()
@@ -358,7 +361,7 @@ class Engine:
         """Make the parts of the engine, open its resources and start its actors."""
         self._loop = loop = asyncio.get_running_loop()
         self._loop_thread = threading.get_ident()
-        self._ended = asyncio.Event()
+        self._ended = asyncio.Event()  # set when the engine's actors have ended
         now = loop.time()
         bucket = None if self._rate_limit is None else TokenBucket(self._rate_limit, now)
         self._planner: Planner[Execution[Any]] = Planner(

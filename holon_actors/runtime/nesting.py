@@ -28,7 +28,8 @@ if TYPE_CHECKING:
 # The execution whose flow is running in this context.
 current_execution: ContextVar[Execution[Any] | None] = running.current_execution
 
-# The permits of the stages with a limit that enclose the running code.
+# A *permit* is the right to make one of the calls that the `max_concurrency` of a flow allows.
+# These are the permits held by the flows that enclose the running code.
 held_permits: ContextVar[tuple[Permit, ...]] = ContextVar("holon_held_permits", default=())
 
 # The deadline of work from another process or host, on this process's monotonic clock.
@@ -50,7 +51,9 @@ def time_remaining(now: float) -> float | None:
 
 
 def inherit(execution: Execution[Any], parent: Execution[Any] | None, now: float) -> None:
-    """Take over the deadline and the retry mark of the submitting flow."""
+    """Give an execution the deadline of the submitting flow, if that is earlier than its own. If
+    that flow or one around it is retried, turn off the retries of the execution.
+    """
     if parent is not None:
         execution.nested = parent.host is execution.host
         if parent.retried_above:

@@ -295,8 +295,8 @@ _KINDS: list[tuple[str, str, type[AppConnection]]] = [
 
 
 async def adapt(where: str, wrapped: object, *, is_async: bool | None) -> AppConnection:
-    """Return a connection that is async, or sync, or with None either. Raises `ConfigError`, whose
-    message starts with `where`.
+    """Wrap the application's connection. `is_async` says whether it must be async or sync, and None
+    allows both. Raises `ConfigError`, whose message starts with `where`.
     """
     for module, name, kind in _KINDS:
         is_allowed = is_async in (None, kind.is_async)
@@ -321,8 +321,8 @@ def address_of(driver_connection: Any) -> Address | None:
         info = getattr(driver_connection, "info", None)
         if info is not None:
             return info.host, info.port, info.dbname
-        # asyncpg has no public names for these. If the private ones are missing, each call asks the
-        # server instead.
+        # asyncpg has no public names for these. If the private ones are missing, the address is
+        # unknown, and `SharedTable.check` asks the server for its database each time.
         place = driver_connection._addr
         host, port = place.split("/.s.PGSQL.") if isinstance(place, str) else place
         return host, int(port), driver_connection._params.database

@@ -24,7 +24,8 @@ from holon_actors.util.loops.green_threads import halt_if_forked
 MISSED = 1 << 8
 
 _RETRY_S = 0.5  # the delay before a lost channel is opened again
-# A silent channel is checked at this interval, so that it can report that the store has moved.
+# A silent channel is read at this interval all the same. The read fails if the channel no longer
+# leads to the store, as when its file was deleted, and the channel is then opened again.
 _CHECK_S = 2.0
 # After this long without a callback, the thread ends and closes its channel.
 _UNUSED_S = 30.0
@@ -103,7 +104,7 @@ class Listener:
         return remove
 
     def _start(self) -> None:
-        stopper, stopped = socket.socketpair()
+        stopper, stopped = socket.socketpair()  # `stop` uses the first, the thread polls the second
         thread = threading.Thread(
             target=self._run, args=(stopper, stopped), name="holon-store-listener", daemon=True
         )

@@ -33,6 +33,8 @@ def first_store_in(path: str) -> str:
     """Return the SQL for the first schema of a search path that has a store. Unlike PostgreSQL, it
     does not skip one that the role may not use.
     """
+    # The regular expression splits the path into its entries. CASE turns an entry into a name:
+    # `$user` is the current role, an unquoted name is lowered, and a quoted one loses its quotes.
     return f"""(
     SELECT nspname
     FROM regexp_matches({path}, '(("[^"]*")+|[^, ]+)', 'g') WITH ORDINALITY p (part, n)
@@ -71,14 +73,17 @@ WHERE nspname = {first_store_in(_PATH)} AND current_user = session_user AND NOT 
 _NOW = "(SELECT int8send((date_part('epoch', clock_timestamp()) * 1e6)::bigint))"
 # Inserts rows only if the connection leads to the database whose identity is $4.
 _IF_SAME = f"WHERE {DATABASE_IDENTITY} = $4::bytea RETURNING 1"
+# Both statements insert into the table `{}`. The key is $1, the server's time and $2, the stamp is
+# 1, and the value is $3. `_APPEND` takes an array for each of the three, to insert many rows.
 _APPEND_ONE = f"INSERT INTO {{}} SELECT $1::bytea || {_NOW} || $2::bytea, 1, $3::bytea {_IF_SAME}"
 _APPEND = f"""
 INSERT INTO {{}} SELECT prefix || {_NOW} || suffix, 1, value
 FROM unnest($1::bytea[], $2::bytea[], $3::bytea[]) AS given (prefix, suffix, value) {_IF_SAME}
 """  # noqa: S608 - constants
-# Replaces a row whose stamp is $3. It returns true if it has, false if the row was missing, and
-# nothing for another stamp. Unlike an UPDATE it takes no predicate lock, which would make
-# SERIALIZABLE transactions fail.
+# Sets the value of the row with the key $1 to $2, if its stamp is $3. A replaced row gets the stamp
+# 2 and a missing one is inserted with 1, so the statement returns true for the first, false for the
+# second, and nothing for another stamp. $4 limits how long the transaction may then be idle. Unlike
+# an UPDATE it takes no predicate lock, which would make SERIALIZABLE transactions fail.
 _REPLACE = """
 INSERT INTO {} AS stored VALUES ($1::bytea, 1, $2::bytea)
 ON CONFLICT (key) DO UPDATE SET stamp = 2, value = excluded.value WHERE stored.stamp = $3::bigint
@@ -175,7 +180,9 @@ class SharedStore(Protocol):
         """The table as the store's newest connection has found it."""
 
     async def table_through(self, connection: AppConnection) -> SharedTable | None:
-        """Ask a connection that may share a pool with the store. Returns None for any other."""
+        """Find the table through a connection of the application that may share a pool with the
+        store. Returns None for any other connection, or if the table is not found that way.
+        """
 
     async def shared_table(self) -> SharedTable:
         """Ask the server. Raises the errors of `Store`."""
@@ -184,8 +191,9 @@ class SharedStore(Protocol):
 async def find_table(
     store: str, connection: AppConnection, schema: str, role: str
 ) -> SharedTable | None:
-    """Return the usable table that a role finds in the database of a connection, if that is
-    certain. `schema` is quoted, or empty for the role's search path.
+    """Return the store's table as `role` finds it in the database of a connection. Returns None if
+    `_FIND` finds none, or if the store has another format. `schema` is quoted, or empty for the
+    role's search path.
     """
     for result in await connection.execute(_FIND, schema, role):
         database, _, quoted = bytes(result).rpartition(b"\0")

@@ -26,7 +26,9 @@ if TYPE_CHECKING:
 
 
 async def deliver(system: ActorSystem, queries: QueryHandler, request: Deliver) -> Any:
-    """Deliver a message by tell or ask. Returns the actor's reply to an ask in plain values."""
+    """Deliver a message by tell or ask. Returns `Refused`, or `Asked` with the actor's reply to an
+    ask, as `plain` converts it.
+    """
     cell = _single(queries, request.path)
     if isinstance(cell, Refused):
         return cell
@@ -94,8 +96,8 @@ def refusal(error: Exception) -> Refused:
 
 def _single(queries: QueryHandler, path: str) -> Cell | Refused:
     """Return the actor at a path. A root of the tree does not count as an actor."""
-    tops = [] if queries.is_root(path) else queries.tops(path)
-    return tops[0] if tops else not_found(path)
+    found = [] if queries.is_root(path) else queries.tops(path)
+    return found[0] if found else not_found(path)
 
 
 async def _load_pydantic(system: ActorSystem) -> None:

@@ -7,7 +7,8 @@ represents the actor's time on one host: see `home_side.py`.
 
 A *cell* is the kernel's record of one actor, and a *remote child* is an actor with
 `dispatcher=Remote(...)`. A message is *in flight* from when it is sent to the host until the host
-reports it as handled. The stay keeps those messages in its *window*.
+reports it as handled. The stay keeps those messages in its *window*. An *envelope* is the mailbox
+entry `(message, sender, reply)`, where `reply` is the future of an ask, or None.
 """
 
 from __future__ import annotations

@@ -10,7 +10,8 @@ children live in the process, where this system has no cells for them.
 
 A *process actor* is an actor with `dispatcher="process"`. A *cell* is the kernel's record of one
 actor, and the *instance* is the object whose handler and hooks the cell calls. *Items* are what the
-two processes send each other: see `_protocol.py`.
+two processes send each other: see `_protocol.py`. An *envelope* is the mailbox entry `(message,
+sender, reply)`, where `reply` is the future of an ask, or None.
 """
 
 from __future__ import annotations
@@ -112,6 +113,7 @@ class ProcessProxy(Actor):
             return
         # The process has not handled the message, as the actor has failed or is stopping.
         if isinstance(message, Terminated):
+            # Queue it again, and have the cell expect it again.
             cell.note_watch(message.ref)
             cell._signal_now(message, sender)
         else:
@@ -231,19 +233,24 @@ class ProcessCell(ProxyCell):
         return None if child is None or child.rpc.over else child.rpc
 
     def _is_above(self, ref: ActorRef[Any]) -> bool:
+        """Return whether a reference is that of a descendant, which lives in the process."""
         return isinstance(ref, ProcessRef) and ref.path.startswith(f"{self.path}/")
 
     def _reject_vain_requests(self) -> None:
+        """Fail the process's requests to actors that resume only after this one has stopped."""
         if self.child is not None:
             self.child.rpc.reject_vain_requests()
 
     def _starts_children_elsewhere(self) -> bool:
+        """Return whether the actor is a `Supervisor` whose children are not ready yet."""
         return self.child is not None and self.child.starts_children
 
     def _has_pipes(self) -> bool:
+        """Return whether work of `pipe_to_self` is running in the process."""
         return self.child is not None and self.child.has_pipes
 
     def _shutdown_of_class(self) -> float | None:
+        """Return the `shutdown` option of the user's class, not that of the proxy."""
         return self._shutdown_s
 
     def _is_internal(self) -> bool:

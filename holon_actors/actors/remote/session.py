@@ -24,6 +24,9 @@ Random numbers come from the `chance` argument.
 A *nonce* is a random number that identifies one end of a session. A node opens a session with a
 HELLO packet, and the peer replies with a WELCOME. Each carries the sender's *greeting*: its name,
 endpoint and capabilities. A `parcel` is a DATA packet that is kept until the peer acknowledges it.
+A *ping* is an ACK packet that is sent only as a sign of life. In a packet, `source` and `to` are
+the nonces of its sender and its receiver, `ack` is the number of the next packet that its sender
+expects, and `sack` has a bit for each later one that has arrived.
 """
 
 from __future__ import annotations
@@ -62,7 +65,7 @@ _HELLOS_MAX = 8
 # If a tick is late by more than this part of a heartbeat, this process itself was suspended, and
 # packets of the peer may be unread.
 _LATE_PART = 0.25
-# The least time that an opening session then has left, as a part of the heartbeat.
+# After such a late tick, a handshake gets at least this part of a heartbeat to complete.
 _GRACE_PART = 0.5
 # The shortest time between two looks at the connection of a busy peer, in seconds.
 _CHECK_MIN_S = 0.005

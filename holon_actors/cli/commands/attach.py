@@ -118,8 +118,8 @@ def _split(words: tuple[str, ...]) -> tuple[str | None, tuple[str, ...]]:
 
 
 def _endpoint_word(target: AttachTarget) -> str:
-    """Return a word that names the same system in every line, even if other systems start
-    meanwhile.
+    """Return an ENDPOINT argument that names the same system for every command of the prompt, even
+    if other systems start meanwhile.
     """
     if target.local is not None:
         return f"unix://{target.local.socket}"
@@ -128,7 +128,7 @@ def _endpoint_word(target: AttachTarget) -> str:
 
 
 def _options(access: Access, timeout: float | None, as_json: bool) -> list[str]:
-    """Return the options of this command as arguments, for the command of each line."""
+    """Return the options of `attach` as arguments, to pass them to each command of the prompt."""
     options = ["--json"] if as_json else []
     if timeout is not None:
         options += ["--timeout", str(timeout)]
@@ -155,7 +155,7 @@ def _paths_below(system_words: Words, access: Access, path: str) -> list[str]:
     """
     if path == "/":
         return ["/user/", "/system/"]
-    request = ListActors(path, "path", 0, COMPLETIONS_MAX, 1)
+    request = ListActors(path, "path", 0, COMPLETIONS_MAX, 1)  # sorted by path, one level deep
     try:
         page: ActorPage = ask_attached(
             system_words, replace(access, timeout_s=COMPLETION_S), request

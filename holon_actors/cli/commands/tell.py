@@ -38,6 +38,7 @@ def command(
     that it found to stderr, and asks for confirmation on a terminal.
     """
     message = read_message(words, input_format, max_input)
+    # Without an endpoint, this finds the only local system, and may ask the user to confirm it.
     with_endpoint = confirmed(message.words, f"tell {message.path}", yes=yes, as_json=as_json)
     deliver(replace(message, words=with_endpoint), access, ask=False)
     if as_json:

@@ -36,7 +36,7 @@ def parse_verb(
         *leading, last = filter(None, verbs)
         raise click.UsageError(f"unknown verb: expected one of {', '.join(leading)} or {last}")
     verb = verbs[name]
-    # Reject the options that belong only to other verbs.
+    # Check the options that belong only to other verbs. `reject` raises if the user gave one.
     for any_verb in verbs.values():
         for option in any_verb.options:
             if option not in verb.options:
@@ -54,6 +54,7 @@ def parse_verb(
 def _verbs_with(option: str, command: str, verbs: Mapping[str, Verb]) -> str:
     """List the verbs that take `option`, for an error. Only the first has the command's name."""
     names = (name for name, verb in verbs.items() if option in verb.options)
+    # Verbs that take no words come first.
     first, *later = sorted(names, key=lambda name: bool(verbs[name].words))
     arguments = "" if later else verbs[first].words
     usage = f"holon {command} {first} {arguments}".strip()

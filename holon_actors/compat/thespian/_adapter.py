@@ -45,9 +45,11 @@ from holon_actors.compat.thespian.messages import (
 
 
 class Adapter(actors.Actor):
-    """Runs the Thespian actor `kind`. Implements `Context` for it.
+    """Runs the Thespian actor `kind`. Implements `Context` of `actor.py`, through which the
+    instance sends messages and creates children.
 
-    With `begin=False` the creator calls `begin`, after setting the uid of the adapter.
+    With `begin=False` the creator calls `begin`, after setting the adapter's *uid*: the number in
+    its address that distinguishes it from earlier actors at the same path.
     """
 
     kind: ClassVar[type[Actor]]
@@ -321,7 +323,7 @@ class Adapter(actors.Actor):
         if is_adapter:
             child = self.spawn(_adapted(cls), requirements, global_name, name=name, begin=False)
         else:
-            self.shared.mixed = True
+            self.shared.mixed = True  # the system now has Holon actors too
             child = self.spawn(cls, name=name)
         if address is not None:
             _assign_uid(child, address)

@@ -63,7 +63,7 @@ class Placement:
     in_processes: tuple[tuple[Stage, Limit | None], ...] = ()
     loads: Stage | None = None  # the whole flow, if it has resources and runs in a process
     is_one_function: bool = False  # the flow has no stages
-    is_staged: bool = False  # `apply` offloads stages
+    is_staged: bool = False  # `apply` offloads stages, or is wrapped for a simulation
     blocking_stages: set[str] = field(default_factory=set)  # stages that have blocked the loop
     pace: Pace = field(default_factory=Pace)  # whether the last runs in a thread were short
 
@@ -153,13 +153,16 @@ class IsolationResolver:
 
     def _implied(self, flow: AnyFlow) -> str:
         """Return the isolation of a flow that has none of its own."""
+        # A composition inherits an isolation if all of its stages have the same one.
         inherited = flow.meta.isolation
         place = place_of_whole(flow)
         if inherited == "auto":
             return self._default
+        # The flow cannot run in one place as a whole, so its stages are offloaded one by one. It
+        # still goes to a process if both its stages and the engine ask for that.
         if place is None:
             return "process" if inherited == self._default == "process" else "auto"
-        if inherited == "inline" and flow.is_async:
+        if inherited == "inline" and flow.is_async:  # an inline flow cannot await
             return "auto"
         return inherited
 
@@ -217,6 +220,7 @@ class IsolationResolver:
                 staging.Compiler, self._offloader, self._clock, on_blocking, self.has_threads
             )
             compiler = new_compiler()
+            # `home` is where stages without an isolation run.
             home = "thread" if isolation == "thread" else "loop"
             place = compiler.place_of(flow, home, held)
             site = staging.Site(flow.label, place, home, held, sync_in_threads=sync_in_threads)
@@ -245,7 +249,9 @@ class IsolationResolver:
 
 
 def _plain_or_traced(plain: Call, traced: Callable[[], Call]) -> Call:
-    """Return a callable that runs `plain`, or the result of `traced()` while a probe is active."""
+    """Return a callable that runs `plain`. While a *probe* is active, which observes each node of a
+    flow, it runs the result of `traced()` instead.
+    """
 
     def run(value: Any) -> Any:
         return plain(value) if active_probe.get() is None else traced()(value)
@@ -279,11 +285,12 @@ def _cancellable(apply: Call) -> Call:
     def run(value: Any) -> Any:
         execution = current_execution.get()
         if execution is None or execution.isolation != "thread":
-            return apply(value)  # in the thread of an offloaded stage, which has a scope
+            # This is the thread of an offloaded stage, which already has a `CancelScope`.
+            return apply(value)
         scope = CancelScope()
         current_scope.set(scope)
         execution.stop = scope.cancel
-        if execution.withdrawn:  # the withdrawal came before `stop` was set
+        if execution.withdrawn:  # it was cancelled or timed out before `stop` was set
             scope.cancel()
         return apply(value)
 

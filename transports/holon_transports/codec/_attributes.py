@@ -2,7 +2,8 @@
 
 A dataclass may get further attributes from its `__post_init__`, or by assignment. Holon keeps such
 an attribute if it is *data*: built-in values, dates, decimals and UUIDs, which every process can
-decode without a class of the user's.
+decode without a class of the user's. The *leaves* (`LEAVES`) are the types that msgpack packs
+without conversion: None, bool, int, float, str and bytes.
 """
 
 from __future__ import annotations

@@ -4,7 +4,9 @@
 built-in type would be received as the built-in type, so it is rejected.
 
 A *lowerer* takes the encoder, a value, and `depth_left`: the number of levels that the value may
-have. It changes the session only through the encoder's `lower` and `content`.
+have. It changes the session only through the encoder's `lower` and `content`. The *leaves*
+(`LEAVES`) are the types that msgpack packs without conversion: None, bool, int, float, str and
+bytes.
 """
 
 from __future__ import annotations

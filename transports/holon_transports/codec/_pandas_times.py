@@ -20,7 +20,7 @@ def lower_zone(zone: Any) -> Any:
     """Return a time zone, or None, as simple values. Raises `CodecError`."""
     if type(zone).__module__.partition(".")[0] != _PYTZ:
         return _zones.lower_zone(zone)
-    if zone.zone is None:
+    if zone.zone is None:  # a fixed offset, which has no name
         return _zones.lower_zone(dt.timezone(zone.utcoffset(None)))
     return {_PYTZ: zone.zone}
 

@@ -17,7 +17,7 @@ from holon_transports.codec._checks import LEAVES
 # The types that are packed as they are. Bytes are not, since large ones become separate buffers.
 SIMPLE = LEAVES - {bytes}
 
-# A shorter list of records is faster one by one.
+# A list with fewer dicts than this is faster to handle one dict at a time.
 BULK_MIN = 3
 
 _ONLY_DICT = frozenset({dict})

@@ -5,7 +5,9 @@ a class this module sets the slots directly, one field for all messages at a tim
 code runs for each message.
 
 A *run* is a batch of messages of one class, sent as one flat list of all their fields (see
-`run.py`). Two messages `Point(1, 2)` and `Point(3, 4)` arrive as `[1, 2, 3, 4]`.
+`run.py`). Two messages `Point(1, 2)` and `Point(3, 4)` arrive as `[1, 2, 3, 4]`. The *leaves*
+(`LEAVES`) are the types that msgpack packs without conversion: None, bool, int, float, str and
+bytes.
 """
 
 from __future__ import annotations
@@ -31,6 +33,7 @@ def builder_of(definition: Definition) -> Builder:
     if cls is None:
         return one_by_one
     shape = REGISTRY.shape(cls)
+    # `definition` describes the class as the sender has it, and `shape` as this process has it.
     is_unchanged = definition.fields == shape.field_names and definition.kind == shape.kind
     if not (is_unchanged and shape.kind == "record" and shape.positional):
         return one_by_one
@@ -60,6 +63,7 @@ def _slot_setter(cls: type, name: str) -> Callable[[Any, Any], None] | None:
 
 def _with_fields(shape: Shape, setters: list[Any]) -> Builder:
     cls = shape.cls
+    # For each field, the leaves that match its type hint.
     accepted = [shape.checks[name].leaves for name in shape.field_names]
     width = len(setters)
 

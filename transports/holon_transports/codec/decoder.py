@@ -8,7 +8,8 @@ A *session* is a sequence of frames from one encoder. It defines each class once
 integer, the *class id*, then stands for the class; 0 means a value that is no message. To *lift* is
 to turn what msgpack has unpacked into the value that was sent. A *run* is one item with many
 messages of one class. The *role* of a value says that it is the input or the result of a flow,
-whose objects are restored without running their validators again.
+whose objects are restored without running their validators again. The *leaves* (`LEAVES`) are the
+types that msgpack packs without conversion: None, bool, int, float, str and bytes.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Converts Django's strings and choices, and rejects its models. Django is never imported here."""
+"""Converts Django's strings and choices, and rejects its models. Django is never imported here.
+
+The *leaves* (`LEAVES`) are the types that msgpack packs without conversion: None, bool, int, float,
+str and bytes.
+"""
 
 from __future__ import annotations
 

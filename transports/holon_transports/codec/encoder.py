@@ -11,6 +11,8 @@ lists of dicts from strings to simple values.
 A *shape* says how to read the fields of a class's values, and how to rebuild them. A *run* is a
 batch of messages of one class that are packed together. The *role* of a value says that it is the
 input or the result of a flow, whose objects are restored without running their validators again.
+The *leaves* (`LEAVES`) are the types that msgpack packs without conversion: None, bool, int, float,
+str and bytes.
 """
 
 from __future__ import annotations

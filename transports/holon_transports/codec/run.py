@@ -4,6 +4,9 @@ Most messages hold a few small immutable values, and many are sent in a row. `te
 of such a message, which makes a copy, and the fields of many messages are packed together later. A
 message then costs a fraction of packing it alone. The function that reads the fields is generated
 for each class at the first use. Messages with other values are packed by `Encoder.pack`.
+
+The *leaves* (`LEAVES`) are the types that msgpack packs without conversion: None, bool, int, float,
+str and bytes.
 """
 
 from __future__ import annotations

@@ -21,6 +21,7 @@ def dumps(value: object, *, limits: Limits | None = None) -> bytes:
     """Encode a value. Equal values give equal bytes, also in another process; a dict keeps its
     order. Raises `CodecError`.
     """
+    # With this `buffer_min`, large contents stay in the result and do not become separate buffers.
     return Encoder(limits or _STORED_LIMITS, buffer_min=sys.maxsize).pack((), value)
 
 
@@ -39,9 +40,11 @@ def loads(data: Buffer, *, limits: Limits | None = None) -> Any:
 
 
 def dumps_result(value: object) -> bytes:
-    """Encode the result of a flow, with all its state. Raises `CodecError`."""
+    """Encode the result of a flow, so that `loads_result` can restore it without running its
+    validators. Raises `CodecError`.
+    """
     encoder = Encoder(_STORED_LIMITS, buffer_min=sys.maxsize)
-    encoder.role = "value"
+    encoder.role = "value"  # see `Role` in `_shapes.py`
     return encoder.pack((), value)
 
 
@@ -54,6 +57,7 @@ def loads_result(data: Buffer) -> Any:
 
 def _loaded(decoder: Decoder, data: Buffer) -> Any:
     items = list(decoder.items(data))
+    # An item without a header is `[class id, payload]`.
     if len(items) != 1 or len(items[0]) != 2:
         raise CodecError(f"expected one value, got {len(items)}")
     return decoder.value(*items[0])

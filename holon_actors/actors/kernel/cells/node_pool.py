@@ -16,7 +16,8 @@ When messages move depends on the routing:
 A *cell* is the kernel's record of one actor. A *host* is another node on which workers run. As in
 `pools.py`, the *members* are the workers that are neither removed nor stopping, and a member is
 *unable* while it keeps failing to start. A *marker* is a signal of the kernel that waits in the
-mailbox behind the earlier messages.
+mailbox behind the earlier messages. An *envelope* is the mailbox entry `(message, sender, reply)`,
+where `reply` is the future of an ask, or None.
 """
 
 from __future__ import annotations

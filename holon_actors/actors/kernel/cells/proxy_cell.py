@@ -5,7 +5,10 @@ passes on one message at a time and waits. A `HostedCell` runs the real instance
 `process.cell` and `process_child.system` derive from the two, and add the connection between them.
 
 A *cell* is the kernel's record of one actor, and the *instance* is the object whose handler and
-hooks the cell calls.
+hooks the cell calls. An *envelope* is the mailbox entry `(message, sender, reply)`, where `reply`
+is the future of an ask, or None. A *signal* is a message from the kernel, such as `Terminated`. A
+*pipe* is a task that `Actor.pipe_to_self` has started. A *turn* is one run of an actor on the event
+loop.
 """
 
 from __future__ import annotations
@@ -40,7 +43,8 @@ class ProxyCell(Cell):
         """Put the message that is being handled back at the head of the mailbox."""
         with self._dispatcher.lock:
             queue = spill(self)
-        # The message of a timer or pipe keeps its source, so that a restart still drops it.
+        # The message of a timer or pipe is queued with a mark of where it came from. Keep that
+        # mark, so that a restart still drops the message.
         item = self._current if is_own_message(self._current) else envelope
         queue.extendleft((item,))
         reply = envelope[2]
@@ -76,7 +80,9 @@ class ProxyCell(Cell):
         return self._limit.cancelled is asyncio.current_task()
 
     def note_readiness(self) -> None:
-        """Wake the ordered starts that wait, as `_starts_children_elsewhere` has changed."""
+        """Report that `_starts_children_elsewhere` has changed. Siblings that start in order wait
+        until this actor's children are ready: see `lifecycle/ordering.py`.
+        """
         self._order.notify_observers()
 
 

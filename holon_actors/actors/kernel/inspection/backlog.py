@@ -6,7 +6,8 @@ the cell records a *mark*: the number of the newest message, and the time. A mes
 is that of the first mark that covers it, which is exact to within one turn of the event loop.
 
 A *cell* is the kernel's record of one actor. A *turn* is one run of an actor on the event loop, in
-which it handles a batch of messages.
+which it handles a batch of messages. An *envelope* is the mailbox entry `(message, sender, reply)`,
+where `reply` is the future of an ask, or None.
 """
 
 from __future__ import annotations

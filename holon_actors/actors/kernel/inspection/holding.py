@@ -6,7 +6,8 @@ workers, so holding a pool holds them too. All functions run on the event loop's
 
 A *cell* is the kernel's record of one actor, and HELD is one of its flags. A *signal* is a message
 from the kernel, such as `Terminated`. A *marker* is a signal of the kernel that waits in the
-mailbox behind the earlier messages.
+mailbox behind the earlier messages. An *envelope* is the mailbox entry `(message, sender, reply)`,
+where `reply` is the future of an ask, or None.
 """
 
 from __future__ import annotations

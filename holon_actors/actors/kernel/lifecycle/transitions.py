@@ -416,7 +416,9 @@ async def _restarting(cell: Cell, old: Actor) -> None:
 
 
 def end_instance(cell: Cell) -> None:
-    """End all that the instance owns. Later messages of its timers and pipes are dropped."""
+    """End all that the instance owns. Later messages of its timers and of its `pipe_to_self` tasks
+    are dropped.
+    """
     cell._lifecycle.generation += 1
     leave_instance(cell)
 
