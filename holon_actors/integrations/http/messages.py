@@ -54,10 +54,8 @@ class Request:
     abort: Callable[[], None] | None = None  # closes the connection, and drops what is unsent
     peer: str = ""  # the address of the client
     prefix: str = ""  # the path at which the server is mounted, which `path` does not include
-    # The application sets these.
-    # The application sets the remaining fields. This one has the route's limits, if they replace
-    # the server's.
-    limits: BodyLimits | None = None
+    # The application sets the remaining fields.
+    limits: BodyLimits | None = None  # the route's limits, if they replace the server's
     caller: str | None = None  # the identity that authentication has found
     call: Call | None = None  # the call of the flow that the request has led to
     _trace_id: str = ""

@@ -88,11 +88,12 @@ class Results:
 
     def hold(self, settled: Settled) -> None:
         """Keep a message for a later attempt, and start no more records of its partition."""
-        state, record = settled.message.origin
+        partition, record = settled.message.origin
         settled.is_deferred = True
-        state.held[record.offset] = settled
-        state.halted_by[record.offset] = settled.message
-        if not state.is_leaving:
+        # It stays in `held` until the next attempt, and in `halted_by` until it is written.
+        partition.held[record.offset] = settled
+        partition.halted_by[record.offset] = settled.message
+        if not partition.is_leaving:
             self._session.intake.halt(settled.message)
 
     def retry_held(self, states: Sequence[Partition], now: float) -> None:
@@ -100,15 +101,15 @@ class Results:
         if now < self._retry_at:
             return
         self._retry_at = now + HOLD_S
-        for state in states:
-            for offset in sorted(state.held):
-                self._session.outbox.put(state.held.pop(offset))
+        for partition in states:
+            for offset in sorted(partition.held):
+                self._session.outbox.put(partition.held.pop(offset))
 
     def note_written(self, settled: Settled) -> None:
         """Note that a message's record is written, and resume a partition that it has halted."""
-        state, record = settled.message.origin
+        partition, record = settled.message.origin
         self._keyed.discard(settled)
-        if state.halted_by.pop(record.offset, None) is not None:
+        if partition.halted_by.pop(record.offset, None) is not None:
             self._session.resume(settled.message)
 
 
@@ -130,8 +131,8 @@ class Writer:
         if not self._is_careful and not any(partition.halted_by for partition in partitions):
             await self._write_together(done)
         for settled in done:
-            state, record = settled.message.origin
-            if not settled.written and record.offset not in state.held:
+            partition, record = settled.message.origin
+            if not settled.written and record.offset not in partition.held:
                 await self._write_alone(settled)
             if settled.written:
                 settled.is_deferred = False
@@ -139,8 +140,8 @@ class Writer:
         self._is_careful = False
         for settled in done:
             if settled.written:
-                state, record = settled.message.origin
-                state.progress.finish(record.offset)
+                partition, record = settled.message.origin
+                partition.progress.finish(record.offset)
 
     async def _write_together(self, done: Sequence[Settled]) -> None:
         """Send all records at once, and mark those that the broker has accepted as written."""
@@ -167,8 +168,8 @@ class Writer:
 
     async def _write_alone(self, settled: Settled) -> None:
         """Send one record in a batch of its own, so that a rejection is known to be its fault."""
-        state, record = settled.message.origin
-        if state.waits_for_key(record):
+        partition, record = settled.message.origin
+        if partition.waits_for_key(record):
             self._results.hold(settled)
             return
         while (sent := self._results.sent_for(settled)) is not None:

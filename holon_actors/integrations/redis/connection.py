@@ -38,12 +38,16 @@ def connect(url: str, owner: str) -> Redis:
 
 
 async def disconnect(client: Redis) -> None:
-    """Close a client of `connect`. It connects again if it is used again."""
+    """Close a client of `connect`, unless a forked process has inherited its connections. It
+    connects again if it is used again.
+    """
     await client.close_own()  # type: ignore[attr-defined]
 
 
 def subscription(client: Any, channel: str, failures: int) -> AbstractAsyncContextManager[PubSub]:
-    """Return a connection for a subscription. In a cluster, each failure leads to another node."""
+    """Return a connection for a subscription. `failures` counts the failed attempts so far. In a
+    cluster it selects the node, so that each attempt goes to another one.
+    """
     from holon_actors.integrations.redis import clients  # noqa: PLC0415  # needs the extra
 
     if isinstance(client, clients.ClusterClient):

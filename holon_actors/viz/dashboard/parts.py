@@ -4,6 +4,8 @@ Each part is an actor of Holon's that describes itself when asked. The reader fi
 the names of their classes, and imports the class of a question only if there is such an actor.
 
 The dashboard shows the parts beside the actors. A `Source` is its connection to one actor system.
+
+A *page* is a browser tab that shows the dashboard.
 """
 
 from __future__ import annotations
@@ -48,7 +50,7 @@ KINDS = {
 
 _ACTORS_MAX = 50  # of one part
 _FIND_EVERY_S = 5.0
-_READ_EVERY_S = 0.9  # for all pages together
+_READ_EVERY_S = 0.9  # Within this time, all pages get the result of the same read.
 _ASK_S = 2.0
 
 

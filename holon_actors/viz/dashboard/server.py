@@ -5,7 +5,10 @@ actors, events and log lines. `feed` decides what that stream has, and `guards` 
 
 A *page* is a browser tab that shows the dashboard, and a *view* is one of its screens. A `Source`
 is the connection to the actor system of one process. A `Look` is what that system has replied at
-one time, and a `Cursor` records how much of it a page already has.
+one time, and a `Cursor` records how much of it a page already has. Each module with routes, such as
+`call_routes`, offers them as an `Api`. Its *facts* are what a page needs on every view, such as
+which views apply. `Shown` has the sources and the store that the dashboard shows. The *parts* of a
+system are its engines, mesh nodes, coordinators and Raft members.
 """
 
 from __future__ import annotations
@@ -229,7 +232,8 @@ class PageServer:
         row = answer.get("row", {})
         is_paused = row.get("state") == "paused"
         has_inputs = _WITH_INPUTS.match(answer.get("class_name", ""))
-        # Reading the mailbox renews a pause, and the inputs of flows are users' data.
+        # Reading the mailbox of a paused actor puts off its automatic resume, and the inputs of
+        # flows are users' data.
         needs_token = is_paused or has_inputs
         may_read = self._allows(request) or not needs_token
         is_worth_reading = is_paused or row.get("mailbox_depth")

@@ -77,6 +77,8 @@ async def run_in_thread(
         with suppress(RuntimeError):  # the loop has closed, and no caller is left
             loop.call_soon_threadsafe(ended.set_result, outcome)
 
+    # The functions run in `context`. The thread gets a copy, as only one thread at a time can be in
+    # a context.
     threading.Thread(target=context.copy().run, args=(work,), name="debugged", daemon=True).start()
     cancelled: asyncio.CancelledError | None = None
     while not ended.done():

@@ -40,7 +40,9 @@ class SystemRegistry(CollectorRegistry):
         yield from super().collect()
 
     def _read_added(self, readings: Readings) -> None:
-        """Add the program's own metrics to those that servers show."""
+        """Add the metrics that the program has registered here to the system's `Readings`, from
+        which Holon's servers show their metrics.
+        """
         readings.add_texts(texts_of(super().collect()))
 
 
