@@ -172,7 +172,7 @@ class Activation:
     """One period in which an entity host owns an entity."""
 
     def __init__(
-        self, host: EntityHost, kind: EntityType, buffer: WriteBuffer, loaded: Loaded
+        self, host: EntityHost, kind: EntityType, buffer: WriteBuffer, loaded: Loaded, stored: bytes
     ) -> None:
         self.host = host
         self.kind = kind
@@ -181,6 +181,9 @@ class Activation:
         self.number = buffer.head.activation
         self.commits = Commits(host, buffer, self.drop)
         self.turns = Turns(host, kind, self.name, loaded, self.commits.durable)
+        # Whether the load has given the state something that the store lacks, such as the default
+        # of a new field. The next load might give it another value.
+        self._differs_from_store = self.turns.state != stored
         self.asks = Asks(self)
         self.held_asks = self.asks.held
         self.inbox = Inbox(self)
@@ -280,8 +283,10 @@ class Activation:
         self.host.counts[self.name.type, "ok"] += 1
         if handled.state is None and not effects:
             return False
-        if handled.state is not None or buffer.head.version != self.kind.version:
+        is_outdated = self._differs_from_store or buffer.head.version != self.kind.version
+        if handled.state is not None or is_outdated:
             buffer.set_state(self.turns.state, self.kind.version)
+            self._differs_from_store = False
         if effects:
             buffer.apply(effects, connection.now(), connection.due_in(0))
             for to in dict.fromkeys(message.to for message in effects.messages):

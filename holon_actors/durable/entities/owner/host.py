@@ -415,7 +415,7 @@ class EntityHost:
         has_work = bool(inbox) or is_due
         count_activation(head, has_work=has_work, has_lost_owner=head.owner not in (None, self.id))
         buffer.own(self.id)
-        activation = Activation(self, kind, buffer, loaded)
+        activation = Activation(self, kind, buffer, loaded, state)
         if not await self._claim(buffer):
             return MOVED
         self._add(activation, has_work=has_work)
