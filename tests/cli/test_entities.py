@@ -135,6 +135,18 @@ def test_a_check_fails_for_code_that_cannot_read_a_state(holon, host, write):
         assert (ended.code, text in ended.out) == (1, True), ended
 
 
+def test_a_check_warns_of_a_stored_field_that_the_class_lacks(holon, host, write):
+    host.ref("Account", "ada").ask(JsonMessage(pay_in(5)))
+    write("in_cents.py", BANK.replace("amount: int = 0", "cents: int = 0"))
+
+    ended = holon("entities", "check", "in_cents.py", *STORE)
+
+    warning, summary = ended.out.splitlines()
+    assert warning.startswith("warning: Account (1 stored): field-unused:")
+    assert "'amount'" in warning
+    assert (ended.code, summary) == (0, "checked 1 entity: no problems, 1 warning")
+
+
 def test_a_check_fails_for_code_that_cannot_read_a_reminder(start_holon, host, write):
     host.ref("Account", "ada").ask(JsonMessage(pay_in(5)))
     write("tills.py", BANK.replace("    amount: int\n", "    amount: int\n    currency: str\n"))

@@ -54,6 +54,8 @@ starts with a dash. `show` lists the first 20 waiting messages.
 Run `check` before you deploy. It exits with 1 if a state, a reminder or a waiting message is
 unreadable, or if FILE lacks a stored type. Reminders or messages of one class with the same error
 count as one problem, which has their number and the first of them. It does not read dead letters.
+A field that `upgrade` adds and the state class lacks is a problem too. A stored field that the
+class lacks is only a warning, with the number of entities that have it.
 
 `drop` without an ID or --reminder takes the message or reminder that has failed and holds up the
 others, or else the first waiting message. A periodic reminder then continues with its next
@@ -88,6 +90,7 @@ JSON of `entities drop`: `dropped`, a list with `kind`, `id` (for a reminder its
 JSON of `entities check`: the numbers `checked` (entities), `reminders` and `messages`, and
 `problems` with `type`, `key`, `reason`, `field`, `detail`, `count`, `message_type`, `id`. `reason`
 is `unreadable` (a state), `unreadable-reminder`, `unreadable-message` or `type-missing`.
+`warnings` have the same fields, and the `reason` `field-unused`.
 """
 
 

@@ -141,7 +141,7 @@ def event_line(event: admin.Event) -> str:
 
 
 def check_text(report: admin.StateReport) -> str:
-    """Return a line for each problem, and a summary."""
+    """Return a line for each problem and each warning, and a summary."""
     # Problems of whole types come first, then those of messages and reminders, then those of
     # states.
     problems = sorted(
@@ -150,9 +150,12 @@ def check_text(report: admin.StateReport) -> str:
     lines = [visible(_problem_text(problem)) for problem in problems[:_PROBLEMS_MAX]]
     if len(problems) > _PROBLEMS_MAX:
         lines.append(f"({len(problems) - _PROBLEMS_MAX} more: --json shows all)")
+    lines += [visible(f"warning: {_problem_text(warning)}") for warning in report.warnings]
     noun = "entity" if report.checked == 1 else "entities"
     entities = f"{report.checked} {noun}"
     verdict = counted(len(problems), "problem") if problems else "no problems"
+    if report.warnings:
+        verdict += f", {counted(len(report.warnings), 'warning')}"
     return "\n".join([*lines, f"checked {entities}: {verdict}"])
 
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import AsyncIterator, Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from math import inf
 from typing import Any, Literal
 
@@ -57,6 +57,7 @@ _PAGE_BYTES = 16 * 1024 * 1024
 # may quote values that differ in every row.
 _ERRORS_MAX = 5
 _OTHER_ERRORS = "various other errors"
+_UNUSED_FIELD = "the state class has no field {!r}. If you have renamed it, move it in upgrade()"
 
 # The entities in one read.
 _PAGE = 1_000
@@ -245,6 +246,9 @@ class StateProblem:
 
     With "unreadable-message" and "unreadable-reminder", `count` of them have one `message_type` and
     one error. `key` is the entity of the first, and `id` its id, or the name of a reminder.
+
+    With "field-unused", which is only a warning, `count` entities of a type have a stored `field`
+    that their state class lacks.
     """
 
     type: str
@@ -260,13 +264,14 @@ class StateProblem:
 @dataclass(frozen=True, slots=True)
 class StateReport:
     """The numbers of entities, reminders and waiting messages that were checked, and what new code
-    would not read.
+    would not read. `warnings` have the stored fields that it would ignore.
     """
 
     checked: int
     problems: list[StateProblem]
     reminders: int = 0
     messages: int = 0
+    warnings: list[StateProblem] = field(default_factory=list)
 
 
 async def _read(
@@ -459,6 +464,7 @@ async def check_states(
     kinds = types_of(classes)
     checked = reminders = messages = 0
     problems = list[StateProblem]()
+    warnings = list[StateProblem]()
     for info in await entity_types(connection):
         if info.type in kinds:
             of_type = await _check_type(connection, kinds[info.type])
@@ -466,32 +472,68 @@ async def check_states(
             reminders += of_type.reminders
             messages += of_type.messages
             problems += of_type.problems
+            warnings += of_type.warnings
         elif info.count or info.waiting:
             detail = f"there is no entity class with the name {info.type!r}"
             checked += info.count
             problems.append(StateProblem(info.type, None, "type-missing", None, detail, info.count))
-    return StateReport(checked, problems, reminders, messages)
+    return StateReport(checked, problems, reminders, messages, warnings)
+
+
+class _StateCheck:
+    """Loads the stored states of one type, and collects what is wrong with them."""
+
+    def __init__(self, kind: EntityType) -> None:
+        self.checked = 0
+        self.problems: list[StateProblem] = []
+        self._kind = kind
+        # For each stored field that the state class lacks, the number of entities that have it.
+        self._unused_fields = Counter[str]()
+
+    def add(self, head: EntityHead, data: bytes) -> None:
+        """Check the state of one entity."""
+        self.checked += 1
+        name = Name(head.type, head.key)
+        try:
+            loaded = self._kind.load(name, data, head.version, exact=True)
+            # An activation dumps the state that it has loaded, which can fail too.
+            self._kind.dump(*loaded, max_bytes=inf)
+        except StateUnreadable as error:
+            self.problems.append(StateProblem(*name, "unreadable", error.field, error.reason))
+        except CodecError as error:
+            self.problems.append(StateProblem(*name, "unreadable", None, str(error)))
+        else:
+            self._unused_fields.update(loaded.unknown.keys())
+
+    def warnings(self) -> list[StateProblem]:
+        """Return a warning for each stored field that the state class lacks."""
+        warnings = []
+        for name, count in sorted(self._unused_fields.items()):
+            detail = _UNUSED_FIELD.format(name)
+            warning = StateProblem(self._kind.name, None, "field-unused", name, detail, count)
+            warnings.append(warning)
+        return warnings
 
 
 async def _check_type(connection: StoreConnection, kind: EntityType) -> StateReport:
     page = keys.under(HEADS + keys.text(kind.name), _PAGE)
-    checked = 0
-    problems: list[StateProblem] = []
+    states = _StateCheck(kind)
     while rows := (await _read(connection, [page])).rows[0]:
         all_heads = (EntityHead.of(row.value) for row in rows)
         heads = [head for head in all_heads if head.version]
-        results = [_problem_of(kind, head, head.state) for head in heads if head.state]
+        for head in heads:
+            if head.state:
+                states.add(head, head.state)
         large = [Name(head.type, head.key) for head in heads if not head.state]
         for start in range(0, len(large), _LARGE_PAGE):
-            results += await _check_large(connection, kind, large[start : start + _LARGE_PAGE])
-        checked += len(results)
-        problems += filter(None, results)
+            await _check_large(connection, states, large[start : start + _LARGE_PAGE])
         page = page._replace(start=rows[-1].key + b"\x00")
+    problems = states.problems
     reminders, groups = await find_unreadable(connection, kind.name, kind.cls, "reminder")
     problems += [await _group_problem(connection, kind, "reminder", group) for group in groups]
     messages, groups = await find_unreadable(connection, kind.name, kind.cls, "message")
     problems += [await _group_problem(connection, kind, "message", group) for group in groups]
-    return StateReport(checked, problems, reminders, messages)
+    return StateReport(states.checked, problems, reminders, messages, states.warnings())
 
 
 async def _group_problem(
@@ -515,29 +557,15 @@ async def _group_problem(
 
 
 async def _check_large(
-    connection: StoreConnection, kind: EntityType, names: Sequence[Name]
-) -> list[StateProblem | None]:
+    connection: StoreConnection, states: _StateCheck, names: Sequence[Name]
+) -> None:
     """Check entities whose state has a row of its own. Their heads are read again, because a state
     and its version must be of the same moment.
     """
     ranges = [keys.only(key) for name in names for key in (name.head, name.large_state)]
     rows = (await _read(connection, ranges)).rows
-    results = []
     for heads, large in zip(rows[::2], rows[1::2], strict=True):
         head = EntityHead.of(heads[0].value) if heads else None
         if head is not None and head.version:
             state = large[0].value if large else head.state
-            results.append(_problem_of(kind, head, state))
-    return results
-
-
-def _problem_of(kind: EntityType, head: EntityHead, data: bytes) -> StateProblem | None:
-    try:
-        loaded = kind.load(Name(head.type, head.key), data, head.version, exact=True)
-        # An activation dumps the state that it has loaded, which can fail too.
-        kind.dump(*loaded, max_bytes=inf)
-    except StateUnreadable as error:
-        return StateProblem(head.type, head.key, "unreadable", error.field, error.reason)
-    except CodecError as error:
-        return StateProblem(head.type, head.key, "unreadable", None, str(error))
-    return None
+            states.add(head, state)

@@ -105,6 +105,7 @@ _BASE_CLASS = (
     " base class: change or copy the stored dicts, or return objects"
 )
 _KEPT = "{} keeps its stored value, which a validator would change: set it in upgrade()"
+_ADDED = "upgrade() adds this field, but the state class {} does not have it"
 _UNSET = object()
 _NO_HINT = 0  # the checksum of a field that its next reader has to validate
 
@@ -286,8 +287,9 @@ class EntityType:
     def load(self, entity: Name, data: bytes, version: int, *, exact: bool = False) -> Loaded:
         """Return a stored state, upgraded to this version. Raises `StateUnreadable`.
 
-        `exact` is for `holon entities check`. It also raises if a shared object becomes copies, or
-        if an upgrade may have lost a class or had a value validated twice.
+        `exact` is for `holon entities check`. It also raises if a shared object becomes copies, if
+        an upgrade adds a field that the class lacks, or if it may have lost a class or had a value
+        validated twice.
         """
         if version > self.version:
             reason = f"it has version {version}, and this code has version {self.version}"
@@ -302,6 +304,8 @@ class EntityType:
         unset = set(notes.get(_NOT_SET, "").split())
         has_extra = getattr(self._state_class, "model_config", {}).get("extra") == "allow"
         accepted = fields if has_extra else self._hints
+        if exact and not has_extra:
+            self._check_added_fields(load)
         names = _new_names(old, fields, accepted) if shared else {}
         loaded: dict[str, Any] = {}
         for name in filter(fields.__contains__, self._hints):
@@ -320,6 +324,12 @@ class EntityType:
             for place in sorted(load.kept_places):
                 self.warn_once(_KEPT.format(place))
         return Loaded(self._state_with(entity, loaded, unset), fields)
+
+    def _check_added_fields(self, load: _Load) -> None:
+        """Raise if the upgrade has added a field that the state class lacks."""
+        for name in load.returned:
+            if name not in load.old and name not in self._hints:
+                raise StateUnreadable(*load.entity, name, _ADDED.format(self._state_class.__name__))
 
     def _loaded_field(self, load: _Load, name: str, checksum: float, stored: Any) -> Any:
         """Return the value of a field, in which validation has changed only what is new."""
