@@ -73,13 +73,15 @@ class CallOptions:
     # Whether `id` is the key of a step. No other message can have that id, so the wire digest is
     # left out: a deploy may change it by moving a class.
     has_step_id: bool = False
+    # For a step: the name that its job uses for the message's class, which may have been renamed.
+    class_name: str | None = None
 
     def digests_of(self, message: object) -> tuple[bytes, bytes]:
         """Return the `digest` and the `wire_digest` for a `UsedId`."""
         if self.id is None:
             return b"", b""
         if self.has_step_id:
-            return digest_of(message), b""
+            return digest_of(message, self.class_name), b""
         return digest_of(message), wire_digest(message)
 
 
@@ -301,7 +303,8 @@ class EntityRef:
 
     async def _as_step(self, verb: str, message: Any, options: CallOptions) -> Any:
         _step_options.set(options)
-        # The digest of a step's input ignores the names of classes.
+        # The digest of a step's input ignores the names of classes, so the name is an argument. If
+        # the class was renamed, the job replaces it: see `replay/message_names.py`.
         return await _step_flow(self.type, verb)(self, type(message).__name__, message)
 
     def __reduce__(self) -> tuple[Any, ...]:
@@ -430,7 +433,11 @@ def _step_flow(entity_type: str, verb: str) -> Flow[Any, Any]:
         assert step is not None
         router = ref._engine._entities.router
         options = replace(
-            requested, id=requested.id or step.key, job=step.job_id, has_step_id=not requested.id
+            requested,
+            id=requested.id or step.key,
+            job=step.job_id,
+            has_step_id=not requested.id,
+            class_name=kind,
         )
         return await getattr(router, verb)(ref._name, message, options)
 

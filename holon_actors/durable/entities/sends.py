@@ -38,9 +38,11 @@ def stored_message(message: object, version: int) -> Stored:
     return stored
 
 
-def digest_of(message: object) -> bytes:
-    """Return what distinguishes a repeated message from another one with its id."""
-    kind = type(message).__name__.encode()
+def digest_of(message: object, class_name: str | None = None) -> bytes:
+    """Return what distinguishes a repeated message from another one with its id. `class_name`
+    replaces the present name of its class.
+    """
+    kind = (class_name or type(message).__name__).encode()
     return blake2b(kind + value_digest(message), digest_size=16).digest()
 
 

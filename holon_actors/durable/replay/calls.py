@@ -247,6 +247,7 @@ class JobCall:
     is_left_over: bool = False
     # True if `asyncio.shield` protects it from the end of the job's function.
     is_shielded: bool = False
+    message_class: list[str] | None = None
 
     @property
     def loop(self) -> int:

@@ -22,6 +22,7 @@ from typing import Any, NamedTuple
 from holon_actors.durable.codec import values
 from holon_actors.durable.replay import combinators
 from holon_actors.durable.replay.calls import Limit, Permit, Step, current_position, run_at
+from holon_actors.durable.replay.message_names import with_class_name
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, identity
 from holon_actors.flows.calling.body import AsyncCall, Wiring, lift
@@ -236,8 +237,13 @@ def _as_step(flow: Flow[Any, Any], inherited: _Inherited) -> AsyncCall:
 
     async def run(value: Any) -> Any:
         program = current_position.get().program
+        message_class = program.message_names.class_of(step, value) if step.is_message else None
+        if message_class is not None:
+            value = with_class_name(value, message_class.python_name)
         digest = program.digest(step.name, flow, value)
         call = program.request("step", step.name, digest, step, value, has_effects=has_effects)
+        if message_class is not None:
+            call.message_class = [*message_class]
         return await program.result_of(call)
 
     return run

@@ -300,6 +300,11 @@ class Replay:
             return record.attempts
         return max(self.starts.of(record), call.position.earlier_loops + record.attempts)
 
+    def unrequested_step(self, name: str, digest: bytes) -> JobRecord | None:
+        """Return the first record of a step with this input that no call has matched."""
+        records = self._by_content.get(("step", name, digest), ())
+        return next((record for record in records if record.seq in self._unrequested), None)
+
     # --- what the code does ---
 
     def number(self, call: JobCall) -> None:

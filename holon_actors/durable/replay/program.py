@@ -38,6 +38,7 @@ from holon_actors.durable.replay.failures import Causes, Failures
 from holon_actors.durable.replay.job_code import JobCode, LostEvents
 from holon_actors.durable.replay.job_loop import Unwind
 from holon_actors.durable.replay.matching import Pause, Replay, Start
+from holon_actors.durable.replay.message_names import MessageNames
 from holon_actors.durable.replay.submissions import Submission, submit_as_step
 from holon_actors.durable.replay.tasks import current_job_task
 from holon_actors.durable.replay.unawaited import Unawaited
@@ -122,6 +123,7 @@ class Program(Recorder):
         self._flow = flow
         self.head = head
         self.replay = Replay(records, is_forced=head.is_forced)
+        self.message_names = MessageNames(self.replay)
         self.withdrawn: list[JobCall] = []  # The calls that the code no longer waits for.
         self.unused: list[Permit] = []  # The permits of compositions that have finished.
         # This is set once the job's code has been cancelled.

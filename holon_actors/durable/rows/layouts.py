@@ -294,6 +294,8 @@ class JobRecord(Layout):
     # The names of the first steps in the finished iterations of a loop.
     dropped_names: list[str] | None = None
     rerun_at: float | None = None  # the start of its last attempt, unless that is the first
+    # For an ask or a send: the wire name of the message's class, and its name in the digest.
+    message_class: list[str] | None = None
     data: bytes = field(default=b"", init=False)  # the result, wherever it is stored
 
     @classmethod
