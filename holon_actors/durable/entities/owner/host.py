@@ -167,6 +167,9 @@ class EntityHost:
         self.is_draining = False
         self.on_turn: Callable[[Name, type], None] | None = None
         self.after_turn: AfterTurn | None = None
+        # Only the event loop of a simulation has these functions. See `TurnHost`.
+        self.on_message = getattr(connection.loop, "holon_on_entity_message", None)
+        self.on_failure = getattr(connection.loop, "holon_on_entity_failure", None)
         self.poller = EntityPoller(self)
         # How often the drain has passivated all entities. A `stopped` hook that asks an entity
         # activates it again, which takes another round.

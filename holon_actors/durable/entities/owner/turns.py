@@ -84,6 +84,10 @@ class TurnHost(Protocol):
     # Called with the class of each message that is handled.
     on_turn: Callable[[Name, type], None] | None
     after_turn: AfterTurn | None
+    # Called with each message, before its handler.
+    on_message: Callable[[Name, object], None] | None
+    # Called with the name of a message's class or of a hook, and the error that it has caused.
+    on_failure: Callable[[Name, str, Exception], None] | None
 
     async def resources_of(self, kind: EntityType, hook: str) -> dict[str, Any]:
         """Open the resources of a hook, and return them by parameter."""
@@ -193,6 +197,8 @@ class Turns:
         self._marker: Callable[[], _Marker | None] = _no_marker
         # Whether the state may have been changed since the last turn.
         self._needs_check = False
+        # The class of the last turn's message, or None if that could not be decoded.
+        self._message_class: type | None = None
 
     @property
     def is_started(self) -> bool:
@@ -222,7 +228,7 @@ class Turns:
             await self._host.resources_of(self._kind, "receive")
             self._attributes = self._kind.attributes.values_in(instance.state)
         except BaseException as error:  # noqa: BLE001
-            return self._error_of(error, "started")
+            return self._report("started()", self._error_of(error, "started"))
         self._instance = instance
         self._retired = None
         return None
@@ -243,7 +249,7 @@ class Turns:
             async with limit:
                 await steps_in(copy_context(), self._hook(instance, "stopped", {}))
         except BaseException as error:  # noqa: BLE001  # no caller waits for it
-            failure = self._error_of(error, "stopped")
+            failure = self._report("stopped()", self._error_of(error, "stopped"))
             if limit.expired():
                 _log.warning("%s: stopped() is cancelled after %g s", self._name, _STOPPED_S)
             else:
@@ -327,11 +333,15 @@ class Turns:
         instance = self._instance
         assert instance is not None
         effects = self._start_turn(instance)
+        self._message_class = None
         try:
             if self._needs_check:
                 self._needs_check = self._marker() is not None
                 self._undo_change(instance, "code outside a turn")
             message = load()
+            self._message_class = type(message)
+            if self._host.on_message is not None:
+                self._host.on_message(self._name, message)
             allow_reply(message.__class__)
             ref = bound_ref(sender[0], sender[1], self._host.owner) if sender else None
             resources = {}
@@ -450,7 +460,14 @@ class Turns:
         effects.is_open = False
         self._mark(effects)
         self._retire(instance)
-        return self._error_of(error, "receive")
+        subject = "a message" if self._message_class is None else self._message_class.__name__
+        return self._report(subject, self._error_of(error, "receive"))
+
+    def _report(self, subject: str, error: Exception) -> Exception:
+        """Show an error to the test that runs the engine, if there is one, and return it."""
+        if self._host.on_failure is not None:
+            self._host.on_failure(self._name, subject, error)
+        return error
 
     def _retire(self, instance: Entity[Any]) -> None:
         """Keep an instance for its `stopped`, without the changes that are not stored."""
