@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from holon_actors.durable import JobPaused
-from holon_actors.durable.testing import FAULTS, Points, Reached
+from holon_actors.durable.testing import FAULTS, Points, Reached, fire_reminders
 from holon_actors.errors import ConfigError
 from holon_actors.flows.calling.function_body import FunctionBody
 from holon_actors.jobs import FINISHED
@@ -49,11 +49,12 @@ def crash_test(
     """Run a scenario without faults, and then once for each point at which a fault can happen, such
     as "crash after charge#1". Returns the points.
 
-    Each run has a new `TestEngine`. After the scenario, time is skipped until no job has a timer,
-    and then the invariant is checked. A run fails if a job is paused or never runs out of timers
-    (`JobStuck`), the invariant raises or returns False, or the scenario raises. Exceptions of the
-    scenario are ignored after an error, a cancel, or a crash in a step with `idempotent=False`.
-    A job that still waits at the end of the run without faults causes a warning.
+    Each run has a new `TestEngine`. After the scenario, time is skipped until no job has a timer
+    and the reminders of entities have fired, and then the invariant is checked. A run fails if a
+    job is paused or never runs out of timers (`JobStuck`), the invariant raises or returns False,
+    or the scenario raises. Exceptions of the scenario are ignored after an error, a cancel, or a
+    crash in a step with `idempotent=False`. The run without faults warns if it ends with a job that
+    still waits, a reminder that has not fired, or a dead letter.
 
     Args:
         scenario: gets the engine, which is async if the scenario is. It has to reset the state of
@@ -230,16 +231,33 @@ def _check_not_awaitable(name: str, result: Any) -> Any:
 
 
 async def _finish(engine: TestEngine, points: Points) -> None:
-    """Let the jobs do all that they can, and end the faults. Raises `JobPaused`, `JobStuck`."""
+    """Let the jobs and entities do all that they can, and end the faults. Raises `JobPaused` and
+    `JobStuck`.
+    """
     await engine._open_driver.skip_timers_of_jobs()
+    unfired_reminders = await fire_reminders(engine._open_driver)
     points.is_on = False
     for head in tuple(engine._observed.heads.values()):
         if head.status == "paused":
             raise JobPaused(head.id, head.pause_reason or "", head.step, head.error)
+    if not points.injected:
+        _warn_of_unfinished_work(engine, unfired_reminders)
+
+
+def _warn_of_unfinished_work(engine: TestEngine, unfired_reminders: Sequence[str]) -> None:
     waiting = [job.id for job in engine._open_driver.jobs_of_test() if job.status not in FINISHED]
-    if waiting and not points.injected:
+    if waiting:
         text = f"the invariant is checked although the jobs {waiting} have not finished"
         warnings.warn(f"{text}: send the events that they wait for", stacklevel=1)
+    if unfired_reminders:
+        text = (
+            f"the invariant is checked although the reminder {unfired_reminders[0]} has not fired"
+        )
+        warnings.warn(f"{text}: call engine.advance() in the scenario", stacklevel=1)
+    dead_letters = engine._observed.dead_letters
+    if dead_letters:
+        text = f"the run without faults has {len(dead_letters)} dead letter(s)"
+        warnings.warn(f"{text}, the first in {dead_letters[0]}", stacklevel=1)
 
 
 def _failure(point: str, error: BaseException, engine: TestEngine) -> CrashTestFailed:

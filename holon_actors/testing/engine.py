@@ -156,7 +156,7 @@ class BlockingTestEngine(DurableEngine):
 
     @property
     def timeline(self) -> str:
-        """The jobs, steps, waits and errors so far, as lines of text."""
+        """The jobs, steps, waits, turns, errors and dead letters so far, as lines of text."""
         return self._engine.timeline
 
     def fake(self, step: Any, function: Callable[..., Any]) -> None:

@@ -76,6 +76,8 @@ class SimStore:
         self._stream = stream
         self._network = network
         self._listeners: dict[Callable[[int], None], Life | None] = {}
+        # Called with each write that is applied, and the node that has sent it.
+        self._on_write: Callable[[str, Write], None] = lambda node, write: None
 
     async def read(self, ranges: Sequence[Range], counted: Sequence[Range] = ()) -> Snapshot:
         """Return the store's time and rows. Raises `StoreFailure`."""
@@ -94,7 +96,15 @@ class SimStore:
         after which the writes may have been applied, or may still be.
         """
         batch = tuple(writes)
-        applied: list[bool] = await self._call("commit", lambda: self.table.commit(batch))
+        node = _name_of(NODE.get())
+        applied: list[bool] = await self._call("commit", lambda: self._commit(node, batch))
+        return applied
+
+    def _commit(self, node: str, writes: Sequence[Write]) -> list[bool]:
+        applied = self.table.commit(writes)
+        for write, is_applied in zip(writes, applied, strict=True):
+            if is_applied:
+                self._on_write(node, write)
         return applied
 
     def close(self) -> None:

@@ -8,6 +8,7 @@ is read.
 from __future__ import annotations
 
 import hashlib
+import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, overload
@@ -19,8 +20,30 @@ from holon_actors.testing._text.describe import describe, describe_ref
 from holon_actors.util.wire_names import wire_named
 
 _SHOWN = 60
-_MESSAGES = ("sent", "asked", "arrived", "handled", "answered")
-_ARROWS = {"sent": "->>", "arrived": "->>", "asked": "->>", "answered": "-->>", "dropped": "-x"}
+_MESSAGES = ("sent", "asked", "arrived", "handled", "answered", "turn")
+# Events of these kinds happen to their `whom`, and all others to their `who`.
+_ABOUT_WHOM = ("sent", "asked", "arrived", "spawned", "dropped")
+_ARROWS = {
+    "sent": "->>",
+    "arrived": "->>",
+    "asked": "->>",
+    "answered": "-->>",
+    "dropped": "-x",
+    "job": "->>",
+    "step": "->>",
+    "turn": "->>",
+    "error": "-x",
+}
+# The names of the actors that engines have for their own work.
+_ENGINE_ACTOR = re.compile(
+    r"""
+    (durable|engine)supervisor~\d+[/@]  # in an actor system of the application
+    | (durable|engine)(/[^@]*)?@(durable|engine)\b  # in the engine's own system
+    | entities-[0-9a-f]{8,}[/@]  # an entity host
+    | /user@entity-client  # the system from which a client asks entities
+    """,
+    re.VERBOSE,
+)
 
 
 @wire_named("holon_actors.testing.trace.Event")
@@ -32,7 +55,8 @@ class Event:
         time: Virtual seconds since the start of the run.
         kind: For messages "sent", "asked", "arrived" (from another node), "handled", "answered" and
             "dropped" (a dead letter); for actors "spawned", "failed", "restarted" and "ended"; for
-            nodes "started", "crashed", "paused", "busy" and "resumed"; and others for faults.
+            nodes "started", "crashed", "paused", "busy" and "resumed"; for durable jobs and
+            entities "job", "step", "turn" and "error"; and others for faults.
         node: The name of the actor system concerned.
         who: The sender or the subject of the event. May be empty.
         whom: The receiver or the object of the event. May be empty.
@@ -90,8 +114,8 @@ class Trace(Sequence[Event]):
         return f"<Trace of {len(self)} events>"
 
     def of_program(self) -> Trace:
-        """Return the trace without internal messages of the actor systems, and without single
-        losses on the network.
+        """Return the trace without internal messages of the actor systems and engines, and
+        without single losses on the network.
         """
         return Trace([note for note in self._notes if not _is_inner(_event(note))])
 
@@ -118,7 +142,10 @@ class Trace(Sequence[Event]):
 
 
 def _is_inner(event: Event) -> bool:
-    return event.kind == "lost" or "/system/" in event.who or "/system/" in event.whom
+    if event.kind == "lost" or "/system/" in event.who or "/system/" in event.whom:
+        return True
+    actor = event.whom if event.kind in _ABOUT_WHOM else event.who
+    return event.kind != "failed" and _ENGINE_ACTOR.match(actor) is not None
 
 
 def _drawn(event: Event, ids: dict[str, str]) -> Iterator[str]:
@@ -150,7 +177,7 @@ def _event(note: Note | Event) -> Event:
     now_ns, kind, who, whom, detail = note
     if kind in ("sent", "asked") and isinstance(who, ActorRef) and not isinstance(who, Cell):
         kind = "arrived"  # sent by another node, where the trace has no event for the sending
-    about = whom if kind in ("sent", "asked", "arrived", "spawned", "dropped") else who
+    about = whom if kind in _ABOUT_WHOM else who
     # An event that is drawn as an arrow needs a name at both ends, even for a missing sender.
     is_arrow = kind in _ARROWS
     who_text = describe_ref(who) if who is not None or is_arrow else ""

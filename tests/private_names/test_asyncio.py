@@ -136,6 +136,7 @@ async def test_the_error_of_a_task_and_the_parts_of_a_gather_can_be_read() -> No
     assert private.has_unretrieved_error(task)
     gathered = asyncio.gather(task, return_exceptions=True)
     assert (list(private.gathered_by(gathered)), private.gathered_by(task)) == ([task], ())
+    assert type(gathered) is getattr(asyncio.tasks, private.GATHERING_FUTURE)
     await gathered
 
 

@@ -307,3 +307,15 @@ def test_durable_jobs_run_the_same_with_every_hash_seed_on_one_python(version: s
     first, second = (output(python, DURABLE_PROGRAM, hash_seed=seed) for seed in (0, 4711))
     assert len(first.split()) == 3
     assert first == second
+
+
+def test_a_set_of_gathered_results_has_the_same_order_in_every_run() -> None:
+    earlier_groups = []  # These keep their memory addresses from being used again.
+
+    async def scenario(sim: Simulation) -> tuple[int, ...]:
+        groups = [asyncio.gather(asyncio.sleep(0, number)) for number in range(8)]
+        earlier_groups.append(groups)
+        done, _ = await asyncio.wait(groups)
+        return tuple(group.result()[0] for group in done)
+
+    assert len({Simulation(seed=1).run(scenario) for _ in range(5)}) == 1

@@ -7,15 +7,18 @@ in a repeatable order, and `faults.py` injects the faults of a crash test.
 
 from holon_actors.durable.testing.attempts import WaitingThread, current_attempt
 from holon_actors.durable.testing.case_engine import CaseEngine, Crash
+from holon_actors.durable.testing.commits import Changes
 from holon_actors.durable.testing.engine import DrivenEngine
 from holon_actors.durable.testing.errors import InjectedError, JobStuck
 from holon_actors.durable.testing.faults import FAULTS, Points, Reached
+from holon_actors.durable.testing.reminders import fire_reminders
 from holon_actors.durable.testing.timeline import Call, Entry, Timeline
 
 __all__ = [
     "FAULTS",
     "Call",
     "CaseEngine",
+    "Changes",
     "Crash",
     "DrivenEngine",
     "Entry",
@@ -26,4 +29,5 @@ __all__ = [
     "Timeline",
     "WaitingThread",
     "current_attempt",
+    "fire_reminders",
 ]

@@ -307,9 +307,9 @@ class RunningDriver:
             with suppress(RuntimeError):  # the event loop has closed
                 self._loop.call_soon_threadsafe(self._has_changed.set)
 
-    def next_timer(self) -> float:
+    def next_timer(self, *, only_of_jobs: bool = False) -> float:
         """See `Work.next_timer`."""
-        return self._work.next_timer()
+        return self._work.next_timer(only_of_jobs=only_of_jobs)
 
     def close(self) -> None:
         """End all waits with an error."""

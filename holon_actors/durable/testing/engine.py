@@ -20,7 +20,7 @@ from holon_actors.durable.engine import DurableEngine
 from holon_actors.durable.entities import Entity, compare_with_load
 from holon_actors.durable.host import JobRunner
 from holon_actors.durable.replay import step_name, step_names_in
-from holon_actors.durable.rows import Head
+from holon_actors.durable.rows import Head, Name
 from holon_actors.durable.schedules import Schedule, declare
 from holon_actors.durable.testing.clock import VirtualClock
 from holon_actors.durable.testing.driver import DrivenJobs, RunningDriver
@@ -33,6 +33,7 @@ from holon_actors.flows.clock import use_test_clock, whole_milliseconds
 from holon_actors.flows.durations import Duration, seconds_of
 from holon_actors.flows.steps import step_flow
 from holon_actors.serving.catalog import Catalog, Flows
+from holon_actors.telemetry.tracer import error_line
 from holon_actors.typed_values.setting_checks import require
 from holon_actors.util.libraries import django_app, package_of_task
 
@@ -103,7 +104,7 @@ class DrivenEngine(DurableEngine):
 
     @property
     def timeline(self) -> str:
-        """The jobs, steps, waits and errors so far, as lines of text."""
+        """The jobs, steps, waits, turns, errors and dead letters so far, as lines of text."""
         return self._timeline.text()
 
     def fake(self, step: Any, function: Callable[..., Any]) -> None:
@@ -192,6 +193,7 @@ class DrivenEngine(DurableEngine):
         host = self._entities.host
         if host is not None:
             host.on_turn = faults.at_turn
+            host.on_failure = self._note_entity_failure
             host.after_turn = compare_with_load
         driver = self._running_driver = RunningDriver(
             runner, jobs, self._entities, self._observed, self._clock, self._steps
@@ -201,6 +203,9 @@ class DrivenEngine(DurableEngine):
             use_test_clock(self._clock.now)
             self._parts.callback(set_open_driver, None)
             self._parts.callback(use_test_clock, None)
+
+    def _note_entity_failure(self, entity: Name, subject: str, error: Exception) -> None:
+        self._timeline.add(str(entity), "error", f"fails in {subject}: {error_line(error)}")
 
     async def _close(self, timeout_s: float | None) -> None:
         if self._running_driver is not None and self._runner is not None:

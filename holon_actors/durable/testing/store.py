@@ -2,7 +2,7 @@
 
 It looks at two kinds of rows: a job's own row (its *head*), and its *records*, the rows of its
 steps and waits. From these it fills the test's timeline, and tells a crash test where a wait
-starts. So neither needs hooks in the engine.
+starts. So neither needs hooks in the engine. It also notes the dead letters of entities.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from typing import Any
 from holon_actors.durable.codec import values
 from holon_actors.durable.rows import Head, JobInput, JobRecord, keys
 from holon_actors.durable.testing.clock import VirtualClock, VirtualConnection
+from holon_actors.durable.testing.commits import dead_letters_in, is_job_head
 from holon_actors.durable.testing.timeline import Call, Timeline, duration_text, shown
 from holon_actors.flows.clock import whole_milliseconds
 from holon_actors.flows.inputs import NO_INPUT
@@ -24,7 +25,6 @@ from holon_actors.jobs import FINISHED
 from holon_actors.storage.memory_store import Table
 from holon_actors.storage.store import Range, Row, Snapshot, Write
 
-_JOBS = keys.job("")[:-1]
 # The last time that a `datetime` can hold.
 _LAST_TIME = 253_402_300_799.0
 _WAITS = ("event", "sleep", "backoff")
@@ -39,6 +39,8 @@ class ObservedStore:
 
     def __init__(self, clock: VirtualClock, timeline: Timeline) -> None:
         self.heads: dict[str, Head] = {}
+        # A description of each dead letter that was stored.
+        self.dead_letters: list[str] = []
         self.commits = 0
         # The number of reads and commits.
         self.operations = 0
@@ -99,11 +101,13 @@ class ObservedStore:
 
     def _observe(self, write: Write) -> list[tuple[Head, JobRecord]]:
         """Note what a write has changed. Returns the waits that it has started."""
+        for entity, text in dead_letters_in(write):
+            self.dead_letters.append(f"{entity}: {text}")
+            self._timeline.add(entity, "error", text)
         started = []
         rows = {write.key: write.value, **dict(write.puts)}
         for key, value in rows.items():
-            # Skip all rows but the heads of jobs.
-            if not key.startswith(_JOBS) or key != keys.with_next_text(key, _JOBS) + b"h":
+            if not is_job_head(key):
                 continue
             if value is None:
                 self.heads = {

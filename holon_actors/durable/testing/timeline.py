@@ -53,7 +53,7 @@ class Entry(NamedTuple):
 
 
 class Timeline:
-    """The jobs, steps, waits, errors and faults of a test, oldest first."""
+    """The jobs, steps, waits, turns, errors and faults of a test, oldest first."""
 
     def __init__(self, clock: VirtualClock) -> None:
         self.submitted: list[Call] = []
@@ -84,7 +84,7 @@ class Timeline:
                 entries.append(Entry("", "test", "job", f"... {left_out} more entries"))
                 left_out = 0
             after = f"+{duration_text(time - self._start)}"
-            entries.append(Entry(after, _lane(lane), kind, _printable(text)))
+            entries.append(Entry(after, short_name(lane), kind, _printable(text)))
         return entries
 
     def text(self) -> str:
@@ -114,7 +114,7 @@ def duration_text(duration: timedelta) -> str:
     return " ".join(f"{amount:g}{unit}" for amount, unit in units if amount) or "0s"
 
 
-def _lane(name: str) -> str:
+def short_name(name: str) -> str:
     """Shorten a name in its middle, as the id of a child has its own part at the end."""
     name = _RANDOM_ID.sub(r"\1", name)
     half = _LANE_MAX // 2

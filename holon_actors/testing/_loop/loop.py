@@ -23,7 +23,7 @@ import sys
 import threading
 from collections import deque
 from collections.abc import Callable, Coroutine, Generator
-from itertools import islice
+from itertools import count, islice
 from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, TypeVarTuple
 
 from holon_actors.testing import errors
@@ -75,6 +75,9 @@ class SimLoop(VirtualTimeLoop):
     holon_platform: Any  # the platform of actor systems on this loop
     # Durable engines find their `Idlers` by this. See `holon_actors.durable.connection.idling`.
     holon_idlers_of: Callable[[object], Idlers | None]
+    # Entity hosts report to these. See `holon_actors.durable.entities.owner.turns.TurnHost`.
+    holon_on_entity_message: Callable[[object, object], None]
+    holon_on_entity_failure: Callable[[object, str, Exception], None]
 
     def __init__(
         self,
@@ -96,6 +99,7 @@ class SimLoop(VirtualTimeLoop):
         self._tasks_kept = _ENDED_KEPT  # the length at which `_tasks` is cleaned up next
         self._task_number = 0
         self._future_number = 0
+        self.gather_numbers = count(1)  # the hashes of the futures that `asyncio.gather` returns
         self._failures: list[dict[str, Any]] = []
         self._must_fail = False  # whether the run ends when the current callback returns
         self._time_max_ns = time_max * _NS

@@ -25,9 +25,12 @@ import subprocess
 import threading
 import time
 from collections.abc import Callable
+from functools import cache
 from typing import Any, Self
 
+from holon_actors.testing._loop.loop import SimLoop
 from holon_actors.testing.errors import RealWorldRefused
+from holon_actors.util.loops.asyncio_private import GATHERING_FUTURE
 
 # The value of time.time() at the start of a simulation: 2000-01-01 00:00 UTC.
 EPOCH_NS = 946_684_800_000_000_000
@@ -213,6 +216,34 @@ def _as_completed(real: Any, active: dict[int, Guard]) -> Any:
     return as_completed
 
 
+def _gathering_future(real: Any, active: dict[int, Guard]) -> Any:
+    """Give the result of `asyncio.gather` a hash that does not depend on its memory address, as
+    `asyncio.wait` puts it into a set. It is the one future that asyncio does not get from the loop.
+    """
+
+    def create(children: Any, *, loop: asyncio.AbstractEventLoop) -> Any:
+        if not isinstance(loop, SimLoop):
+            return real(children, loop=loop)
+        return _numbered(real)(children, loop)
+
+    return create
+
+
+@cache
+def _numbered(future_class: Any) -> Any:
+    """Return a subclass of the futures of `gather` that uses a number of the loop as its hash."""
+
+    class GatheringFuture(future_class):  # type: ignore[misc]
+        def __init__(self, children: Any, loop: SimLoop) -> None:
+            self._number = next(loop.gather_numbers)
+            super().__init__(children, loop=loop)
+
+        def __hash__(self) -> int:
+            return self._number
+
+    return GatheringFuture
+
+
 def _open(real: Any, active: dict[int, Guard]) -> Any:
     def open_(file: Any, mode: str = "r", *args: Any, **options: Any) -> Any:
         if _get_ident() in active and set(mode) & set("wax+") and _is_of_the_program(file):
@@ -261,5 +292,7 @@ _CHANGES: tuple[tuple[Any, str, Make], ...] = (
     (io, "open", _open),
     (os, "open", _os_open),
 )
+if hasattr(asyncio.tasks, GATHERING_FUTURE):
+    _CHANGES += ((asyncio.tasks, GATHERING_FUTURE, _gathering_future),)
 
 _patches = _Patches()

@@ -29,6 +29,7 @@ from holon_actors.testing._loop.loop import SimLoop
 from holon_actors.testing._loop.scheduling import CallbackScheduler
 from holon_actors.testing._nemesis.nemesis import Nemesis
 from holon_actors.testing._run.cluster import SimNodes
+from holon_actors.testing._run.durable_notes import DurableNotes
 from holon_actors.testing._run.guard import Guard
 from holon_actors.testing._run.outcomes import Outcomes
 from holon_actors.testing.disk import SimDisk
@@ -88,6 +89,9 @@ class SimulationRun:
         self.platform = SimPlatform(self.loop, self.recorder, waits, seed)
         self.loop.holon_platform = self.platform
         self.loop.holon_idlers_of = self._idlers_of
+        self._durable_notes = DurableNotes(self.recorder)
+        self.loop.holon_on_entity_message = self._durable_notes.note_message
+        self.loop.holon_on_entity_failure = self._durable_notes.note_failure
         self.network = SimNetwork(self.loop, choices.stream("net"), self._network_note)
         self.platform.network = self.network
         self.cluster = SimNodes(self.loop, self.platform, self)
@@ -145,6 +149,7 @@ class SimulationRun:
         """Create the store, and let the network faults of the plan reach it."""
         profile = StoreProfile() if faults is None or self._is_calm else faults.store_profile()
         self.store = SimStore(self.loop, self.choices.stream("disk"), self.network, profile)
+        self.store._on_write = self._durable_notes.note_write
         if self._nemesis is not None:
             self._nemesis.servers.append(self.store.name)
         return self.store

@@ -15,6 +15,7 @@ from holon_actors.actors.kernel.ref import ActorRef
 
 _ADDRESS = re.compile(r"0x[0-9a-fA-F]+")
 _TEXT_MAX = 60
+_LINE_MAX = 200
 _ITEMS_MAX = 6
 _DEPTH_MAX = 3
 _PLAIN = (bool, int, float, complex, type(None))
@@ -49,6 +50,12 @@ def describe(value: Any, depth: int = 0) -> str:
     if depth >= _DEPTH_MAX:
         return f"{type(value).__name__}(..)"
     return _composite(value, depth + 1)
+
+
+def stable_line(text: str) -> str:
+    """Return the start of a text's first line, without memory addresses."""
+    first_line, _, _ = text.partition("\n")
+    return _ADDRESS.sub("0x..", first_line)[:_LINE_MAX]
 
 
 def _composite(value: Any, depth: int) -> str:

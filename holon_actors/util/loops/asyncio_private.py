@@ -39,6 +39,8 @@ run_handle = private_function(asyncio.Handle, "_run", "asyncio", _OWN_LOOPS)
 
 # The callback with which Python 3.14 logs the error behind a cancelled `shield`. Others have none.
 LOG_SHIELDED_ERROR: Any = getattr(asyncio.tasks, "_log_on_exception", None)
+# The name in `asyncio.tasks` of the class whose instances `gather` returns.
+GATHERING_FUTURE = "_GatheringFuture"
 _BOOKKEEPING = frozenset({"_clear_awaited_by_callback", "_discard_awaited_by", "_drop_error_log"})
 
 
