@@ -27,7 +27,7 @@ async def fire_reminders(driver: RunningDriver) -> list[str]:
     wait for. Returns the reminders that have never fired because of the limit. Raises `JobStuck`.
     """
     plans = _Plans(driver.store)
-    if not plans.are_pending:
+    if plans.next_time == math.inf:
         return []
     skips = 0
     for _ in range(_ALL_SKIPS_MAX):

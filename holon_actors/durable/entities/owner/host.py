@@ -167,9 +167,6 @@ class EntityHost:
         self.is_draining = False
         self.on_turn: Callable[[Name, type], None] | None = None
         self.after_turn: AfterTurn | None = None
-        # Only the event loop of a simulation has these functions. See `TurnHost`.
-        self.on_message = getattr(connection.loop, "holon_on_entity_message", None)
-        self.on_failure = getattr(connection.loop, "holon_on_entity_failure", None)
         self.poller = EntityPoller(self)
         # How often the drain has passivated all entities. A `stopped` hook that asks an entity
         # activates it again, which takes another round.
@@ -205,6 +202,9 @@ class EntityHost:
     async def start(self, system: ActorSystem) -> None:
         """Open the resources of the entities, and announce the hosted types in the lease."""
         self.system = system
+        # Only the event loop of a simulation has these functions. See `TurnHost`.
+        self.on_message = getattr(self.connection.loop, "holon_on_entity_message", None)
+        self.on_failure = getattr(self.connection.loop, "holon_on_entity_failure", None)
         for kind in self.types.values():
             for hook in kind.needs:
                 await self.resources_of(kind, hook)
