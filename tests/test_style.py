@@ -205,8 +205,14 @@ def test_simulated_code_takes_clocks_randomness_and_tasks_from_the_system(module
 
 
 def _length(function: ast.FunctionDef | ast.AsyncFunctionDef) -> int:
+    """Return the lines of code in a function. Comments and blank lines help, and do not count."""
     body = function.body[1:] if ast.get_docstring(function) else function.body
-    return (body[-1].end_lineno or 0) - body[0].lineno + 1 if body else 0
+    lines = set()
+    for statement in body:
+        for node in ast.walk(statement):
+            if hasattr(node, "lineno"):
+                lines.update((node.lineno, node.end_lineno))
+    return len(lines)
 
 
 def test_functions_fit_on_a_screen(modules) -> None:
