@@ -247,6 +247,7 @@ class JobCall:
     is_left_over: bool = False
     # True if `asyncio.shield` protects it from the end of the job's function.
     is_shielded: bool = False
+    # For an ask or a send: the names of the class of its message, see `message_names`.
     message_class: list[str] | None = None
 
     @property
