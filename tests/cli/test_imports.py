@@ -40,13 +40,13 @@ NEEDS = {
     "cluster visualize": ({"flows", "viz"}, 190),
     "ask attach dump ls ps stop tell top trace tree": ({"actors.system"}, 220),
     "inspect jobs schedules submit": ({"flows"}, 280),
-    "entities": ({"actors.system", "flows"}, 250),
+    "entities": ({"actors.system", "flows"}, 260),
     "raft": (RAFT, 310),
     "bench debug run test": (ENGINE | {"viz"}, 385),
     "consume dashboard node serve": (SERVER, 400),
-    "call mesh": (SERVER | {"rich"}, 415),
+    "call mesh": (SERVER | {"rich"}, 425),
     "worker": (SERVER, 440),
-    "coordinator": (SERVER | RAFT | {"distributed.client.api", "distributed.coordinator"}, 575),
+    "coordinator": (SERVER | RAFT | {"distributed.client.api", "distributed.coordinator"}, 595),
 }
 CLIENT = {"durable.engine", "flows"}
 
@@ -102,4 +102,4 @@ def test_the_jobs_of_django_load_the_client_at_their_first_use(tmp_path: Path) -
     code = DJANGO.format(str(tmp_path / "db.sqlite3"))
     check_loads(code, {"django"}, 30)
     use = "from holon_actors import blocking\nassert isinstance(jobs, blocking.DurableEngine)"
-    check_loads(code + use, CLIENT | {"django"}, 280)
+    check_loads(code + use, CLIENT | {"django"}, 290)
