@@ -42,6 +42,7 @@ from holon_actors.runtime.execution import without_slot
 from holon_actors.runtime.nesting import current_execution
 from holon_actors.serving import Answer, Call, Catalog, Code, FlowServer, IdempotencyStore
 from holon_actors.serving.catalog import Flows, ServedFlow
+from holon_actors.serving.foreign_markers import reject_foreign_markers
 from holon_actors.serving.last_notice import give_last_notice
 from holon_actors.serving.lifecycle import FlowHost, check_first_start, default_engine, flow_server
 from holon_actors.serving.parameters import match_of
@@ -163,6 +164,8 @@ class MeshNode(FlowHost):
     async def _start(self) -> None:
         loop = self.system.loop  # the system listens from here on
         self.instance = self.instance or _instance_at(self.endpoint)
+        for served in self._catalog:
+            reject_foreign_markers(served.flow)
         await self._start_engine(self._catalog)
         server = flow_server(
             self._catalog, self._engine, loop, rng=self.system.rng, store=self._store

@@ -30,6 +30,7 @@ from holon_actors.integrations.grpc.forms import is_repeated, varint
 from holon_actors.integrations.grpc.proto_lock import ProtoLock
 from holon_actors.integrations.grpc.requests import RequestFields
 from holon_actors.serving import Catalog, ServedFlow
+from holon_actors.serving.foreign_markers import reject_foreign_markers
 from holon_actors.serving.parameters import parameters_as_list, parameters_from_list
 from holon_actors.serving.request_models import Models, models_in
 
@@ -57,6 +58,7 @@ def methods_of(catalog: Catalog) -> dict[str, ServedFlow]:
     """
     methods: dict[str, ServedFlow] = {}
     for served in catalog:
+        reject_foreign_markers(served.flow)
         name = served.name
         if catalog.find(name) is not served:
             name = f"{name}_{re.sub(r'[^A-Za-z0-9]', '_', served.version or 'unversioned')}"

@@ -26,6 +26,7 @@ from holon_actors.integrations.content import ContentError
 from holon_actors.integrations.http.binding import Binding
 from holon_actors.integrations.http.body_reading import BodyLimits
 from holon_actors.serving import Catalog, NameNeeded, ServedFlow
+from holon_actors.serving.foreign_markers import reject_foreign_markers
 from holon_actors.typed_values.files import FileResponse
 from holon_actors.typed_values.hint_checks import has_secrets
 from holon_actors.typed_values.hints import mentions
@@ -55,6 +56,7 @@ class Endpoint:
     @classmethod
     def of(cls, served: ServedFlow, place: Route | str) -> Endpoint:
         """Return the endpoint at a route or at a plain path, where a pure flow also takes GET."""
+        reject_foreign_markers(served.flow)
         if isinstance(place, Route):
             path = place.path
             segments = place.segments

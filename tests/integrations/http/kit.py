@@ -37,6 +37,19 @@ async def serving(flows: Any, **options: Any):
         yield send
 
 
+@asynccontextmanager
+async def in_process(flows: Any, **options: Any):
+    """Yield an httpx client that calls a server through ASGI, with `http.server`."""
+    server = HttpServer(flows=flows, **options)
+    transport = httpx.ASGITransport(server.asgi)
+    try:
+        async with httpx.AsyncClient(transport=transport, base_url="http://127.0.0.1") as http:
+            http.server = server
+            yield http
+    finally:
+        await server.stop()
+
+
 @pytest.fixture(params=[pytest.param("aiohttp", marks=pytest.mark.system), "asgi"])
 def in_each_shell(request: pytest.FixtureRequest):
     """`async with in_each_shell(flows) as http` gives an httpx client, with `http.server`."""

@@ -1,0 +1,101 @@
+"""Rejects the parameters that another web framework would have filled, before a flow is served.
+
+A *marker* is an object such as FastAPI's `Depends(require_admin)`, as the default of a parameter or
+in its `Annotated`. Holon does not act on it. So the guard would never run, and a caller could send
+the value that was meant to come from the server or from a header.
+
+`Query`, `Path`, `Body`, `Form` and `File` pass, as their values do come from the request.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, get_args
+
+from holon_actors.errors import ConfigError
+from holon_actors.flows import Flow
+from holon_actors.flows.calling.function_body import FunctionBody
+from holon_actors.flows.combinators.basic import identity
+from holon_actors.flows.requirements import stages_of
+from holon_actors.util.flow_warnings import warn_once
+
+_NEEDS = 'needs(...) with a @resource(scope="call"), or authenticate= and current_call().caller'
+_HEADERS = "current_call().headers"
+_COOKIES = "current_call().cookies"
+# Holon's equivalent of each marker, by the package and the name of the marker's class.
+_EQUIVALENTS = {
+    ("fastapi", "Depends"): _NEEDS,  # `Security` is a subclass.
+    ("fastapi", "Header"): _HEADERS,
+    ("fastapi", "Cookie"): _COOKIES,
+    ("ninja", "Header"): _HEADERS,
+    ("ninja", "Cookie"): _COOKIES,
+    ("litestar", "DependencyKwarg"): _NEEDS,
+}
+# These stages pass their input on to the next one.
+_PASSING = frozenset({"tap", "validate", "filter", "sleep"})
+
+
+def reject_foreign_markers(flow: Flow[Any, Any]) -> None:
+    """Raise `ConfigError` if a function that gets the caller's input has a marker.
+
+    A later stage gets its input from another stage. It is only warned about, if a marker is on one
+    of its further parameters with a default.
+    """
+    receivers = set(_input_receivers(flow))
+    for stage in stages_of(flow):
+        body = stage.body
+        if not isinstance(body, FunctionBody):
+            continue
+        filled = {*body.parameters.required, *body.parameters.inputs[:1]}
+        for name, marker, equivalent in _markers_of(body):
+            text = (
+                f"flow {stage.meta.name!r}: parameter {name!r} has {type(marker).__name__}(...),"
+                f" which Holon does not act on; use {equivalent}"
+            )
+            if stage in receivers:
+                raise ConfigError(text)
+            if name not in filled:
+                warn_once("%s", text)
+
+
+def _input_receivers(flow: Flow[Any, Any]) -> Iterator[Flow[Any, Any]]:
+    """Yield a flow, and those within it that get its input or an item of that."""
+    yield flow
+    is_sequence = flow.body.kind in ("pipe", "on_error", "split")
+    for part in flow.body.parts:
+        yield from _input_receivers(part.flow)
+        passes_input = part.flow.body.kind in _PASSING or part.flow.body is identity.body
+        if is_sequence and not passes_input:
+            return
+
+
+def _markers_of(body: FunctionBody) -> Iterator[tuple[str, object, str]]:
+    """Yield the parameter, the marker and Holon's equivalent, for each marker of a function."""
+    contract = body.contract
+    candidates = [*contract.defaults.items(), *contract.field_defaults.items()]
+    for name, hint in contract.hints.items():
+        if name != "return":
+            candidates += [(name, argument) for argument in _arguments_in(hint)]
+    for name, candidate in candidates:
+        equivalent = _equivalent_of(candidate)
+        if equivalent is not None:
+            yield name, candidate, equivalent
+
+
+def _arguments_in(hint: Any) -> Iterator[Any]:
+    """Yield the arguments of a hint at any depth. They include the metadata of `Annotated`."""
+    for argument in get_args(hint):
+        yield argument
+        yield from _arguments_in(argument)
+
+
+def _equivalent_of(value: Any) -> str | None:
+    """Return what to use in place of a marker, or None if the value is no marker."""
+    for cls in type(value).__mro__:
+        key = cls.__module__.partition(".")[0], cls.__name__
+        if key in _EQUIVALENTS:
+            return _EQUIVALENTS[key]
+        # Litestar has one class for queries, headers and cookies.
+        if key == ("litestar", "ParameterKwarg") and (value.header or value.cookie):
+            return _HEADERS if value.header else _COOKIES
+    return None
