@@ -25,6 +25,7 @@ from holon_actors.flows.resources import Resource
 from holon_actors.flows.signatures.shape import is_generator
 from holon_actors.runtime import Engine, ErrorRecovery, Execution, FlowExited, ResourceLimits, Span
 from holon_actors.runtime.outcomes import CallOutcome, is_stop_request, outcome_of_error
+from holon_actors.util.libraries import has_orm
 from holon_actors.util.values.secret_errors import without_secrets
 
 LIBRARY = str(Path(holon_actors.__path__[0]))  # the directory of Holon's own code
@@ -84,6 +85,10 @@ async def run_flow(
     )
     execution: Execution[Any] | None = None
     streamed = StreamedRun(show) if plan.reads_items and is_generator(flow) else None
+    if has_orm():
+        from holon_actors.runtime.result_reading import copy_rows_of  # noqa: PLC0415  # few need it
+
+        copy_rows_of(flow)
     try:
         async with AsyncExitStack() as stack:
             if streamed is None:

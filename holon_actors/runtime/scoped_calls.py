@@ -28,6 +28,7 @@ from traceback import walk_tb
 from typing import Any
 
 from holon_actors.flows.calling.engine_hooks import FunctionCalls, RunningFunction, running_function
+from holon_actors.flows.calling.result_hook import UnsendableResult, result_reader
 from holon_actors.flows.injection.calls import CallResources
 from holon_actors.flows.injection.resource_set import ResourceSet
 from holon_actors.flows.probe import IdleProbe, active_probe
@@ -58,29 +59,49 @@ class ScopedCalls(FunctionCalls):
         instances.was_used |= bool(resources)
 
     def call(self, function: RunningFunction, call: Call, value: Any) -> Any:
-        if self._resources:
-            return copy_context().run(self._call, function.flow, call, value)
-        return self._call(function.flow, call, value)
+        try:
+            if self._resources:
+                return copy_context().run(self._call, function, call, value)
+            return self._call(function, call, value)
+        except UnsendableResult as unsendable:
+            return unsendable.result
 
-    def _call(self, flow: str, call: Call, value: Any) -> Any:
+    def _call(self, function: RunningFunction, call: Call, value: Any) -> Any:
         with ExitStack() as stack:
-            scope = _Scope(flow, self._instances, stack)
+            scope = _Scope(function.flow, self._instances, stack)
             if has_django():
                 stack.enter_context(django_calls.as_request())
             scope.resources.open(self._resources, stack)
-            return call(value)
+            result = call(value)
+            reader = result_reader.get()
+            if reader is None or function.body is None:
+                return result
+            if function.body.closes_resources:  # The result was read before those closed.
+                reader.check(result)
+                return result
+            return reader.read(function.body, result)
 
     async def call_async(self, function: RunningFunction, call: Call, value: Any) -> Any:
-        running = self._call_async(function.flow, call, value)
-        if self._resources:
-            return await steps_in(copy_context(), running)
-        return await running
+        running = self._call_async(function, call, value)
+        try:
+            if self._resources:
+                return await steps_in(copy_context(), running)
+            return await running
+        except UnsendableResult as unsendable:
+            return unsendable.result
 
-    async def _call_async(self, flow: str, call: Call, value: Any) -> Any:
+    async def _call_async(self, function: RunningFunction, call: Call, value: Any) -> Any:
         async with AsyncExitStack() as stack:
-            scope = _Scope(flow, self._instances, stack)
+            scope = _Scope(function.flow, self._instances, stack)
             await self._open_async(scope, stack)
-            return await call(value)
+            result = await call(value)
+            reader = result_reader.get()
+            if reader is None or function.body is None:
+                return result
+            if function.body.closes_resources:  # The result was read before those closed.
+                reader.check(result)
+                return result
+            return await reader.read_async(function.body, result)
 
     async def _open_async(self, scope: _Scope, stack: AsyncExitStack) -> None:
         if has_django():

@@ -48,6 +48,7 @@ from holon_actors.runtime.trace import Trace
 from holon_actors.typed_values.setting_checks import check_seconds
 from holon_actors.typed_values.units import to_seconds
 from holon_actors.util.interrupts import is_from_user
+from holon_actors.util.libraries import has_orm
 from holon_actors.util.loops.eager_tasks import steps_in
 
 if TYPE_CHECKING:
@@ -121,7 +122,8 @@ def _new(
     if timeout is not None:
         execution.timeout = timeout
         execution.deadline = now + timeout
-        if isolation == "thread":
+        # A server gives every call a timeout, so the note would be logged for each sync flow.
+        if isolation == "thread" and not engine._servers:
             engine._isolations.warn_unstoppable(flow)
 
     execution.may_retry = execution.retried_above = engine._retries
@@ -193,6 +195,10 @@ def submit_valid(
     now = engine.system._dispatcher.clock()
     execution = _new(engine, flow, value, placement, now, None)
     execution.may_retry = False
+    if has_orm():
+        from holon_actors.runtime.result_reading import copy_rows_of  # noqa: PLC0415  # few need it
+
+        execution.context.run(copy_rows_of, flow)
     if has_time and not engine._servers:
         engine._engine_state.at_once_until = now
     if placement.limits is None and _may_start(engine, placement.isolation, now, None):

@@ -10,7 +10,7 @@ import enum
 import logging
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from holon_actors.flows.running import NO_ORIGIN, Origin
 from holon_actors.runtime import Execution, PriorityLevel
@@ -19,6 +19,10 @@ from holon_actors.runtime.scoped_calls import reported_to_sentry
 from holon_actors.trace_context import TraceContext
 from holon_actors.util.tracebacks import short_text
 from holon_actors.util.wire_names import wire_named
+
+if TYPE_CHECKING:
+    from holon_actors.runtime.result_reading import EarlyEncoder
+    from holon_actors.serving.statistics import FlowStatistics
 
 
 @wire_named("holon_actors.serving.call.Call")
@@ -68,6 +72,26 @@ class Call:
     awaits_key: bool = False
     execution: Execution[Any] | None = field(default=None, compare=False)  # set by the server
 
+    # The remaining attributes are for Holon's own protocols. They are no fields, so that a call
+    # takes no longer to create.
+    if TYPE_CHECKING:
+        _encode: Callable[[Any], Any] | None = field(init=False)
+        _early_encoder: EarlyEncoder | None = field(init=False)
+        _uncounted: tuple[FlowStatistics, float] | None = field(init=False)
+    # Encodes the result. The server may call it while the flow's resources are open, and then
+    # `_early_encoder` has the outcome.
+    _encode = None
+    _early_encoder = None
+    # If True, a success is counted only by `FlowServer._count_delivery`, as the protocol may yet
+    # fail to encode the result. Until then, `_uncounted` has the statistics and the start time.
+    _awaits_delivery = False
+    _uncounted = None
+    # True if the server has chosen `version`, and not the client.
+    _takes_any_version = False
+    # True for a GET. It runs without its idempotency key if that belongs to another request,
+    # because clients keep their headers when they follow a redirect.
+    _is_read = False
+
     @property
     def was_withdrawn(self) -> bool:
         """True if the call has timed out or was cancelled in the queue, or at its first wait."""
@@ -75,6 +99,10 @@ class Call:
         if execution is None:
             return False
         return execution.has_begun is False or (execution.withdrawn and not execution.attempts)
+
+    def _encoded_early(self, result: Any) -> Any:
+        """Return what `_encode` has returned for the result, or None. Raises its error."""
+        return None if self._early_encoder is None else self._early_encoder.take(result)
 
     def _when_input_is_unused(self, callback: Callable[[], object]) -> None:
         """Call `callback` once nothing reads the input of this finished call any more. Its flow may

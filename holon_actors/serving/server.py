@@ -27,7 +27,10 @@ from typing import Any, Generic, TypeVar
 from weakref import WeakSet
 
 from holon_actors.flows import Context, Flow, FlowInputError, coerce_input, running
+from holon_actors.flows.calling.engine_hooks import PLAIN_CALLS
+from holon_actors.flows.calling.result_hook import ResultReader, result_reader
 from holon_actors.flows.signatures.json_input import InputTypes
+from holon_actors.flows.signatures.last_functions import LastFunctions, last_functions
 from holon_actors.flows.signatures.schema import ExternalInput, prepare_input
 from holon_actors.flows.signatures.text_input import read_named_texts
 from holon_actors.flows.stages import is_durable
@@ -36,6 +39,7 @@ from holon_actors.runtime.isolation.resolver import Placement
 from holon_actors.runtime.monitoring.flow_spans import follow_call, tracer_of
 from holon_actors.runtime.nesting import retried_elsewhere
 from holon_actors.runtime.outcomes import is_stop_request
+from holon_actors.runtime.result_reading import EarlyEncoder, RowCopier
 from holon_actors.runtime.streaming import submit_stream
 from holon_actors.runtime.submission import submit_now
 from holon_actors.serving.call import (
@@ -55,6 +59,7 @@ from holon_actors.serving.errors import (
     StreamNeeded,
     TooManyStreams,
 )
+from holon_actors.serving.foreign_markers import reject_foreign_markers
 from holon_actors.serving.idempotency import IdempotencyStore
 from holon_actors.serving.jobs import Jobs
 from holon_actors.serving.large_results import is_large
@@ -82,6 +87,9 @@ _EACH_MAX = 1_000  # bounds the cache of `_each_of`, as flows may come and go wi
 WINDOW_S = 10.0
 SHARE_MAX = 0.2
 DROPS_MIN = 10
+
+# The dashboard shows these codes as failures, and all other errors as rejections.
+_SERVER_ERRORS = frozenset({Code.FAILED, Code.OVERLOADED, Code.TIMED_OUT, Code.OUTCOME_UNKNOWN})
 
 _log = logging.getLogger("holon_actors")
 
@@ -138,6 +146,8 @@ class FlowServer:
         # Validators are built now. Otherwise the first call would do that, and delay all others.
         for served in catalog:
             prepare_input(served.flow, external=external)
+            if external:
+                reject_foreign_markers(served.flow)
 
     @property
     def ready(self) -> bool:
@@ -167,6 +177,37 @@ class FlowServer:
             self._unmatched[code] += 1
         else:
             statistics.calls[code] += 1
+            # Such a failure is one of `authenticate`, which the dashboard lists with its traceback.
+            if flow is not None and code is not Code.FAILED:
+                self._count_on_dashboard(flow, code)
+
+    def _count_on_dashboard(self, name: str, code: Code) -> None:
+        """Count a call for which the flow has not run, and which the engine has thus not seen."""
+        for served in self.catalog._versions(name):
+            name = served.flow.meta.name
+        is_failed = code in _SERVER_ERRORS
+        is_rejected = not is_failed and code is not Code.OK
+        self.engine._calls.not_run(name, is_failed=is_failed, is_rejected=is_rejected)
+
+    def _count_delivery(self, call: Call, code: Code) -> None:
+        """Count a call with `_awaits_delivery` whose flow has succeeded, by what its caller gets.
+        A call that is still running is counted when it finishes. No call is counted twice.
+        """
+        call._awaits_delivery = False
+        if call._uncounted is not None:
+            statistics, started = call._uncounted
+            call._uncounted = None
+            statistics.count(code, self._clock() - started)
+
+    def _count_unsendable(self, call: Call, error: Exception) -> None:
+        """Count a call as failed, because its result cannot be encoded."""
+        self._count_delivery(call, Code.FAILED)
+        self.engine._calls.undelivered(_name_on_dashboard(call), error)
+
+    def _leave_uncounted(self, call: Call) -> None:
+        """Do not count a call with `_awaits_delivery`, as another one continues its request."""
+        call._uncounted = None
+        self.engine._calls.take_back_success(_name_on_dashboard(call))
 
     def _logged(self, call: Call, answer: Answer) -> Answer:
         """Log a failure, unless the call is nested: the calling flow then gets the exception."""
@@ -199,15 +240,19 @@ class FlowServer:
                 else:
                     run = partial(self._run_with_key, call, served)
                     answer = await self._answers.once(call.idempotency_key, call, served, run)
+                    if answer.code is Code.KEY_REUSED and call._is_read:
+                        answer = await run()
                     # A call without a span has not run, and got the stored result of an earlier
                     # call.
                     if call.span is not None:
                         self._logged(call, answer)
+                    else:
+                        self._count_on_dashboard(served.name, answer.code)
             except Exception as error:  # noqa: BLE001  # the store of results may raise anything
                 answer = self._logged(call, Answer(Code.FAILED, error=error))
             code = answer.code
         finally:
-            self._leave(counting, code)
+            self._leave(call, counting, code)
         return answer
 
     def detach(self, call: Call) -> asyncio.Task[Answer]:
@@ -237,14 +282,14 @@ class FlowServer:
         counting = self._enter(served)
         outcome = self._started(call, served, None)
         if isinstance(outcome, Answer):
-            self._leave(counting, outcome.code)
+            self._leave(call, counting, outcome.code)
             answered(self._logged(call, outcome))
             return None
 
         def end(execution: Execution[Any]) -> None:
             answer = self._answer_of(call, execution)
             self._running.pop(execution, None)
-            self._leave(counting, answer.code)
+            self._leave(call, counting, answer.code)
             answered(self._logged(call, answer))
 
         if outcome.done():  # a callback would wait for the next turn of the event loop
@@ -309,10 +354,13 @@ class FlowServer:
         self._in_flight += 1
         return statistics, self._clock()
 
-    def _leave(self, counting: tuple[FlowStatistics, float], code: Code) -> None:
+    def _leave(self, call: Call, counting: tuple[FlowStatistics, float], code: Code) -> None:
         statistics, started = counting
         statistics.in_flight -= 1
-        statistics.count(code, self._clock() - started)
+        if call._awaits_delivery and code is Code.OK:
+            call._uncounted = counting
+        else:
+            statistics.count(code, self._clock() - started)
         self._in_flight -= 1
         if self._draining and not self._in_flight:
             self._idle.set()
@@ -337,7 +385,8 @@ class FlowServer:
         if execution.cancelled() and execution in self._closed_streams:
             text = "the server has too many open streams, and closed this one for another caller"
             return Answer(Code.CANCELLED, error=ServingError(text))
-        return await self._converted(call, self._answer_of(call, execution))
+        answer = self._answer_of(call, execution)
+        return answer if call.convert is None else await self._converted(call, answer)
 
     def _answer_of(self, call: Call, execution: Execution[Any]) -> Answer:
         """Return the `Answer` for an execution that is done."""
@@ -396,15 +445,15 @@ class FlowServer:
         if call.convert is None or answer.code is not Code.OK:
             return answer
         result = answer.value
-        value = result.value if type(result) is Response else result
         try:
-            if self._external and is_large(value):
-                value = await asyncio.to_thread(call.convert, value)
-            else:
-                value = call.convert(value)
-            return Answer(Code.OK, with_value(result, value) if type(result) is Response else value)
+            early: Answer | None = call._encoded_early(result)
+            if early is not None:
+                return early
+            if self._external and is_large(result):
+                return await asyncio.to_thread(converted_answer, call.convert, result)
+            return converted_answer(call.convert, result)
         except Exception as error:  # noqa: BLE001  # whatever a serializer of the user's raises
-            self.engine._calls.undelivered(call.flow, error)
+            self._count_unsendable(call, error)
             return Answer(Code.FAILED, error=error)
 
     def _started(self, call: Call, served: ServedFlow, put: Put | None) -> Execution[Any] | Answer:
@@ -450,10 +499,18 @@ class FlowServer:
             retried_elsewhere.set(True)
         if self.jobs is not None:
             self.jobs.current.set(self.jobs.durable)
+        last = last_functions(served.flow)
+        if last.close_resources or self._has_common_resources():
+            result_reader.set(_reader_for(call, last))
         if not call.context:
             return self._submitted(call, served, put, timeout_s)
         with Context(call.context).active():
             return self._submitted(call, served, put, timeout_s)
+
+    def _has_common_resources(self) -> bool:
+        """Return whether the engine opens anything around each function, as it does for Django."""
+        self.engine._check_open()
+        return self.engine._workload.common_resources.function_calls() is not PLAIN_CALLS
 
     def _rejected(self, served: ServedFlow, error: Exception) -> Answer:
         answer = _not_started(error)
@@ -546,6 +603,26 @@ class FlowServer:
         if self._answers is not None:
             await self._answers.wait_until_freed()
         return len(unfinished)
+
+
+def converted_answer(convert: Callable[[Any], Any], result: Any) -> Answer:
+    """Return the `Answer` with a converted result. A `Response` keeps its status and headers."""
+    if type(result) is Response:
+        return Answer(Code.OK, with_value(result, convert(result.value)))
+    return Answer(Code.OK, convert(result))
+
+
+def _reader_for(call: Call, last: LastFunctions) -> ResultReader:
+    """Return what reads the result of a call before the resources of its last functions close."""
+    if call._encode is None or not last.return_whole_result:
+        return RowCopier(last.names)
+    call._early_encoder = EarlyEncoder(last.names, call._encode, is_large)
+    return call._early_encoder
+
+
+def _name_on_dashboard(call: Call) -> str:
+    """Return the flow's own name, which may differ from the one under which it is served."""
+    return call.flow if call.execution is None else call.execution.flow.meta.name
 
 
 def _rejection() -> Answer:

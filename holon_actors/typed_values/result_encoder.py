@@ -21,7 +21,7 @@ from __future__ import annotations
 
 import json
 from collections import defaultdict, deque
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import is_dataclass
 from functools import cached_property, lru_cache
 from itertools import repeat
@@ -31,7 +31,8 @@ from typing import Any, Optional, Union, get_args, get_origin
 from holon_actors.typed_values.files import FileResponse
 from holon_actors.typed_values.hint_checks import adapter_of
 from holon_actors.typed_values.json_walker import json_walker
-from holon_actors.typed_values.responses import Response, without_responses
+from holon_actors.typed_values.orm_rows import fetched, is_query, is_sqlmodel, with_copied_rows
+from holon_actors.typed_values.responses import Response, with_value, without_responses
 from holon_actors.typed_values.result_fitting import MISFIT, ResultFitting
 from holon_actors.typed_values.result_rules import ResultRules
 from holon_actors.typed_values.served_values import (
@@ -146,9 +147,18 @@ class _Checks:
                     return False
             return True
 
+        if is_sqlmodel(cls):
+            return _loaded_check(set(cls.model_fields), check_object)
         if not parts:
             self._flat[check_object] = cls, type(None)
         return check_object
+
+
+def _loaded_check(names: set[str], check_object: Check) -> Check:
+    """Return the check of a SQLModel. pydantic leaves out the fields that a commit has expired,
+    whereas fitting loads them, or raises if the session has closed.
+    """
+    return lambda row: row is None or (check_object(row) and vars(row).keys() >= names)
 
 
 def _keys_check(required: set[str], parts: list[tuple[Any, Check]]) -> Check:
@@ -231,6 +241,16 @@ class ResultEncoder:
             value = without_responses(value)
         return self._fitted.values(value)
 
+    def detached(self, value: Any) -> Any:
+        """Return a result with copies for its rows of an ORM, so that it can be encoded after their
+        session has closed. The copies have the declared classes.
+        """
+        if type(value) is Response:
+            return with_value(value, self.detached(value.value))
+        value = fetched(value)
+        fitted = MISFIT if self._rules is None else self._fitted.fitting.fit(value)
+        return with_copied_rows(value if fitted is MISFIT else fitted)
+
     @cached_property
     def _for_values(self) -> tuple[Any, bool]:
         """The serializer for `values`, and whether its output may have marked text."""
@@ -247,19 +267,19 @@ class _FittingEncoder:
 
     def __init__(self, schema: Any) -> None:
         self._rules = ResultRules(schema, _untyped_text, keeps_bytes=True, write_part=self._part)
-        self._fitting = ResultFitting(self._rules.schema)
+        self.fitting = ResultFitting(self._rules.schema)
         self._whole = self._rules.serializer()
         self._of_parts: dict[int, Any] = {}
 
     def values(self, value: Any) -> Any:
-        fitted = self._fitting.fit(value)
+        fitted = self.fitting.fit(value)
         if fitted is MISFIT:
             return _untyped(value)
         return without_marked(_leniently(self._whole, fitted))
 
     def _part(self, schema: Any, config: Any, value: Any) -> Any:
         """Write a union or a computed field, by the member of its type that the value fits best."""
-        member, fitted = self._fitting.member_for(schema, value)
+        member, fitted = self.fitting.member_for(schema, value)
         # The union may still have a member that takes the value, such as a scalar.
         if fitted is MISFIT:
             member = schema
@@ -379,6 +399,9 @@ def _simpler(value: Any) -> Any:
         return dict(value)
     if isinstance(value, (set, frozenset, deque)):
         return list(value) if isinstance(value, deque) else in_order(value)
+    # A query that can be read only once would be empty if the result is written a second time.
+    if is_query(value) and not isinstance(value, Iterator):
+        return fetched(value)
     return bytes(value.read()) if isinstance(value, FileResponse) else plain(value)
 
 

@@ -13,7 +13,7 @@ A *core schema* is the nested dicts into which pydantic translates a type hint.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import suppress
 from copy import copy
 from enum import Enum
@@ -21,6 +21,7 @@ from typing import Any
 
 from holon_actors.typed_values.arrays import labelled
 from holon_actors.typed_values.json_records import ANY
+from holon_actors.typed_values.orm_rows import fetched, is_query, set_field
 from holon_actors.typed_values.to_json import in_order
 from holon_actors.util.values.core_schemas import choices_of, is_required, item_schemas
 
@@ -123,6 +124,8 @@ class ResultFitting:
 
     def _items(self, schema: Schema, value: Any) -> Any:
         """Fit a value to the schema of a list, a set or a tuple. A table counts as its rows."""
+        if is_query(value) and self._may_fetch(schema, value):
+            value = fetched(value)
         rows = None if type(value) is list else labelled(value, "$")
         if rows is not None:
             value = rows
@@ -143,6 +146,14 @@ class ResultFitting:
                 return schema["cls"](*items)
             return _CONTAINERS.get(schema["type"], list)(items)
         return items
+
+    def _may_fetch(self, schema: Schema, query: Any) -> bool:
+        """Return False for a query that pydantic may have used up. That is one that can be read
+        only once, and whose items are no records, as nothing checks those beforehand.
+        """
+        if not isinstance(query, Iterator):
+            return True
+        return all(self.innermost(item)["type"] in _RECORDS for item in item_schemas(schema, 1))
 
     # --- records ---
 
@@ -330,7 +341,7 @@ def _dataclass_of(
         vars(instance).update(getattr(original, "__dict__", {}))
     for name, field in fields.items():
         value = values[name] if name in values else _default_of(field)
-        object.__setattr__(instance, name, value)
+        set_field(instance, name, value)
     return instance
 
 

@@ -20,6 +20,11 @@ def has_django() -> bool:
     return apps is not None and bool(apps.apps_ready)
 
 
+def has_orm() -> bool:
+    """Return whether the application has imported SQLAlchemy or the ORM of Django."""
+    return "sqlalchemy" in sys.modules or "django.db.models" in sys.modules
+
+
 def django_app() -> Any:
     """Return Holon's Django app, which handles tasks, or None if the program does not use it."""
     return sys.modules.get("holon_actors.integrations.django")

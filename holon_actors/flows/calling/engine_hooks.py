@@ -14,6 +14,7 @@ from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 if TYPE_CHECKING:
+    from holon_actors.flows.calling.function_body import FunctionBody
     from holon_actors.flows.resources import Resource
 
 
@@ -29,6 +30,7 @@ class RunningFunction(NamedTuple):
     # The name of the flow.
     flow: str
     opened: Mapping[Resource[Any], Any] | None = None  # the resources that are open around it
+    body: FunctionBody | None = None
 
 
 running_function: ContextVar[FunctionCalls | RunningFunction | None] = ContextVar(
@@ -79,12 +81,11 @@ class FunctionCalls:
 PLAIN_CALLS = FunctionCalls()
 
 
-def through_engine(call: Call, flow: str, method: str) -> Call:
+def through_engine(call: Call, function: RunningFunction, method: str) -> Call:
     """Wrap `call`, so that it goes through the engine's `FunctionCalls` if one is active.
 
-    `flow` is the name of the flow, and `method` the name of the method of `FunctionCalls` to use.
+    `method` is the name of the method of `FunctionCalls` to use.
     """
-    function = RunningFunction(flow)
     current = running_function.get
 
     def run(value: Any) -> Any:

@@ -31,6 +31,7 @@ from holon_actors.flows.errors import FlowOutputError
 from holon_actors.flows.inputs import CALLS, CallArguments, Parameters, bind_input
 from holon_actors.flows.pickled_names import find_importable, undecorated
 from holon_actors.flows.resources import Resource
+from holon_actors.flows.signatures.callables import without_partials
 from holon_actors.flows.signatures.contract import Contract
 from holon_actors.interprocess.module_places import portable
 from holon_actors.typed_values.hints import mentions, with_field_defaults
@@ -154,6 +155,18 @@ class FunctionBody(Body):
         """The resources that the function receives, by parameter. Raises `ConfigError`."""
         return self.contract.needs
 
+    @cached_property
+    def closes_resources(self) -> bool:
+        """True if the function needs a resource that is closed after each call."""
+        return any(resource.scope == "call" for resource in self.needs.values())
+
+    @cached_property
+    def qualified_name(self) -> str:
+        """The module and the name of the function, which identify it also in a worker process."""
+        function = without_partials(self.function)
+        name = getattr(function, "__qualname__", type(function).__qualname__)
+        return f"{getattr(function, '__module__', '')}:{name}"
+
     @property
     def is_generator(self) -> bool:
         """True for a generator function, sync or async."""
@@ -190,7 +203,8 @@ class FunctionBody(Body):
         """Return the function, wrapped so that it gets its resources and the defaults of its
         `Field`s.
 
-        With `is_stage`, it does not start if its run was stopped while the resources opened.
+        With `is_stage`, it does not start if its run was stopped while the resources opened, and
+        a server may read its result before they close.
         """
         call = self.function
         if self.needs:
@@ -228,7 +242,7 @@ class FunctionBody(Body):
         function = self.callable_as(label, is_stage=True)
         invoke = self._invoker(function, label)
         if self._takes_one_positional and flow is not None and not self.is_generator:
-            return sync_of_one(function, invoke, label, RunningFunction(flow))
+            return sync_of_one(function, invoke, label, RunningFunction(flow, body=self))
 
         def run(value: Any) -> Any:
             result = invoke(value)
@@ -239,15 +253,15 @@ class FunctionBody(Body):
         if flow is None:
             return run
         method = "generate" if self.is_generator else "call"
-        return through_engine(run, flow, method)
+        return through_engine(run, RunningFunction(flow, body=self), method)
 
     def asynchronous(self, wiring: Wiring[AsyncCall]) -> AsyncCall:
-        invoke = self._invoker(self.callable_as(wiring.label), wiring.label)
+        invoke = self._invoker(self.callable_as(wiring.label, is_stage=True), wiring.label)
         flow = self._name_for_engines(wiring)
         if flow is None or wiring.meta is None:
             return invoke
         method = "call_durable" if wiring.meta.durable else "call_async"
-        return through_engine(invoke, flow, method)
+        return through_engine(invoke, RunningFunction(flow, body=self), method)
 
     def _name_for_engines(self, wiring: Wiring[Any]) -> str | None:
         """Return the flow's name for `RunningFunction`, or None if engines must not run code around

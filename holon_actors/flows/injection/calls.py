@@ -18,6 +18,7 @@ from types import AsyncGeneratorType, GeneratorType
 from typing import TYPE_CHECKING, Any
 
 from holon_actors.flows.calling.engine_hooks import RunningFunction, running_function
+from holon_actors.flows.calling.result_hook import UnsendableResult, result_reader
 from holon_actors.flows.calling.stopping import is_stopped, raise_if_stopped
 from holon_actors.flows.injection.opening import Instance
 from holon_actors.flows.injection.resource_set import (
@@ -114,8 +115,8 @@ class _Injector:
         self._positional = body.parameters.positional
         # The inputs behind a resource's parameter have to be passed by name.
         self._by_position = body.contract.inputs_before_resources
-        # True if a resource has to be closed after each call.
-        self._closes = any(resource.scope == "call" for resource in self._needs.values())
+        self._body = body
+        self._closes = body.closes_resources
 
     def _bind(
         self, args: tuple[Any, ...], kwargs: Keywords
@@ -154,9 +155,16 @@ class _Injector:
             for name, resource in needed.items():
                 kwargs[name] = shared.get(resource, self._flow)
             return self._started(args, kwargs, may_stop=may_stop)
-        with ExitStack() as stack:
-            kwargs |= self._resources(shared).open(needed, stack)
-            return self._checked(self._started(args, kwargs, may_stop=may_stop), _of_call(needed))
+        reader = result_reader.get() if self._is_stage else None
+        try:
+            with ExitStack() as stack:
+                kwargs |= self._resources(shared).open(needed, stack)
+                result = self._started(args, kwargs, may_stop=may_stop)
+                if reader is not None:
+                    result = reader.read(self._body, result)
+                return self._checked(result, _of_call(needed))
+        except UnsendableResult as unsendable:
+            return unsendable.result
 
     def _started(self, args: tuple[Any, ...], kwargs: Keywords, *, may_stop: bool) -> Any:
         """Call the function, unless its thread was cancelled while the resources opened."""
@@ -176,11 +184,17 @@ class _Injector:
             async with _own_resources_async() as resource_set:
                 return self._checked(await self.call_async(*args, **kwargs), len(resource_set))
         args, kwargs, needed = self._bind(args, kwargs)
-        async with AsyncExitStack() as stack:
-            resources = await self._resources(shared).open_async(needed, stack)
-            result = await self._function(*args, **kwargs, **resources)
-            closing_count = _of_call(needed) if self._closes else 0
-            return self._checked(result, closing_count)
+        reader = result_reader.get() if self._closes and self._is_stage else None
+        try:
+            async with AsyncExitStack() as stack:
+                resources = await self._resources(shared).open_async(needed, stack)
+                result = await self._function(*args, **kwargs, **resources)
+                if reader is not None:
+                    result = await reader.read_async(self._body, result)
+                closing_count = _of_call(needed) if self._closes else 0
+                return self._checked(result, closing_count)
+        except UnsendableResult as unsendable:
+            return unsendable.result
 
     def generate(
         self, shared: ResourceSet | None, args: tuple[Any, ...], kwargs: Keywords

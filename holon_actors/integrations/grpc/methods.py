@@ -17,7 +17,7 @@ import logging
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any, NoReturn, TypeAlias
 from urllib.parse import unquote
 
@@ -43,6 +43,7 @@ from holon_actors.serving.bearer_tokens import BearerTokens
 from holon_actors.serving.call import log_failure
 from holon_actors.serving.errors import late_response
 from holon_actors.serving.large_results import is_large
+from holon_actors.serving.server import converted_answer
 from holon_actors.trace_context import TraceContext
 from holon_actors.typed_values.responses import Response
 from holon_actors.util.headers import joined
@@ -288,19 +289,34 @@ class _Method:
     async def call(self, data: bytes, context: Context) -> bytes:
         """Serve a call that has one result."""
         call = await self._call_of(data, context)
+        call._awaits_delivery = True
+        try:
+            return await self._reply_to(call, context)
+        finally:
+            self._flows._count_delivery(call, Code.OK)
+
+    async def _reply_to(self, call: Call, context: Context) -> bytes:
         if call.idempotency_key is None:
+            call._encode = self._reply_with
             answer = await self._started(call)
         else:
             call.convert = self._as_sent
+            call._encode = partial(converted_answer, self._as_sent)
+            # Only the methods of older versions have the version in their name.
+            call._takes_any_version = self._flows.catalog.find(call.flow) is self._served
             # A call with a key goes on even if its caller leaves.
             answer = await quiet_shield(self._flows.detach(call))
         if answer.code is Code.OK:
             try:
                 value = answer.value
                 encode = self._reply_with if call.idempotency_key is None else self._encoded
-                reply = await asyncio.to_thread(encode, value) if is_large(value) else encode(value)
+                reply: bytes | None = call._encoded_early(value)
+                if reply is None and is_large(value):
+                    reply = await asyncio.to_thread(encode, value)
+                elif reply is None:
+                    reply = encode(value)
             except Exception as error:  # noqa: BLE001  # The user's serializers may raise anything.
-                self._flows.count_error(self._served.name, Code.FAILED)
+                self._flows._count_unsendable(call, error)
                 failed = Answer(Code.FAILED, error=error)
                 await _abort(failed, call.flow, context, call.span or call.trace, logs=True)
             else:

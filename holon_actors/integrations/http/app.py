@@ -67,6 +67,7 @@ from holon_actors.jobs import FINISHED
 from holon_actors.serving import Answer, Call, Code, FlowNotServed, FlowServer
 from holon_actors.serving.jobs import JobState
 from holon_actors.serving.large_results import is_large
+from holon_actors.serving.server import converted_answer
 from holon_actors.trace_context import TraceContext
 from holon_actors.typed_values.files import BINARY, FileResponse, UploadFile
 from holon_actors.typed_values.responses import Response as FlowResponse
@@ -75,6 +76,8 @@ from holon_actors.util.loops.asyncio_private import quiet_shield
 
 _KEY_MAX = 255  # the most characters in an idempotency key
 _NOTHING: Mapping[str, Any] = {}
+# Stands for a request without input under an idempotency key, as a deploy may change the default.
+_NOTHING_SENT = {"holon.no-input/1": None}
 # The header for a response that leaves the rest of the request's body unread. Such a connection
 # cannot be used again.
 _CLOSE = {"Connection": "close"}
@@ -198,9 +201,14 @@ class FlowApp:
             # `key_input` replaces the input when calls with the same idempotency key are compared.
             if call.input is NO_INPUT:
                 call.key_input = endpoint.binding.default_input
+                call.sent_input = None if call.key_input is None else _NOTHING_SENT
             elif files is not None and call.idempotency_key is not None:
                 call.key_input = await with_digests(call.input)
-            return await self._respond(endpoint, request, call, writing, files)
+            call._awaits_delivery = not endpoint.served.streams
+            try:
+                return await self._respond(endpoint, request, call, writing, files)
+            finally:
+                self.server._count_delivery(call, Code.OK)
         except BodyTooLarge as error:
             return self.counted(request, problem(413, str(error), headers=_CLOSE))
         except BodyTooSlow as error:
@@ -231,8 +239,8 @@ class FlowApp:
         """Return the response to a request that no endpoint takes: 404, or the allowed methods."""
         methods = self.routes.methods_at(request.path, request.raw_path)
         if not methods:
-            paths = sorted({endpoint.path.strip("/") for endpoint in self.routes})
-            error = FlowNotServed(request.path.strip("/"), None, paths)
+            paths = sorted({endpoint.path.removeprefix("/") or "/" for endpoint in self.routes})
+            error = FlowNotServed(request.path.removeprefix("/"), None, paths)
             return problem(404, str(error), kind=Code.NOT_FOUND.value)
         rule = f"{request.path} accepts {' and '.join(methods)}"
         return other_method(request.method, methods, rule)
@@ -256,6 +264,8 @@ class FlowApp:
         key_header = headers.get("idempotency-key")
         if key_header is not None:
             call.idempotency_key = self._key_in(key_header, endpoint)
+            call._is_read = request.method in READS
+            call._takes_any_version = not endpoint.path.endswith(f"@{served.version}")
         if "traceparent" in headers or "baggage" in headers:
             call.trace = TraceContext.from_headers(call.origin.headers)
             call.baggage = call.origin.headers.get("baggage", "")
@@ -285,10 +295,12 @@ class FlowApp:
         if self.server.jobs is not None and is_durable(endpoint.served.flow):
             return await self._respond_with_job(endpoint, request, call, writing)
         if call.idempotency_key is None:
+            call._encode = partial(_body_of, endpoint, writing)
             answer = await self.server.answer(call)
             results = endpoint.results
         else:
             call.convert = partial(_to_store, endpoint)
+            call._encode = partial(converted_answer, call.convert)
             running = self.server.detach(call)
             if files is not None:
                 owned = files.pop_all()
@@ -300,7 +312,7 @@ class FlowApp:
         if type(answer.value) in (GeneratorType, AsyncGeneratorType):
             return await self._stream_returned(endpoint, request, call, answer.value, files)
         value = answer.value if call.idempotency_key is None else from_stored(answer.value)
-        return await self._result(endpoint, request, writing, results, value)
+        return await self._result(endpoint, request, call, writing, results, value)
 
     async def _stream_returned(
         self, endpoint: Endpoint, request: Request, call: Call, items: Any, files: ExitStack | None
@@ -309,6 +321,7 @@ class FlowApp:
 
         Nothing showed before the call that the flow streams, so a second execution reads the items.
         """
+        self.server._leave_uncounted(call)
         reader, results = item_reader(endpoint.served.flow)
         served = replace(endpoint.served, flow=reader, streams=True)
         timeout = inf if call.timeout is None else call.timeout
@@ -348,7 +361,8 @@ class FlowApp:
             return await jobs.accepted(state, request, writing)
         if state.answer.code is Code.OK:
             value = state.answer.value
-            return await self._result(endpoint, request, writing, endpoint.results, value)
+            return await self._result(endpoint, request, call, writing, endpoint.results, value)
+        self.server._count_delivery(call, state.answer.code)
         if state.status == "cancelled":
             return jobs.job_problem(state)
         # With the job's id as its key, the problem has the same `instance` as the job's.
@@ -356,7 +370,13 @@ class FlowApp:
         return _problem(endpoint, request, call, state.answer)
 
     async def _result(
-        self, endpoint: Endpoint, request: Request, writing: Format, results: Any, value: Any
+        self,
+        endpoint: Endpoint,
+        request: Request,
+        call: Call,
+        writing: Format,
+        results: Any,
+        value: Any,
     ) -> Response:
         """Return the response with a flow's result. `results` is its `ResultEncoder`."""
         flow_response = None
@@ -371,12 +391,13 @@ class FlowApp:
         try:
             if isinstance(value, FileResponse):
                 return download(value, request, status, flow_response)
-            if is_large(value):
+            body = call._encoded_early(flow_response or value)
+            if body is None and is_large(value):
                 body = await asyncio.to_thread(writing.write, results, value)
-            else:
+            elif body is None:
                 body = writing.write(results, value)
         except Exception as error:  # noqa: BLE001  # The user's serializers may raise anything.
-            self.server.count_error(endpoint.served.name, Code.FAILED)
+            self.server._count_unsendable(call, error)
             return _unsendable(endpoint, request, value, error)
         headers = {"Content-Type": writing.content_type}
         vary = f"Accept, {SINGLE_FIELDS}" if endpoint.binding.narrowed_schemas else "Accept"
@@ -437,6 +458,18 @@ def _format_for(endpoint: Endpoint, accept: str, reading: Format) -> Format | No
     if wants_events or endpoint.sends_files or "ndjson" in accept:
         return JSON
     return None
+
+
+def _body_of(endpoint: Endpoint, writing: Format, result: Any) -> bytes | None:
+    """Return the encoded result, or None if the response is a file, a stream or has no body."""
+    status = endpoint.status
+    if type(result) is FlowResponse:
+        status = result.status or status
+        result = result.value
+    is_sent_in_parts = isinstance(result, (FileResponse, GeneratorType, AsyncGeneratorType))
+    if is_sent_in_parts or not has_body(status, result):
+        return None
+    return writing.write(endpoint.results, result)
 
 
 def _to_store(endpoint: Endpoint, value: Any) -> Any:

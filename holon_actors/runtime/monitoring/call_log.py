@@ -323,7 +323,9 @@ class CallLog:
         self.is_on = False  # successful calls are counted only while this is true
         self.watch: FlowWatch | None = None
         self.failing: dict[str, tuple[float, Sampler]] = {}  # flows to trace, and until when
-        self.secret: set[str] = set()  # flows whose inputs are never kept
+        # The flows that authenticate callers. They are a part of other calls, so only their
+        # failures are counted. Their inputs are never kept.
+        self.secret: set[str] = set()
         self.is_served = False  # the engine serves calls; see `serve`
         self.clock = clock
         self._flows: dict[str, _FlowCalls] = {}
@@ -351,6 +353,8 @@ class CallLog:
     def succeeded(self, execution: Execution[Any], result: Any) -> None:
         """Count an execution that has returned a result."""
         name = execution.flow.meta.name
+        if name in self.secret:
+            return
         now = self.clock()
         took_s = now - execution.timed_from
         if self.watch is not None:
@@ -370,6 +374,8 @@ class CallLog:
     def failed(self, execution: Execution[Any], error: BaseException) -> None:
         """Count an execution that has raised an error or timed out."""
         name = execution.flow.meta.name
+        if name in self.secret and is_rejection(error):
+            return
         took_s = self.clock() - execution.timed_from
         if self.watch is not None:
             self.watch.ended(name, took_s, failed=True)
@@ -418,21 +424,31 @@ class CallLog:
     def refused(self, name: str, error: BaseException, *, by_caller: bool) -> None:
         """Count a call that never became an execution."""
         if by_caller:
-            counts = self._flow(name, self.clock()).counts
-            counts.calls += 1
-            counts.rejected += 1
+            self.not_run(name, is_failed=False, is_rejected=True)
         else:
             self._add_untimed(name, error)
 
+    def not_run(self, name: str, *, is_failed: bool, is_rejected: bool) -> None:
+        """Count a call to which a server has responded without running the flow."""
+        counts = self._flow(name, self.clock()).counts
+        counts.calls += 1
+        counts.failed += is_failed
+        counts.rejected += is_rejected
+
     def undelivered(self, name: str, error: BaseException) -> None:
         """Count a call that had succeeded as failed, because its result cannot be sent."""
-        counts = self._add_untimed(name, error)
-        # The call was already counted as a success, so it must not count twice.
-        if counts.calls > counts.failed + counts.rejected:
-            counts.calls -= 1
+        self.take_back_success(name)
+        self._add_untimed(name, error)
 
-    def _add_untimed(self, name: str, error: BaseException) -> CallCounts:
-        """Count a failed call without a duration or an input. Returns the current counts."""
+    def take_back_success(self, name: str) -> None:
+        """Stop counting a call that has just succeeded."""
+        if name in self._flows:
+            counts = self._flows[name].counts
+            if counts.calls > counts.failed + counts.rejected:
+                counts.calls -= 1
+
+    def _add_untimed(self, name: str, error: BaseException) -> None:
+        """Count a failed call without a duration or an input."""
         now = self.clock()
         flow = self._flow(name, now)
         flow.counts.calls += 1
@@ -441,7 +457,6 @@ class CallLog:
             cause = _cause_of(flow, error)
             if cause.untraced.takes(now):
                 cause.samples.append(self._sample(name, 0.0, ..., None, None, error))
-        return flow.counts
 
     def _trace_next(self, name: str, now: float) -> None:
         """Have some calls of a served flow traced for the next `TRACED_S`, after a failure."""

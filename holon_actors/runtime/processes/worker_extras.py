@@ -10,6 +10,7 @@ from contextlib import ExitStack, contextmanager
 from typing import Any
 
 from holon_actors.flows import running
+from holon_actors.flows.calling.result_hook import result_reader
 from holon_actors.flows.calling.stopping import Stop, raise_if_stopped
 from holon_actors.flows.job_output import current_sink
 from holon_actors.interprocess.context_parts import set_variables
@@ -36,6 +37,10 @@ def surrounded(
             set_variables(request.variables)
         running.current_caller.set(request.caller)
         running.earlier_attempts.set(request.earlier_attempts)
+        if request.read_results is not None:
+            from holon_actors.runtime.result_reading import RowCopier  # noqa: PLC0415
+
+            result_reader.set(RowCopier(request.read_results))
         if request.origin is not None:
             running.current_origin.set(running.Origin(*request.origin))
         if request.step is not None:

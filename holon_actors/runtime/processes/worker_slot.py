@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 import psutil
 
 from holon_actors.flows import ResourceError, current_context
+from holon_actors.flows.calling.result_hook import result_reader
 from holon_actors.flows.clock import store_clock
 from holon_actors.flows.job_output import current_retries, current_sink
 from holon_actors.flows.running import (
@@ -64,7 +65,7 @@ from holon_actors.runtime.processes.worker_codec import (
 )
 from holon_actors.runtime.processes.worker_process import WorkerDied, WorkerProcess
 from holon_actors.runtime.processes.worker_resources import packed_overrides
-from holon_actors.util.libraries import has_django
+from holon_actors.util.libraries import has_django, has_orm
 from holon_actors.util.user_errors import add_note
 
 if TYPE_CHECKING:
@@ -274,6 +275,7 @@ class WorkerSlot:
             output=worker.direct_output_to(execution.context.get(current_output)),
             job=_direct_job_output(execution, worker),
             django=None if has_flow else databases_for_workers(),
+            read_results=_read_results(execution),
         )
 
         execution.stop = partial(worker.terminate, self._engine_state.kill_grace_s)
@@ -471,6 +473,11 @@ def _pack_context(execution: Call) -> bytes | None:
     except Exception as error:  # user code may run, and raise anything, while pickling
         reason = f"{type(error).__name__}: {error}"
         raise UnpicklableInput(execution.flow.meta.name, "its context", reason) from error
+
+
+def _read_results(execution: Call) -> frozenset[str] | None:
+    reader = execution.context.get(result_reader)
+    return reader.functions if reader is not None and has_orm() else None
 
 
 def _pack_origin(execution: Call) -> tuple[Any, ...] | None:

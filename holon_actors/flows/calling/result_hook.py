@@ -1,0 +1,43 @@
+"""Lets a server read the result of a function before the function's resources close.
+
+The server puts a `ResultReader` into `result_reader`. The code that holds the innermost resources
+of a function passes the result to that reader. `runtime.result_reading` has the readers.
+"""
+
+from __future__ import annotations
+
+from contextvars import ContextVar
+from typing import TYPE_CHECKING, Any, Protocol
+
+if TYPE_CHECKING:
+    from holon_actors.flows.calling.function_body import FunctionBody
+
+
+class ResultReader(Protocol):
+    """Reads the results of some functions, and passes those of all others on unchanged."""
+
+    functions: frozenset[str]  # the `qualified_name` of each function whose result it reads
+
+    def read(self, body: FunctionBody, result: Any) -> Any:
+        """Return the value to pass on for a function's result. Raises `UnsendableResult`."""
+
+    async def read_async(self, body: FunctionBody, result: Any) -> Any:
+        """Like `read`, for an async function."""
+
+    def check(self, result: Any) -> None:
+        """Raise `UnsendableResult` again if `read` has, for the resources further out."""
+
+
+class UnsendableResult(Exception):
+    """A result cannot be encoded. Only the function's resources see this error, and roll back.
+
+    The function then counts as having returned `result`, and the server fails the call. If the
+    function failed instead, a `retry` would repeat its effects in vain.
+    """
+
+    def __init__(self, result: Any) -> None:
+        super().__init__("the result of the flow cannot be sent")
+        self.result = result
+
+
+result_reader: ContextVar[ResultReader | None] = ContextVar("holon_result_reader", default=None)

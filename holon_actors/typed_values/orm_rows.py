@@ -1,0 +1,174 @@
+"""Recognizes the rows and queries of SQLAlchemy, SQLModel and Django in a result.
+
+A *row* is an instance of a class that an ORM maps to a table. It may load a field only when that is
+read, and SQLAlchemy *expires* all its fields at a commit. A *query* is a collection of rows that is
+loaded when it is iterated. Both need an open connection.
+
+No ORM is imported here. If the application has not imported one, no value can be a row.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable
+from copy import copy
+from dataclasses import fields, is_dataclass
+from functools import lru_cache
+from itertools import chain
+from typing import Any
+
+from holon_actors.typed_values.responses import Response, with_value
+
+_QUERY_CLASSES = (
+    ("django.db.models", "QuerySet"),
+    ("django.db.models", "Manager"),
+    ("django.db.models.query", "RawQuerySet"),
+    ("sqlalchemy.engine", "Result"),
+    ("sqlalchemy.engine", "ScalarResult"),
+    ("sqlalchemy.engine", "MappingResult"),
+    ("sqlalchemy.orm", "Query"),
+)
+
+
+def _derives_from(cls: type, module: str, name: str) -> bool:
+    return getattr(sys.modules.get(module), name, None) in cls.__mro__
+
+
+def is_mapped(cls: type) -> bool:
+    """Return whether the instances of a class are rows of SQLAlchemy or SQLModel."""
+    return hasattr(cls, "__mapper__")
+
+
+def is_sqlmodel(cls: type) -> bool:
+    """Return whether a model, or a subclass of it, may be a table of SQLModel."""
+    return _derives_from(cls, "sqlmodel", "SQLModel")
+
+
+@lru_cache(1024)
+def _is_query_class(cls: Any) -> bool:
+    return any(_derives_from(cls, module, name) for module, name in _QUERY_CLASSES)
+
+
+@lru_cache(1024)
+def _needs_connection(cls: Any) -> bool:
+    return is_mapped(cls) or _is_query_class(cls) or _derives_from(cls, "django.db.models", "Model")
+
+
+def is_query(value: Any) -> bool:
+    """Return whether a value is a query."""
+    return _is_query_class(value.__class__)
+
+
+def fetched(value: Any) -> Any:
+    """Return the rows of a query as a list, also within a `Response`. Other values stay."""
+    if type(value) is Response and is_query(value.value):
+        return with_value(value, fetched(value.value))
+    if not is_query(value):
+        return value
+    is_manager = _derives_from(type(value), "django.db.models", "Manager")
+    return list(value.all() if is_manager else value)
+
+
+def rows_in(result: Any) -> list[Any]:
+    """Return the rows and queries in the containers, models and dataclasses of a result.
+
+    The search takes all values of one depth and class at once, so that built-in functions do the
+    work for each value. A recursive search would take longer than encoding the result.
+    """
+    rows = []
+    visited: set[int] = set()
+    level = [result]
+    while level:
+        next_level: list[Any] = []
+        classes: set[Any] = set(map(type, level))
+        for cls in classes:
+            parts_of = _parts_getter(cls)
+            if _needs_connection(cls):
+                rows += [value for value in level if type(value) is cls]
+            elif parts_of is not None:
+                holders = {id(value): value for value in level if type(value) is cls}
+                unvisited = holders.keys() - visited
+                visited |= unvisited
+                next_level += chain.from_iterable(map(parts_of, map(holders.get, unvisited)))
+        level = next_level
+    return rows
+
+
+@lru_cache(1024)
+def _parts_getter(cls: Any) -> Callable[[Any], Any] | None:
+    """Return a function that lists the values in an instance, or None if it is not searched."""
+    if issubclass(cls, dict):
+        return dict.values
+    if issubclass(cls, list | tuple | set) or _derives_from(cls, "sqlalchemy.engine", "Row"):
+        return iter
+    if cls is Response:
+        return lambda response: (response.value,)
+    if hasattr(cls, "__pydantic_root_model__"):
+        return lambda model: vars(model).values()
+    names = _field_names(cls)
+    if names:
+        return lambda record: [getattr(record, name, None) for name in names]
+    return None
+
+
+def _field_names(cls: type) -> list[str]:
+    if is_dataclass(cls):
+        return [field.name for field in fields(cls)]
+    return list(getattr(cls, "model_fields", ()))
+
+
+def with_copied_rows(value: Any) -> Any:
+    """Return a value with lists for its queries, and with copies of those rows that are models or
+    dataclasses. A commit does not expire the copies. Other rows declare no fields to copy.
+    """
+    if not rows_in(value):
+        return value
+    value = fetched(value)
+    if type(value) is Response:
+        return with_value(value, with_copied_rows(value.value))
+    if isinstance(value, dict):
+        return {key: with_copied_rows(part) for key, part in value.items()}
+    if isinstance(value, list):
+        return [with_copied_rows(item) for item in value]
+    if isinstance(value, tuple):
+        build = getattr(value, "_make", tuple)
+        return build(map(with_copied_rows, value))
+
+    parts = {name: getattr(value, name) for name in _field_names(type(value))}
+    if not parts:
+        return value
+    copied = copy(value)
+    for name, part in parts.items():
+        # The fields of a row are not searched, because its relationships may form a cycle.
+        set_field(copied, name, part if is_mapped(type(value)) else with_copied_rows(part))
+    return copied
+
+
+def set_field(record: Any, name: str, value: Any) -> None:
+    """Set a field of a copy, even if its class is frozen."""
+    if is_mapped(type(record)):
+        # SQLAlchemy would take an assignment for a change of the original row.
+        vars(record)[name] = value
+    else:
+        object.__setattr__(record, name, value)
+
+
+def sessions_to_flush(result: Any) -> set[Any]:
+    """Return the SQLAlchemy sessions that have yet to write a row of a result. Until they have, the
+    row lacks its generated values, such as its id.
+    """
+    if "sqlalchemy.orm" not in sys.modules:
+        return set()
+    inspect = sys.modules["sqlalchemy"].inspect
+    sessions = set()
+    for row in rows_in(result):
+        if not is_mapped(type(row)):
+            continue
+        state = inspect(row)
+        if not (state.modified or state.pending) or state.session is None:
+            continue
+        # A flow may change a stored row only for its response, and never commit. So a change is
+        # flushed only if the session is set up for rows that are read after a commit.
+        if state.pending or not state.session.expire_on_commit:
+            sessions.add(state.async_session or state.session)
+    return sessions
