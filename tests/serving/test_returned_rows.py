@@ -16,7 +16,7 @@ from sqlmodel import Session, create_engine, select
 from holon_actors import DurableEngine, Engine, flow, flows, needs, resource
 from holon_actors.integrations.grpc import GrpcClient, GrpcServer
 from holon_actors.integrations.http import Response
-from holon_actors.mesh import MeshNode, MeshRouter
+from holon_actors.mesh import MeshNode, Router, StaticDiscovery
 from tests.integrations.http.kit import in_process
 from tests.serving.library import Author, Book, Shelf, Title, book, database_path, transaction
 
@@ -185,7 +185,7 @@ async def test_grpc_sends_the_fields_of_a_row(key):
 async def test_the_mesh_sends_the_fields_of_a_row():
     async with (
         MeshNode("library", flows=[book], port=0) as node,
-        MeshRouter([node.endpoint]) as reader,
+        Router(discovery=StaticDiscovery([node.endpoint])) as reader,
     ):
         assert (await reader.call("book", 1)).model_dump() == EMMA
 
