@@ -141,6 +141,9 @@ def with_copied_rows(value: Any) -> Any:
     for name, part in parts.items():
         # The fields of a row are not searched, because its relationships may form a cycle.
         set_field(copied, name, part if is_mapped(type(value)) else with_copied_rows(part))
+    if is_mapped(type(value)) and is_sqlmodel(type(value)):
+        # The fields of a loaded row count as unset, so a receiver would expect defaults for them.
+        copied.model_fields_set.update(parts)
     return copied
 
 
