@@ -102,6 +102,10 @@ class Debugger(EndedByBlock):
         """Replace the value that is about to enter the node."""
         self._debugger.edit(value)
 
+    def send_event(self, name: str, value: Any = None) -> None:
+        """Send an event to a paused durable flow."""
+        self._wait_for(lambda: self._debugger.send_event(name, value))
+
     # --- inspection ---
 
     @property

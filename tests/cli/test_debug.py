@@ -312,3 +312,43 @@ def test_running_to_a_node_that_a_recording_lacks_is_an_error(holon, file, tmp_p
     ended = holon("debug", str(saved), stdin="to shuot\n")
     assert ended.code != 0
     assert "did you mean 'shout'?" in ended.err
+
+
+def test_a_job_has_its_caller_its_events_and_the_resources_and_entities_of_its_file(holon, write):
+    file = write(
+        "orders.py",
+        """
+        from dataclasses import dataclass
+        from holon_actors import Entity, current_call, flow, flows, resource
+
+        opened = []
+
+        @resource(scope="call", autouse=True)
+        def audit():
+            opened.append("audit")
+
+        @dataclass
+        class Count:
+            left: int = 3
+
+        class Stock(Entity[Count]):
+            def receive(self, message, sender):
+                return self.state.left
+
+        @flow
+        async def who() -> list:
+            return [current_call().caller, *opened]
+
+        @flow(durable=True)
+        async def order(item: str, times: int) -> list:
+            left = Stock.ref(item)
+            return [*await who(), await flows.wait_for_event("packed"), await left.ask("left")]
+        """,
+    )
+    commands = "to who\nevent packed 7\nresume\n"
+
+    ended = holon(
+        "debug", f"{file}:order", "--input", '["tea", 2]', "--caller", "ada", stdin=commands
+    )
+
+    assert ended.out.splitlines()[-1] == '["ada", "audit", 7, 3]', ended.err

@@ -15,11 +15,15 @@ from holon_actors.cli.input.run_input import input_of
 from holon_actors.cli.options import params
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.output.logs import readable_logs
+from holon_actors.cli.servers.served_flows import loaded_entities
 from holon_actors.cli.settings import Settings
 from holon_actors.cli.streamed_run import with_item_list
+from holon_actors.flows import as_caller
 from holon_actors.flows.signatures.shape import is_generator
+from holon_actors.flows.stages import is_durable
 from holon_actors.runtime.workload import without_engine
 from holon_actors.viz import Recording
+from holon_actors.viz.debugger.job import engine_settings
 
 _EPILOG = """
 --timeout limits the time that the flow runs without pausing. The exit codes are those of `holon
@@ -38,6 +42,7 @@ JSON of `debug`: one line per response. A step prints `status`, plus `node`, `pa
     type=click.Choice(("loop", "thread")),
     help="Where to run the flow.  [default: its own setting, with a thread for a process]",
 )
+@click.option("--caller", metavar="NAME", help="Identity that current_call().caller returns.")
 @params.input_format_option
 @params.max_input_option("input")
 @params.timeout_option
@@ -50,6 +55,7 @@ def command(
     target: str,
     sources: tuple[str, ...],
     isolation: str | None,
+    caller: str | None,
     input_format: Format | None,
     max_input: int,
     timeout: float | None,
@@ -71,11 +77,14 @@ def command(
     if is_generator(flow):
         flow = with_item_list(flow)
     value = input_of(flow, sources, max_input, input_format, as_json=as_json)
-    with (
-        readable_logs(),
-        without_engine(autouse_resources(target)),
-        LiveRun(flow, value, timeout) as run,
-    ):
+    if caller is not None:
+        ctx.with_resource(as_caller(caller))
+    resources = autouse_resources(target)
+    if is_durable(flow):
+        surroundings = engine_settings(resources=resources, entities=loaded_entities(target))
+    else:
+        surroundings = without_engine(resources)
+    with readable_logs(), surroundings, LiveRun(flow, value, timeout) as run:
         code = DebugPrompt(run, settings).run()
     ctx.exit(code)
 

@@ -13,6 +13,7 @@ from holon_actors.cli.input.loading import load_one
 from holon_actors.cli.options.command_group import DetailedCommand
 from holon_actors.cli.options.params import flow_argument, input_option
 from holon_actors.cli.output.writing import check_writable, emit
+from holon_actors.flows import as_caller
 from holon_actors.viz.graph import Format, render, visualize
 
 Words = tuple[str, ...]
@@ -36,6 +37,7 @@ and `raft status`.
 @input_option(
     "Run the flow on this input, as `holon run` does, and show the time spent in each node.",
 )
+@click.option("--caller", metavar="NAME", help="Identity that current_call().caller returns.")
 @click.option(
     "--actors", "part", flag_value="actors", help="Draw the supervision tree of a running system."
 )
@@ -50,6 +52,7 @@ def command(
     form: Format | None,
     output: str | None,
     sources: Words,
+    caller: str | None,
     part: str | None,
     group: str | None,
     timeout: float | None,
@@ -69,6 +72,10 @@ def command(
         raise click.UsageError(f"--{part} and --input are mutually exclusive")
     if group is not None and part != "raft":
         raise click.UsageError("--group requires --raft")
+    if caller is not None:
+        if not sources:
+            raise click.UsageError("--caller requires --input")
+        click.get_current_context().with_resource(as_caller(caller))
     check_writable(output)
     chosen: Format = form or "dot"
     if as_json:

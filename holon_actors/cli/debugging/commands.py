@@ -21,6 +21,7 @@ from holon_actors.cli.output.terminal_text import json_line
 from holon_actors.cli.output.writing import check_writable, write_file
 from holon_actors.typed_values.json_values import exact_json, exact_value, with_marks
 from holon_actors.viz import Recording
+from holon_actors.viz.debugger.errors import NotPaused
 
 LEAVE = "quit"
 HELP = {
@@ -38,6 +39,7 @@ HELP = {
     "break": "list the breakpoints",
     "clear [NUMBER]": "remove one breakpoint, or all of them",
     "edit VALUE": "replace the input of the current node; after an error, retry the node",
+    "event NAME [VALUE]": "send an event to a durable flow; VALUE is JSON, or else a string",
     "state": "show the current position",
     "value": "show the full value",
     "stack": "show the enclosing nodes",
@@ -103,10 +105,13 @@ class Commands:
         if verb == "step" and rest in ("into", "out", "over"):
             verb = verb_of(f"step_{rest}")
             rest = ""
-        if verb in _MOVES:
-            return stop_response(self._move(verb, rest))
-        carry_out: Callable[[str], Response] = getattr(self, f"_{verb}")
-        return carry_out(rest)
+        try:
+            if verb in _MOVES:
+                return stop_response(self._move(verb, rest))
+            carry_out: Callable[[str], Response] = getattr(self, f"_{verb}")
+            return carry_out(rest)
+        except NotPaused as error:  # Its message names a method of the Python API.
+            raise NotPaused(repr(verb), error.status) from None
 
     def completions(self, before: str, text: str) -> Sequence[str]:
         """Return the words that can follow `before` and start with `text`."""
@@ -180,6 +185,14 @@ class Commands:
             raise click.UsageError("usage: edit VALUE")
         flow.edit(rest)
         return self._state("")
+
+    def _event(self, rest: str) -> Response:
+        flow = self._running("event")
+        name, _, text = rest.partition(" ")
+        if not name:
+            raise click.UsageError("usage: event NAME [VALUE]")
+        flow.send_event(name, text.strip())
+        return Response(f"sent {name}", {"sent": name})
 
     def _running(self, verb: str) -> LiveRun:
         if not isinstance(self._flow, LiveRun):

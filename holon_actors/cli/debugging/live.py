@@ -9,6 +9,7 @@ A *node* is one part of the flow's graph. A *move* is a command that lets the fl
 
 from __future__ import annotations
 
+import json
 import re
 import threading
 from collections.abc import Callable
@@ -139,6 +140,14 @@ class LiveRun:
             return
         value = input_of(node, [text], _MAX_INPUT, None, as_json=False)
         self._debugger.edit(coerce_input(node, value))
+
+    def send_event(self, name: str, text: str) -> None:
+        """Send an event whose value is the JSON in `text`, or else the text itself."""
+        try:
+            value = json.loads(text or "null")
+        except ValueError:
+            value = text
+        self._debugger.send_event(name, value)
 
     def set_breakpoint(self, text: str) -> Breakpoint:
         """Set the breakpoint that `NODE`, `tag TAG` or `error [NODE]` describe, with `if CONDITION`

@@ -8,6 +8,7 @@ in a repeatable order, and `faults.py` injects the faults of a crash test.
 from holon_actors.durable.testing.attempts import WaitingThread, current_attempt
 from holon_actors.durable.testing.case_engine import CaseEngine, Crash
 from holon_actors.durable.testing.commits import Changes
+from holon_actors.durable.testing.debug_engine import DebugEngine
 from holon_actors.durable.testing.engine import DrivenEngine
 from holon_actors.durable.testing.errors import InjectedError, JobStuck
 from holon_actors.durable.testing.faults import FAULTS, Points, Reached
@@ -20,6 +21,7 @@ __all__ = [
     "CaseEngine",
     "Changes",
     "Crash",
+    "DebugEngine",
     "DrivenEngine",
     "Entry",
     "InjectedError",

@@ -33,6 +33,8 @@ from holon_actors.runtime.submission import submit_valid
 
 T = TypeVar("T")
 
+# Takes an attempt, the callable of its step and the input, and returns what that callable does.
+RunStep = Callable[["Attempt", Callable[[Any], Any], Any], Any]
 Phase = Literal["before", "running", "after", "ending"]
 
 current_attempt: ContextVar[Attempt | None] = ContextVar("holon_test_attempt", default=None)
@@ -138,6 +140,7 @@ class Attempt:
         stops_after: bool,
         committed: dict[str, Any],
         on_change: Callable[[], None],
+        run_step: RunStep | None = None,
     ) -> None:
         self.head = head
         self.call = call
@@ -159,6 +162,7 @@ class Attempt:
         # The results of the steps with `transaction=` that have committed, by idempotency key.
         self._committed = committed
         self._fake = fake
+        self._run_step = run_step
         self._apply_step: Callable[[Any], Any] = self.step.flow.apply
         self._thread = thread
         self._stops_after = stops_after
@@ -253,6 +257,8 @@ class Attempt:
             self._raise_injected()
 
     def _apply(self, value: Any) -> Any:
+        if self._run_step is not None:
+            return self._run_step(self, self._apply_step, value)
         if self._fake is None:
             return self._apply_step(value)
         arguments = _arguments(self.step, value)

@@ -12,7 +12,7 @@ from typing import Any
 
 from holon_actors.durable.replay import JobCall
 from holon_actors.durable.rows import Head
-from holon_actors.durable.testing.attempts import Attempt, WaitingThread
+from holon_actors.durable.testing.attempts import Attempt, RunStep, WaitingThread
 from holon_actors.durable.testing.clock import VirtualClock
 from holon_actors.durable.testing.faults import Faults
 from holon_actors.durable.testing.timeline import Call, Timeline, shown
@@ -35,6 +35,8 @@ class Steps:
         self.thread: WaitingThread | None = None
         # If this is true, steps start at once, and run where a real engine would run them.
         self.keeps_isolation = False
+        # A debugger sets this, to make each call of a step's function: see `Attempt`.
+        self.run_step: RunStep | None = None
         self.on_change: Callable[[], None] = lambda: None
         self._clock = clock
         self._timeline = timeline
@@ -51,6 +53,7 @@ class Steps:
             stops_after=self.faults.are_possible,
             committed=self._committed,
             on_change=self.on_change,
+            run_step=self.run_step,
         )
         if self.keeps_isolation:
             attempt.proceed(self._clock.now())

@@ -16,12 +16,15 @@ from typing import Any, Literal, Self
 from holon_actors.errors import ConfigError
 from holon_actors.flows import Flow, coerce_input
 from holon_actors.flows.inputs import NO_INPUT, Args, CallArguments
+from holon_actors.flows.requirements import stages_of
 from holon_actors.flows.signatures.plain_input import plain_input
+from holon_actors.flows.stages import is_durable
 from holon_actors.util.wire_names import wire_named
 from holon_actors.viz.debugger.control import Control
 from holon_actors.viz.debugger.errors import DebuggerError, NoSuchNode, NotPaused, StillRunning
+from holon_actors.viz.debugger.job import DebuggedJob
 from holon_actors.viz.debugger.launching import Launched
-from holon_actors.viz.debugger.node_run import Breakpoint, NodeRun, as_one_input
+from holon_actors.viz.debugger.node_run import NOT_STARTED, Breakpoint, NodeRun, as_one_input
 from holon_actors.viz.debugger.pausing import PausingRunner, Release
 from holon_actors.viz.debugger.recording import Recording
 
@@ -59,8 +62,11 @@ class Debugger:
     awaitable that resolves to the state when the flow next pauses or finishes.
 
     If several branches are paused, each command applies to the one in `state`, and `resume` also
-    resumes those that a step has paused. Values are not copied: if a node modifies its input,
-    the node runs in `history` and in recordings show the modified value.
+    resumes those that a step has paused. `recording()` has each value as it was at its node. The
+    runs in `history` hold the flow's own objects, so they show later changes to those.
+
+    A durable flow runs as a job on a store in memory, and its nodes are its steps. Sleeps are
+    skipped, and a wait with a timeout expires at once unless you have called `send_event`.
 
     Args:
         flow: The flow to debug.
@@ -76,6 +82,7 @@ class Debugger:
         self._history_limit = history_limit
         self._breakpoints: list[Breakpoint] = []
         self._launched: Launched | None = None
+        self._job: DebuggedJob | None = None
         # Once the flow has finished, this is (True, result) or (False, error).
         self._outcome: tuple[bool, Any] | None = None
         # The futures of the callers that wait for the next pause, or for the end.
@@ -112,13 +119,20 @@ class Debugger:
             on_error: Pause where an error is raised, before `retry` and the like see it.
 
         Raises `NoSuchNode` for a node or tag that the flow does not have, and `ConfigError` if none
-        of `node`, `tag` and `on_error` is given.
+        of `node`, `tag` and `on_error` is given. With a durable function, any name and tag is
+        accepted, because its steps are known only when it calls them.
         """
         if node is None and tag is None and not on_error:
             raise ConfigError("set_breakpoint(): pass a node, tag=... or on_error=True")
         return self._add(Breakpoint(node=node, tag=tag, on_error=on_error, when=when))
 
     def _add(self, added: Breakpoint) -> Breakpoint:
+        if not any(stage.meta.durable and not stage.body.parts for stage in stages_of(self.flow)):
+            self._check_in_graph(added)
+        self._breakpoints.append(added)
+        return added
+
+    def _check_in_graph(self, added: Breakpoint) -> None:
         nodes = self.flow.graph().nodes
         names = [node.name for node in nodes]
         ids = [node.id for node in nodes]
@@ -127,8 +141,6 @@ class Debugger:
             raise NoSuchNode("node", added.node, names)
         if added.tag is not None and added.tag not in tags:
             raise NoSuchNode("tag", added.tag, tags)
-        self._breakpoints.append(added)
-        return added
 
     def remove_breakpoint(self, removed: Breakpoint) -> None:
         """Remove a breakpoint. Does nothing if it is not set."""
@@ -161,7 +173,8 @@ class Debugger:
         self._started = Recording.of("", recorded_input, (True, None), ())
         self._begin(stop_first=stop_first)
         self._loop = asyncio.get_running_loop()
-        self._launched = Launched(self.flow, coerced, self._runner, self._ended)
+        self._job = DebuggedJob(self.flow, value, self._runner) if is_durable(self.flow) else None
+        self._launched = Launched(self.flow, coerced, self._runner, self._ended, self._job)
         return await self._stopped()
 
     def step(self) -> Awaitable[DebugState]:
@@ -219,8 +232,19 @@ class Debugger:
             pause = self._control.pauses[0]
             pause.run.value = as_one_input(value)
             pause.run.edited = True
+            pause.run._recorded_value = NOT_STARTED
             pause.again = pause.error is not None
             self._first_edited = self._first_edited or pause.run
+
+    async def send_event(self, name: str, value: Any = None) -> None:
+        """Send an event to a paused durable flow. It is kept until the flow waits for it.
+
+        Raises `NotPaused`, and `DebuggerError` if the flow is not durable.
+        """
+        self._check_paused("send_event()")
+        if self._job is None:
+            raise DebuggerError(f"flow {self.flow.meta.name!r} is not durable, so it has no events")
+        await self._job.send_event(name, value)
 
     async def wait(self) -> DebugState:
         """If the flow is running, wait until it pauses or finishes, and return the state."""

@@ -21,6 +21,7 @@ from holon_actors.flows.clock import time_limits
 from holon_actors.flows.stages import summary_of
 from holon_actors.util.interrupts import is_from_user
 from holon_actors.util.user_errors import attempt
+from holon_actors.viz.debugger.job import DebuggedJob
 from holon_actors.viz.debugger.loop_calls import current_loop_calls
 from holon_actors.viz.debugger.paused_time import PausedClock
 from holon_actors.viz.debugger.pausing import PausingRunner, _innermost, _outer_limits
@@ -38,21 +39,30 @@ def place_of(flow: Flow[Any, Any]) -> str:
 
 
 class Launched:
-    """A debugged flow that has been started. `ended` is called once, with its outcome."""
+    """A debugged flow that has been started. `ended` is called once, with its outcome. A durable
+    flow runs as `job`.
+    """
 
     def __init__(
-        self, flow: Flow[Any, Any], value: Any, runner: PausingRunner, ended: Ended
+        self,
+        flow: Flow[Any, Any],
+        value: Any,
+        runner: PausingRunner,
+        ended: Ended,
+        job: DebuggedJob | None,
     ) -> None:
         self._runner = runner
         self._ended = ended
         # Cancels the flow's task. A sync flow in a thread has none.
         self._cancel: Callable[[], object] | None = None
         self._loop = asyncio.get_running_loop()
-        call = stepped(flow, runner)
-        place = place_of(flow)
         context = copy_context()
         context.run(_prepare)
-        if place == "loop":
+        if job is not None:
+            self._task = self._loop.create_task(self._drive(job.run(value)), context=context)
+            return
+        call = stepped(flow, runner)
+        if place_of(flow) == "loop":
             running = call(value) if flow.is_async else runner.run_beside(call, value)
             self._task = self._loop.create_task(self._drive(running), context=context)
         else:

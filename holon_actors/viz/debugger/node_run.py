@@ -7,14 +7,19 @@ may run several times, as in a retry, and has a `NodeRun` for each time.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Literal, NamedTuple
 
 from holon_actors.flows import Flow
-from holon_actors.flows.inputs import NO_INPUT, Args, CallArguments
+from holon_actors.flows.inputs import NO_INPUT, Args, CallArguments, without_flow
+from holon_actors.typed_values.to_json import plain
+from holon_actors.util.values.item_copies import snapshot
 from holon_actors.util.wire_names import wire_named
 
 Status = Literal["waiting", "running", "succeeded", "failed", "cancelled"]
+
+NOT_STARTED: Any = object()
 
 
 @wire_named("holon_actors.viz.debugger.node_run.NodeRun")
@@ -23,7 +28,7 @@ class NodeRun:
     """A run of a node, with its input and its outcome.
 
     The values are the flow's own objects, not copies. If a node changes its input in place, `value`
-    shows the change.
+    shows the change. `RecordedRun.of(run)` has the values as they were.
     """
 
     number: int  # from 1, in the order in which nodes were entered
@@ -41,6 +46,9 @@ class NodeRun:
     _given: Any = field(default=None, repr=False)
     # The errors that the parts of this node have raised.
     _raised_within: list[BaseException] = field(default_factory=list, repr=False)
+    # The input when the node started, and its result when it returned, as `recorded_form` has them.
+    _recorded_value: Any = field(default_factory=lambda: NOT_STARTED, repr=False)
+    _recorded_result: Any = field(default=None, repr=False)
 
     @property
     def _runs_on(self) -> Any:
@@ -62,10 +70,15 @@ class NodeRun:
         """The number of enclosing nodes."""
         return sum(1 for _ in self.line()) - 1
 
+    def _start(self) -> None:
+        """Note the input of the node, before the node can change it."""
+        self._recorded_value = recorded_form(self.value)
+
     def _succeed(self, result: Any) -> None:
         """Note the result of the node."""
         self.status = "succeeded"
         self.result = result
+        self._recorded_result = recorded_form(result)
         self._raised_within.clear()
 
     def _fail(self, error: BaseException) -> None:
@@ -86,6 +99,16 @@ class NodeRun:
         while run is not None:
             yield run
             run = run.parent
+
+
+def recorded_form(value: Any) -> Any:
+    """Return a copy of a value in JSON form, or else its `repr`."""
+    # The user's serializers and `__repr__` may raise anything, which must not fail the flow.
+    with suppress(Exception):
+        return snapshot(plain(without_flow(value) if type(value) is Args else value))
+    with suppress(Exception):
+        return repr(value)
+    return f"<{type(value).__name__}>"
 
 
 def as_one_input(value: Any) -> Any:

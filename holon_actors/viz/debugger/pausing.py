@@ -59,6 +59,11 @@ class PausingRunner:
             for pause in tuple(self._control.pauses):
                 pause.waits_for.cancel()
 
+    def pause_next(self) -> None:
+        """Pause at the next node that is entered."""
+        with self.lock:
+            self._control.pause_next()
+
     def end_run_to(self) -> None:
         """Remove the breakpoints that were set for one stop only, as by `Debugger.run_to`."""
         with self.lock:
@@ -77,6 +82,7 @@ class PausingRunner:
         try:
             self._block(self._enter(run))
             while True:
+                run._start()
                 try:
                     result = call(run._runs_on)
                 except BaseException as error:
@@ -98,6 +104,7 @@ class PausingRunner:
         try:
             await self._wait(self._enter(run))
             while True:
+                run._start()
                 try:
                     result = await call(run._runs_on)
                 except BaseException as error:

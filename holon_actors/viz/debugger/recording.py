@@ -27,7 +27,7 @@ from holon_actors.typed_values.to_json import dump_json, plain
 from holon_actors.util.values.secret_errors import without_secrets
 from holon_actors.util.wire_names import wire_named
 from holon_actors.viz.debugger.errors import RecordingError
-from holon_actors.viz.debugger.node_run import NodeRun, as_one_input
+from holon_actors.viz.debugger.node_run import NOT_STARTED, NodeRun, as_one_input, recorded_form
 
 _FORMAT = 1
 
@@ -49,15 +49,20 @@ class RecordedRun:
 
     @classmethod
     def of(cls, run: NodeRun) -> Self:
-        """Return a snapshot of a run."""
+        """Return a snapshot of a run, with its values as they were when it started and returned."""
+        value = run._recorded_value
+        result = run._recorded_result
+        if value is NOT_STARTED:
+            value = recorded_form(run.value)
+            result = recorded_form(run.result)
         return cls(
             number=run.number,
             node=run.node,
             path=run.path,
             parent=None if run.parent is None else run.parent.number,
-            value=_json_or_repr(run.value),
+            value=value,
             status=run.status,
-            result=_json_or_repr(run.result),
+            result=result,
             error=None if run.error is None else _error_text(run.error),
             edited=run.edited,
         )
@@ -115,7 +120,7 @@ class Recording:
         return cls(
             flow=flow,
             input=recorded_input,
-            result=_json_or_repr(result) if succeeded else None,
+            result=recorded_form(result) if succeeded else None,
             error=None if succeeded else _error_text(result),
             no_case=no_case_reason,
             has_input=has_input,
@@ -170,12 +175,3 @@ def _read_run(content: dict[str, Any]) -> RecordedRun:
 
 def _error_text(error: BaseException) -> str:
     return f"{type(error).__name__}: {without_secrets(error)}"
-
-
-def _json_or_repr(value: Any) -> Any:
-    """Return a value in JSON form, or else its `repr`."""
-    plain_value = without_flow(value) if type(value) is Args else value
-    try:
-        return plain(plain_value)
-    except ResultNotJson:
-        return repr(value)

@@ -120,3 +120,15 @@ async def test_arguments_that_no_plain_input_can_pass_make_no_case():
     assert debugger.recording().test_case("a") == {"name": "a", "input": 7, "expected": [7, False]}
     await debugger.run(Args())
     assert debugger.recording().test_case("b") == {"name": "b", "expected": [30, False]}
+
+
+async def test_a_recording_has_each_value_as_it_was_at_its_node():
+    def grow(cart):
+        cart["items"].append(len(cart["items"]))
+        return cart
+
+    debugger = Debugger(flow(grow) | grow)
+    await debugger.run({"items": []})
+
+    seen = [(run.value["items"], run.result["items"]) for run in debugger.recording().runs]
+    assert seen == [([], [0, 1]), ([], [0]), ([0], [0, 1])]
