@@ -19,6 +19,10 @@ from holon_actors.actors.kernel.inspection.observed import use_tracer
 from holon_actors.actors.kernel.inspection.traced import TracedCell, TracedThreadCell
 from holon_actors.actors.process.cell import ProcessCell
 from holon_actors.actors.remote.traced_messages import tell_of
+from holon_actors.telemetry.application_spans import (
+    application_span_id,
+    startup_span_id,
+)
 from holon_actors.telemetry.tracer import Tracer, current_tracer
 from holon_actors.trace_context import current_trace
 
@@ -64,6 +68,7 @@ def trace_actors(system: ActorSystem, tracer: Tracer) -> None:
     # The system's context may have been copied from code that was inside a trace. Clear that trace,
     # or every message would be handled as a part of it.
     _set_everywhere(system, current_trace, None)
+    _set_everywhere(system, startup_span_id, system._context.run(application_span_id))
     _set_everywhere(system, current_tracer, tracer)
     system._tracer = tracer
     use_tracer(system._dispatcher, tracer)

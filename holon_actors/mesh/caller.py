@@ -57,7 +57,9 @@ from holon_actors.runtime.nesting import current_execution
 from holon_actors.serving import Code, OutcomeUnknown
 from holon_actors.serving.errors import KeyInUse, KeyReused, StoreUnavailable, listed
 from holon_actors.serving.stored_answers import key_of_caller
-from holon_actors.trace_context import current_trace
+from holon_actors.telemetry.application_spans import (
+    innermost_span,
+)
 from holon_actors.typed_values.setting_checks import check_number
 
 # The pause between two polls for the result of a call that is already running under the same key.
@@ -461,7 +463,7 @@ class Caller:
 
     def message(self, state: CallState, left_s: float, ahead: int = 0) -> CallFlow:
         """Return the message for a node."""
-        trace = current_trace.get()
+        trace = innermost_span()
         context = current_context()
         execution = current_execution.get()
         timeout_s = None if left_s == math.inf else left_s

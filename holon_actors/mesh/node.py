@@ -46,6 +46,11 @@ from holon_actors.serving.foreign_markers import reject_foreign_markers
 from holon_actors.serving.last_notice import give_last_notice
 from holon_actors.serving.lifecycle import FlowHost, check_first_start, default_engine, flow_server
 from holon_actors.serving.parameters import match_of
+from holon_actors.telemetry.application_spans import (
+    innermost_span,
+    restore_span,
+    show_span,
+)
 from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.setting_checks import check_seconds
 from holon_actors.typed_values.units import to_seconds
@@ -282,7 +287,7 @@ class MeshNode(FlowHost):
             input=data,
             timeout=None if timeout is None else to_seconds("timeout", timeout),
             idempotency_key=idempotency_key,
-            trace=current_trace.get(),
+            trace=innermost_span(),
             context=dict(current_context()),
             nested=_node_of_flow() is self,
             caller=current_caller.get(),
@@ -343,12 +348,14 @@ class MeshNode(FlowHost):
     async def _forward(self, call: Call) -> Answer:
         assert self._router is not None
         trace_token = current_trace.set(call.trace)
+        previous_span = show_span(None)
         caller_token = current_caller.set(call.caller)
         try:
             with Context(call.context).active():
                 return await answer_of(pass_on(self._router._caller, call))
         finally:
             current_trace.reset(trace_token)
+            restore_span(previous_span)
             current_caller.reset(caller_token)
 
     def describe(self) -> dict[str, Any]:

@@ -19,6 +19,10 @@ from itertools import count
 from typing import TYPE_CHECKING, Any, Literal, Protocol
 
 from holon_actors.flows.probe import active_probe
+from holon_actors.telemetry.application_spans import (
+    restore_span,
+    show_span,
+)
 from holon_actors.telemetry.tracer import error_line
 from holon_actors.trace_context import TraceContext, current_trace
 from holon_actors.util.deprecation import deprecated
@@ -188,6 +192,7 @@ class _OpenSpan:
     start: float
     enclosing: _OpenSpan | None
     outer: TraceContext | None = None  # `current_trace` before the span, if it changed
+    previous_shown: object = None  # see `show_span`
 
 
 _innermost: ContextVar[_OpenSpan | None] = ContextVar("holon_open_span", default=None)
@@ -237,7 +242,9 @@ class SpanRecorder:
         _innermost.set(span)
         if self._trace._above is not None:
             span.outer = current_trace.get()
-            current_trace.set(self._trace._context_of(number))
+            context = self._trace._context_of(number)
+            current_trace.set(context)
+            span.previous_shown = show_span(context)
             parent = None if span.enclosing is None else span.enclosing.id
             self._trace._open[number] = Span(
                 number, parent, path, flow.label, span.start, 0.0, "failed", None, self._attempt
@@ -272,4 +279,5 @@ class SpanRecorder:
         )
         if self._trace._above is not None:
             current_trace.set(span.outer)
+            restore_span(span.previous_shown)
             self._trace._open.pop(span.id, None)

@@ -78,6 +78,7 @@ class Call:
         _encode: Callable[[Any], Any] | None = field(init=False)
         _early_encoder: EarlyEncoder | None = field(init=False)
         _uncounted: tuple[FlowStatistics, float] | None = field(init=False)
+        _span_attributes: dict[str, str | int] | None = field(init=False)
     # Encodes the result. The server may call it while the flow's resources are open, and then
     # `_early_encoder` has the outcome.
     _encode = None
@@ -91,6 +92,8 @@ class Call:
     # True for a GET. It runs without its idempotency key if that belongs to another request,
     # because clients keep their headers when they follow a redirect.
     _is_read = False
+    # If this is set, the protocol records the call's span, and the server only adds attributes.
+    _span_attributes = None
 
     @property
     def was_withdrawn(self) -> bool:

@@ -67,6 +67,9 @@ from holon_actors.serving.metrics import read_flows, read_unmatched
 from holon_actors.serving.parameters import entry_hints, entry_parameters, match_of
 from holon_actors.serving.statistics import FlowStatistics
 from holon_actors.serving.stored_answers import Encoding, StoredAnswers
+from holon_actors.telemetry.application_spans import (
+    show_span,
+)
 from holon_actors.telemetry.metric_values import Readings
 from holon_actors.telemetry.tracer import Tracer
 from holon_actors.trace_context import TraceContext, current_trace, valid_baggage
@@ -417,6 +420,7 @@ class FlowServer:
     async def _job_answer(self, jobs: Jobs, call: Call, served: ServedFlow) -> Answer:
         call.span = call.trace or self._span_of(call, tracer_of(self.engine))
         current_trace.set(call.span)
+        show_span(call.trace)
         running.current_caller.set(call.caller)
         timeout_s = self._timeout_s if call.timeout is None else max(0.0, call.timeout)
         wait_s = timeout_s if call.job_wait is None else call.job_wait
@@ -473,7 +477,7 @@ class FlowServer:
         except Exception as error:  # noqa: BLE001  # also whatever a validator of the user's raises
             return self._rejected(served, error)
         call.execution = execution
-        if tracer is not None and trace.sampled:
+        if tracer is not None and trace.sampled and call._span_attributes is None:
             parent_id = "" if parent is None else parent.span_id
             follow_call(execution, trace, parent_id, tracer)
             if call.on_span is not None:
@@ -487,6 +491,7 @@ class FlowServer:
     ) -> Execution[Any]:
         """Set the variables of a call in the current context, which is its own, and submit it."""
         current_trace.set(call.span)
+        show_span(call.trace if tracer_of(self.engine) is None else call.span)
         # None is set too, or the call would inherit the identity of the code that started the
         # server.
         running.current_caller.set(call.caller)

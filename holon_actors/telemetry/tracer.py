@@ -18,6 +18,12 @@ from dataclasses import dataclass, field
 from types import MappingProxyType
 from typing import Literal, TypeAlias
 
+from holon_actors.telemetry.application_spans import (
+    has_tracer_provider,
+    innermost_span,
+    restore_span,
+    show_span,
+)
 from holon_actors.trace_context import TraceContext, current_trace
 from holon_actors.util.random_source import RandomSource
 from holon_actors.util.values.secret_errors import without_secrets
@@ -84,6 +90,7 @@ class Tracer:
         "left",
         "rng",
         "sample",
+        "sender_span",
         "system",
     )
 
@@ -104,6 +111,11 @@ class Tracer:
         self.finished = finished
         self.rng = rng
         self.clock = clock
+        # Returns the span in which a message is sent. Asking OpenTelemetry takes longer than a
+        # `tell`, so that is done only if the application records spans of its own.
+        self.sender_span: Callable[[], TraceContext | None] = current_trace.get
+        if has_tracer_provider():
+            self.sender_span = innermost_span
         # Name and attributes of the spans of messages, by actor and class of the message.
         self.labels: dict[tuple[int, type], tuple[str, Attributes]] = {}
         self._origin_s = wall - clock()  # added to a time of `clock`, this gives the time of day
@@ -205,6 +217,11 @@ class Tracer:
         )
 
 
+def sender_span(tracer: Tracer | None) -> TraceContext | None:
+    """Return the span in which the running code sends a message of a system with this tracer."""
+    return current_trace.get() if tracer is None else tracer.sender_span()
+
+
 def error_line(error: BaseException) -> str:
     """Return the class and the text of an error."""
     try:
@@ -221,8 +238,8 @@ def hop(name: str, attributes: Attributes = _NONE) -> AbstractContextManager[obj
     """Record a call to another host during the block. `current_trace` then is what to send along.
     Outside of a trace that is recorded here this does nothing.
     """
-    parent = current_trace.get()
     tracer = current_tracer.get()
+    parent = None if tracer is None else innermost_span()
     if parent is None or tracer is None or not parent.sampled:
         return _NO_HOP
     return _hop(name, attributes, parent, tracer)
@@ -235,6 +252,7 @@ _NO_HOP = nullcontext()
 def _hop(name: str, attributes: Attributes, parent: TraceContext, tracer: Tracer) -> Iterator[None]:
     span = parent.child(tracer.rng)
     token = current_trace.set(span)
+    previous_span = show_span(span)
     started = tracer.clock()
     error: BaseException | None = None
     try:
@@ -244,4 +262,5 @@ def _hop(name: str, attributes: Attributes, parent: TraceContext, tracer: Tracer
         raise
     finally:
         current_trace.reset(token)
+        restore_span(previous_span)
         tracer.record(span, parent.span_id, name, "call", started, error, attributes)

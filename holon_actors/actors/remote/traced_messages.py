@@ -19,14 +19,16 @@ from holon_transports import CodecError
 from holon_actors.actors.kernel.ref import ActorRef
 from holon_actors.actors.remote import envelopes
 from holon_actors.actors.remote.packets import BAGGAGE, TRACES
+from holon_actors.telemetry.application_spans import (
+    has_tracer_provider,
+    innermost_span,
+)
+from holon_actors.telemetry.tracer import sender_span
 from holon_actors.trace_context import TraceContext, current_trace
 
 if TYPE_CHECKING:
     from holon_actors.actors.remote.conversation import Conversation
     from holon_actors.actors.remote.remote_ref import RemoteRef
-
-
-_trace_here = current_trace.get
 
 
 def tell_of(conversation: Conversation) -> Callable[..., None]:
@@ -39,12 +41,13 @@ def outside_traces(put: Callable[[Any, Any], bool]) -> Callable[[Any, Any], bool
     """Wrap the `put` of a batch so that it refuses a message that belongs to a trace. A batch has
     one header, so it cannot carry the trace of each message.
     """
-    return lambda run, message: _trace_here() is None and put(run, message)
+    span_here = innermost_span if has_tracer_provider() else current_trace.get
+    return lambda run, message: span_here() is None and put(run, message)
 
 
 def with_trace(conversation: Conversation, header: tuple[Any, ...]) -> tuple[Any, ...]:
     """Return the header of an envelope, wrapped in a TRACED header if there is a current trace."""
-    return in_trace(conversation, header, _trace_here())
+    return in_trace(conversation, header, sender_span(conversation.system._tracer))
 
 
 def in_trace(
@@ -64,7 +67,7 @@ def _tell(
     conversation: Conversation, ref: RemoteRef, message: Any, sender: ActorRef[Any] | None
 ) -> None:
     outbound = conversation.outbound
-    if _trace_here() is None or outbound.free_slots <= 0:
+    if sender_span(conversation.system._tracer) is None or outbound.free_slots <= 0:
         outbound.tell(ref, message, sender)
         return
     source = 0 if sender is None else outbound.source(sender)

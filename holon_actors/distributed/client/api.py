@@ -50,7 +50,9 @@ from holon_actors.interprocess.task_output import current_output
 from holon_actors.jobs import STATUSES, JobInfo, JobNotFound, Progress
 from holon_actors.serving.catalog import allow_hinted_classes
 from holon_actors.serving.errors import KeyReused
-from holon_actors.trace_context import current_trace
+from holon_actors.telemetry.application_spans import (
+    innermost_span,
+)
 from holon_actors.typed_values.setting_checks import check_one_of, require
 from holon_actors.util.user_errors import add_note
 
@@ -376,7 +378,7 @@ class JobApi:
         """Return a new job, for a flow, a function or the name of a flow."""
         code = self._code_of(served)
         target = target_of(served, sends_code=code is not None)
-        trace = current_trace.get()
+        trace = innermost_span()
         nesting = current_nesting.get()
         if trace is not None:
             fields.update(trace=trace.traceparent, trace_state=trace.state, baggage=trace.baggage)

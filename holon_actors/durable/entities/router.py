@@ -56,7 +56,9 @@ from holon_actors.durable.entities.state.codec import EntityType
 from holon_actors.durable.entities.waits import ClosingWaits, Deadlines, RemoteCalls
 from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.rows import EntityHead, Lease, Name, Stored, UsedId, entity_layouts, keys
-from holon_actors.trace_context import current_trace
+from holon_actors.telemetry.application_spans import (
+    innermost_span,
+)
 from holon_actors.util.backoff import backoff_s
 from holon_actors.util.loops.asyncio_private import quiet_shield
 
@@ -279,7 +281,7 @@ class Router:
         remaining_s = None if deadline == inf else deadline - self.connection.loop.time()
         token = self._new_token(remaining_s) if last is None else last.token
         number = 0 if last is None else last.attempt + 1
-        trace = current_trace.get()
+        trace = innermost_span()
         digest, wire_digest = search.digests
         search.last = AskEntity(
             search.name.type,

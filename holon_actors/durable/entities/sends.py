@@ -20,7 +20,9 @@ from typing import NamedTuple
 
 from holon_actors.durable.codec import value_digest, values
 from holon_actors.durable.rows import Name, Stored
-from holon_actors.trace_context import current_trace
+from holon_actors.telemetry.application_spans import (
+    innermost_span,
+)
 
 _REMEMBERED = 10_000
 # The engines for which one task remembers its sends.
@@ -32,7 +34,7 @@ _OWN_REMEMBERED = 32
 def stored_message(message: object, version: int) -> Stored:
     """Return a message for an inbox, without its time. Raises `CodecError`."""
     stored = Stored(values.dump(message), 0.0, version=version)
-    trace = current_trace.get()
+    trace = innermost_span()
     if trace is not None:
         stored.trace = trace._parts()
     return stored

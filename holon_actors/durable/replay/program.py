@@ -55,6 +55,11 @@ from holon_actors.flows.inputs import CallArguments
 from holon_actors.flows.probe import Recorder
 from holon_actors.flows.running import StepInfo, current_caller, current_step, earlier_attempts
 from holon_actors.runtime.outcomes import error_of_run
+from holon_actors.telemetry.application_spans import (
+    show_span,
+    stored_application_span,
+)
+from holon_actors.telemetry.tracer import current_tracer
 from holon_actors.trace_context import TraceContext, current_trace
 from holon_actors.util.loops.asyncio_private import running_loop
 
@@ -455,6 +460,8 @@ def enter_job(head: Head, job_input: JobInput) -> None:
     current_caller.set(head.caller)
     trace = None if head.span is None else _trace_of(head.span, job_input)
     current_trace.set(trace)
+    is_recorded = current_tracer.get() is not None
+    show_span(trace if is_recorded else stored_application_span(job_input.trace))
     current_step.set(StepInfo(head.id, None, head.key))
     running_function.set(RunningFunction(head.flow))
     earlier_attempts.set(0)

@@ -23,8 +23,10 @@ from holon_actors.integrations.grpc.errors import GrpcCallError, GrpcCallTimeout
 from holon_actors.integrations.grpc.proto_file import SERVICE
 from holon_actors.serving import Code, StreamNeeded
 from holon_actors.serving.stored_answers import earlier_form
+from holon_actors.telemetry.application_spans import (
+    innermost_span,
+)
 from holon_actors.telemetry.tracer import hop
-from holon_actors.trace_context import current_trace
 from holon_actors.typed_values.client_input import has_unset, request_value, with_unset_where
 from holon_actors.typed_values.units import to_seconds
 from holon_actors.util.loops.loop_states import LoopStates
@@ -175,7 +177,7 @@ class GrpcClient(ClosedByBlock):
                 text = f"an idempotency-key must be printable ASCII, got {key!r}"
                 raise GrpcCallError(text, Code.INVALID_INPUT)
             metadata.append(("idempotency-key", key))
-        trace = current_trace.get()
+        trace = innermost_span()
         if trace is not None:
             metadata += trace.headers().items()
         return metadata

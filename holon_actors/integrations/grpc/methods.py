@@ -44,6 +44,11 @@ from holon_actors.serving.call import log_failure
 from holon_actors.serving.errors import late_response
 from holon_actors.serving.large_results import is_large
 from holon_actors.serving.server import converted_answer
+from holon_actors.telemetry.application_spans import (
+    application_span_id,
+    span_of_request,
+    startup_span_id,
+)
 from holon_actors.trace_context import TraceContext
 from holon_actors.typed_values.responses import Response
 from holon_actors.util.headers import joined
@@ -275,6 +280,7 @@ class _Method:
         self._served = served
         self._serving = serving
         self._flows = serving.flows
+        self._startup_span_id = application_span_id()
         self._request = Form(described.input_type, file.nullable, optional=file.optional)
         # This second form also fills in the optional fields that a request has left out. The input
         # of an idempotency key is compared in this form, because it is the same in every release.
@@ -374,7 +380,8 @@ class _Method:
         origin = origin_of(context)
         metadata = origin.headers
         call = Call(flow=served.name, version=served.version, origin=origin)
-        call.trace = TraceContext.from_headers(metadata)
+        startup_span_id.set(self._startup_span_id)
+        call.trace = span_of_request(TraceContext.from_headers(metadata))
         call.baggage = metadata.get("baggage", "")
         if self._serving.authenticator is not None:
             call.caller = await self._serving.caller_of(context, origin, served.name)

@@ -50,6 +50,8 @@ class Shell:
             peer=incoming.remote or "",
         )
         if self._is_routed:  # The application may be mounted below a path.
+            request.is_mounted = True
+            request.scheme = incoming.scheme
             resource = incoming.match_info.route.resource
             request.prefix = "" if resource is None else resource.canonical.removesuffix("/{path}")
             request.remove_prefix(request.prefix)

@@ -68,7 +68,6 @@ from holon_actors.serving import Answer, Call, Code, FlowNotServed, FlowServer
 from holon_actors.serving.jobs import JobState
 from holon_actors.serving.large_results import is_large
 from holon_actors.serving.server import converted_answer
-from holon_actors.trace_context import TraceContext
 from holon_actors.typed_values.files import BINARY, FileResponse, UploadFile
 from holon_actors.typed_values.responses import Response as FlowResponse
 from holon_actors.typed_values.units import parse_duration
@@ -266,8 +265,9 @@ class FlowApp:
             call.idempotency_key = self._key_in(key_header, endpoint)
             call._is_read = request.method in READS
             call._takes_any_version = not endpoint.path.endswith(f"@{served.version}")
-        if "traceparent" in headers or "baggage" in headers:
-            call.trace = TraceContext.from_headers(call.origin.headers)
+        call.trace = request.parent_span()
+        call._span_attributes = request.span_attributes
+        if "baggage" in headers:
             call.baggage = call.origin.headers.get("baggage", "")
         return call
 

@@ -97,6 +97,8 @@ class _Exchange:
             feed=self._feed,
             peer=peer,
             prefix=root,
+            scheme=scope.get("scheme", "http"),
+            is_mounted=True,
         )
         if root and f"{request.path}/".startswith(f"{root.rstrip('/')}/"):
             request.remove_prefix(root.rstrip("/"))

@@ -22,7 +22,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, 
 from contextlib import asynccontextmanager, suppress
 from errno import ECONNREFUSED
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
-from urllib.parse import quote
+from urllib.parse import quote, urlsplit
 
 from holon_actors.errors import ConfigError, MissingExtra, ResultNotJson
 from holon_actors.flows.durations import Duration
@@ -47,8 +47,10 @@ from holon_actors.integrations.http.errors import (
 from holon_actors.integrations.http.problems import code_of
 from holon_actors.serving import Code
 from holon_actors.serving.stored_answers import earlier_form
-from holon_actors.telemetry.tracer import hop
-from holon_actors.trace_context import current_trace
+from holon_actors.telemetry.application_spans import (
+    innermost_span,
+)
+from holon_actors.telemetry.tracer import current_tracer, hop
 from holon_actors.typed_values.client_input import has_bytes, has_unset, json_input
 from holon_actors.typed_values.served_values import served_json
 from holon_actors.typed_values.units import to_seconds
@@ -525,8 +527,9 @@ class HttpClient(ClosedByBlock):
         while True:
             try:
                 async with self._within(request):
-                    with hop(f"{request.method} {request.path}", {"server": self._url}):
-                        return await read(await self._attempt(request))
+                    attributes = self._span_attributes(request)
+                    with hop(f"{request.method} {request.path}", attributes):
+                        return await read(await self._attempt(request, attributes))
             except HttpCallError as error:
                 pause_s = error.retry_after or _PAUSE_S
                 if not request.may_repeat(error) or request.left_s <= pause_s:
@@ -556,7 +559,25 @@ class HttpClient(ClosedByBlock):
             text = f"{request.path}: no response within {request.timeout_s:g} s"
             raise HttpCallTimeout(text, 0, Code.TIMED_OUT) from None
 
-    async def _attempt(self, request: _Request) -> aiohttp.ClientResponse:
+    def _span_attributes(self, request: _Request) -> dict[str, str | int]:
+        """Return the attributes for the span of a request, if traces are recorded."""
+        if current_tracer.get() is None:
+            return {}
+        url = urlsplit(self._url)
+        _, _, host_and_port = url.netloc.rpartition("@")
+        # The path is the one that the caller has named, without the values of its fields.
+        path = request.path.rpartition(" ")[2].lstrip("/")
+        return {
+            "server": self._url,
+            "http.request.method": request.method,
+            "url.full": f"{url.scheme}://{host_and_port}{url.path}/{path}",
+            "server.address": url.hostname or "",
+            "server.port": url.port or (443 if url.scheme == "https" else 80),
+        }
+
+    async def _attempt(
+        self, request: _Request, span_attributes: dict[str, str | int]
+    ) -> aiohttp.ClientResponse:
         """Send a request once, and return the unread response. Raises for an error status."""
         headers = {"Content-Type": request.content_type, "Request-Timeout": f"{request.left_s:.3f}"}
         headers["Prefer"] = f"wait={int(min(_WAIT_MAX_S, request.left_s / 2))}"
@@ -566,7 +587,7 @@ class HttpClient(ClosedByBlock):
             headers["Accept"] = request.accept
         if request.single_fields:
             headers[SINGLE_FIELDS] = ",".join(request.single_fields)
-        trace = current_trace.get()
+        trace = innermost_span()
         if trace is not None:
             headers |= trace.headers()
         path = request.path
@@ -579,6 +600,7 @@ class HttpClient(ClosedByBlock):
             headers=headers,
             middlewares=(request.send_once,),
         )
+        span_attributes["http.response.status_code"] = response.status
         if response.ok:
             return response
         async with response:

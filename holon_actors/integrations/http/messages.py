@@ -14,6 +14,9 @@ from urllib.parse import quote
 
 from holon_actors.flows.running import Origin
 from holon_actors.serving import Call
+from holon_actors.telemetry.application_spans import (
+    span_of_request,
+)
 from holon_actors.trace_context import TraceContext
 from holon_actors.util.headers import JoinedLater
 
@@ -54,10 +57,14 @@ class Request:
     abort: Callable[[], None] | None = None  # closes the connection, and drops what is unsent
     peer: str = ""  # the address of the client
     prefix: str = ""  # the path at which the server is mounted, which `path` does not include
+    scheme: str = "http"
+    is_mounted: bool = False  # True if another application has passed the request on
     # The application sets the remaining fields.
     limits: BodyLimits | None = None  # the route's limits, if they replace the server's
     caller: str | None = None  # the identity that authentication has found
     call: Call | None = None  # the call of the flow that the request has led to
+    # Set while traces are recorded: see `Call._span_attributes`.
+    span_attributes: dict[str, str | int] | None = None
     _trace_id: str = ""
 
     def __post_init__(self) -> None:
@@ -79,13 +86,20 @@ class Request:
         """Return what `current_call()` returns for the request."""
         return Origin(JoinedLater(self.headers), self.peer or None)
 
+    def parent_span(self) -> TraceContext | None:
+        """Return the span of the client, or that of the application around a mounted server."""
+        sent = None
+        if "traceparent" in self.headers:
+            sent = TraceContext.from_headers(JoinedLater(self.headers))
+        return span_of_request(sent) if self.is_mounted else sent
+
     def trace_id(self) -> str:
         """Return the id of the request's trace. Where no flow has run, that is the caller's trace
         or a new one.
         """
         if not self._trace_id:
             span = None if self.call is None else self.call.span
-            span = span or TraceContext.from_headers(self.headers)
+            span = span or self.parent_span()
             self._trace_id = os.urandom(16).hex() if span is None else span.trace_id
         return self._trace_id
 

@@ -41,7 +41,9 @@ from holon_actors.integrations.http.messages import Request, Response
 from holon_actors.integrations.http.pages import OPEN_PAGES, PAGES, Pages
 from holon_actors.integrations.http.problems import new_instance, problem, problem_of
 from holon_actors.integrations.http.routes import RouteTable
+from holon_actors.integrations.http.spans import respond_in_span
 from holon_actors.runtime import Engine
+from holon_actors.runtime.monitoring.flow_spans import tracer_of
 from holon_actors.serving import Code, IdempotencyStore, MemoryStore, json_encoding
 from holon_actors.serving.authentication import Authenticator
 from holon_actors.serving.bearer_tokens import BearerTokens
@@ -398,6 +400,12 @@ class HttpServer(FlowServing):
             # Start in the program's context, or resources, jobs and entities would keep the context
             # variables of this request.
             app = await steps_in(self._context.copy(), self._prepare())
+        tracer = tracer_of(self._engine)
+        if tracer is not None and request.span_attributes is None:
+            if self._tls is not None:
+                request.scheme = "https"
+            # The span calls this method again, with `span_attributes` set.
+            return await respond_in_span(tracer, self._routes, request, self._respond)
         is_page = request.path in PAGES and not self._routes.has(request.method, request.path)
         response = None
         is_open = is_page and request.path in OPEN_PAGES

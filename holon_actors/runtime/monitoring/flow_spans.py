@@ -13,6 +13,10 @@ from typing import TYPE_CHECKING, Any
 
 from holon_actors.runtime.execution import Execution
 from holon_actors.runtime.trace import Trace
+from holon_actors.telemetry.application_spans import (
+    innermost_span,
+    show_span,
+)
 from holon_actors.telemetry.tracer import SpanKind, Tracer, current_tracer, error_line
 from holon_actors.trace_context import TraceContext, current_trace
 
@@ -49,14 +53,15 @@ def trace_execution(execution: Execution[Any], tracer: Tracer) -> None:
     one.
     """
     context = execution.context
-    parent = context.get(current_trace)
+    parent = context.run(innermost_span)
     if parent is None:
         # Start a new trace. The tracer decides whether it is *sampled*, that is, recorded.
         parent = tracer.draw()
         if parent.sampled:  # an unsampled context is passed on as it is, and needs a valid id
             parent.span_id = ""  # the flow's outermost span is the root of the trace
-        context.run(current_trace.set, parent)
+    context.run(current_trace.set, parent)
     if not parent.sampled:
+        context.run(show_span, parent)
         return
     context.run(current_tracer.set, tracer)
     trace = execution.trace = Trace(execution.flow.meta.name)
@@ -75,7 +80,7 @@ def _record_nodes(
     spans = trace.spans
     if trace._open:
         now_s = tracer.clock() - execution.submitted
-        spans = (*trace._with_unfinished(now_s, _error_of(execution) or "unfinished"),)
+        spans = (*trace._with_unfinished(now_s, error_text_of(execution) or "unfinished"),)
     if not spans:  # the flow never started, or its process was lost
         _record_whole(execution, trace._context_of(0), parent.span_id, "node", tracer)
         return
@@ -112,13 +117,14 @@ def _record_whole(
     execution: Execution[Any], span: TraceContext, parent_id: str, kind: SpanKind, tracer: Tracer
 ) -> None:
     """Record one span that covers the whole execution."""
-    error = _error_of(execution)
+    error = error_text_of(execution)
     name = execution.flow.meta.name
     attributes = {"engine": execution.host.name}
     tracer.record(span, parent_id, name, kind, execution.submitted, error, attributes)
 
 
-def _error_of(execution: Execution[Any]) -> str | None:
+def error_text_of(execution: Execution[Any]) -> str | None:
+    """Return the error for the span of a finished execution, or None."""
     if execution.cancelled():
         return "cancelled"
     error = execution.exception()

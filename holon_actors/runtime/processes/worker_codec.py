@@ -47,6 +47,7 @@ class WorkerRequest(NamedTuple):
     job: tuple[int, int, bytes] | None = None  # see `OutputReceiver.direct_to`
     django: dict[str, Any] | None = None  # with `flow`: see `databases_for_workers`
     read_results: frozenset[str] | None = None  # the `functions` of the call's `ResultReader`
+    otel_span: list[str] | None = None  # the parts of OpenTelemetry's current span
 
 
 class FlowWithResources(NamedTuple):

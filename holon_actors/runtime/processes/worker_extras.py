@@ -17,7 +17,10 @@ from holon_actors.interprocess.context_parts import set_variables
 from holon_actors.runtime.nesting import inherited_deadline
 from holon_actors.runtime.processes.worker_codec import WorkerRequest
 from holon_actors.runtime.processes.worker_output import OutputSender
-from holon_actors.trace_context import TraceContext
+from holon_actors.telemetry.application_spans import (
+    show_span,
+)
+from holon_actors.trace_context import TraceContext, current_trace
 
 
 @contextmanager
@@ -41,6 +44,8 @@ def surrounded(
             from holon_actors.runtime.result_reading import RowCopier  # noqa: PLC0415
 
             result_reader.set(RowCopier(request.read_results))
+        if request.otel_span is not None:
+            _continue_span(request.otel_span)
         if request.origin is not None:
             running.current_origin.set(running.Origin(*request.origin))
         if request.step is not None:
@@ -79,3 +84,12 @@ def surrounded(
             trace._start_global(TraceContext(trace_id, span_id, state=state, baggage=baggage), seed)
         recorder = SpanRecorder(trace, clock, now, request.attempt)
         yield lambda value: recorder.run(flow, value)
+
+
+def _continue_span(parts: list[str]) -> None:
+    """Make the caller's span OpenTelemetry's current one in this process."""
+    import opentelemetry.trace  # noqa: F401, PLC0415  # The flow may import it only as it runs.
+
+    span = TraceContext._of_parts(parts)
+    current_trace.set(span)
+    show_span(span)

@@ -235,6 +235,7 @@ class _Worker:
             and request.step is None
             and not request.earlier_attempts
             and request.variables is None
+            and request.otel_span is None
             and request.read_results is None
             and request.remaining_s is None
             and not request.traced

@@ -65,6 +65,9 @@ from holon_actors.runtime.processes.worker_codec import (
 )
 from holon_actors.runtime.processes.worker_process import WorkerDied, WorkerProcess
 from holon_actors.runtime.processes.worker_resources import packed_overrides
+from holon_actors.telemetry.application_spans import (
+    application_span,
+)
 from holon_actors.util.libraries import has_django, has_orm
 from holon_actors.util.user_errors import add_note
 
@@ -276,6 +279,7 @@ class WorkerSlot:
             job=_direct_job_output(execution, worker),
             django=None if has_flow else databases_for_workers(),
             read_results=_read_results(execution),
+            otel_span=_pack_otel_span(execution),
         )
 
         execution.stop = partial(worker.terminate, self._engine_state.kill_grace_s)
@@ -473,6 +477,11 @@ def _pack_context(execution: Call) -> bytes | None:
     except Exception as error:  # user code may run, and raise anything, while pickling
         reason = f"{type(error).__name__}: {error}"
         raise UnpicklableInput(execution.flow.meta.name, "its context", reason) from error
+
+
+def _pack_otel_span(execution: Call) -> list[str] | None:
+    span = execution.context.copy().run(application_span, or_shown=True)
+    return None if span is None else span._parts()
 
 
 def _read_results(execution: Call) -> frozenset[str] | None:

@@ -139,7 +139,7 @@ class OtlpExporter:
         error = _encodable(span.error)
         status = Status(StatusCode.ERROR, error) if error else Status(StatusCode.UNSET)
         parent = context(span.trace_id, span.parent_id) if span.parent_id else None
-        attributes = {f"holon.{name}": value for name, value in span.attributes.items()}
+        attributes = {_attribute_name(name): value for name, value in span.attributes.items()}
         return ReadableSpan(
             name=_encodable(span.name),
             context=context(span.trace_id, span.span_id),
@@ -181,6 +181,11 @@ def _resource_attributes(service: str | None, default_service: str | None) -> di
     if name:
         attributes["service.name"] = name
     return attributes
+
+
+def _attribute_name(name: str) -> str:
+    """Prefix the name of an attribute, unless it has a namespace, as the standard ones do."""
+    return name if "." in name else f"holon.{name}"
 
 
 def _encodable(text: str) -> str:

@@ -29,7 +29,11 @@ from holon_actors.actors.kernel.cells.thread_cell import ThreadCell, _ThreadWork
 from holon_actors.actors.kernel.lifecycle.termination import reject_late
 from holon_actors.actors.kernel.mailbox import Envelope, is_marker, is_pooled, is_traced, opened
 from holon_actors.actors.kernel.ref import ActorRef
-from holon_actors.telemetry.tracer import Tracer, current_tracer
+from holon_actors.telemetry.application_spans import (
+    restore_span,
+    show_span,
+)
+from holon_actors.telemetry.tracer import Tracer, current_tracer, sender_span
 from holon_actors.trace_context import TraceContext, current_trace
 
 T = TypeVar("T")
@@ -53,7 +57,8 @@ class TracedCell(Cell):
     runs_on_loop: ClassVar[bool] = True  # If True, the dispatcher starts traces for this cell.
 
     def tell(self, message: Any, sender: ActorRef[Any] | None = None) -> None:
-        if _trace_here() is not None:
+        tracer = self.system._tracer
+        if tracer is not None and tracer.sender_span() is not None:
             self._post((message, sender, None))
             return
         # A copy of `Cell.tell`, as a call would cost more than the rest.
@@ -79,13 +84,13 @@ class TracedCell(Cell):
                 dispatcher.wake()
 
     def _post(self, envelope: Envelope) -> None:
-        trace = current_trace.get()
+        trace = sender_span(self.system._tracer)
         if trace is not None and trace.sampled and not is_pooled(envelope) and self._has_queue():
             envelope = (*envelope, trace)  # type: ignore[assignment]  # It gets a fourth part.
         super()._post(envelope)
 
     def _envelope(self, message: Any, sender: ActorRef[Any] | None) -> Any:
-        trace = current_trace.get()
+        trace = sender_span(self.system._tracer)
         if trace is None or not trace.sampled:
             return message, sender, None
         return message, sender, None, trace
@@ -95,7 +100,7 @@ class TracedCell(Cell):
 
         The actor is idle and could handle the ask at once, but spans are recorded only in turns.
         """
-        trace = current_trace.get()
+        trace = tracer.sender_span()
         if trace is None:
             tracer.left -= 1
             if tracer.left >= 0:
@@ -187,6 +192,7 @@ def _traced(
     started = tracer.clock()
     outer_span = _trace_here()
     _set_trace(span)
+    previous_shown = show_span(span)
     try:
         result = cell.handler()(message, sender)
     except BaseException as error:
@@ -194,6 +200,7 @@ def _traced(
         raise
     finally:
         _set_trace(outer_span)
+        restore_span(previous_shown)
     if result is not None and hasattr(result, "__await__"):
         return _Wait(cell, type(message), tracer, span, parent_id, started, result)
     record_message(cell, type(message), tracer, span, parent_id, started, None)
@@ -226,6 +233,7 @@ class _Wait:
         """Await within the span, and then restore the previous one: the task has more messages."""
         outer_span = _trace_here()
         _set_trace(self._span)
+        previous_shown = show_span(self._span)
         error: BaseException | None = None
         try:
             return await self._awaitable
@@ -234,6 +242,7 @@ class _Wait:
             raise
         finally:
             _set_trace(outer_span)
+            restore_span(previous_shown)
             record_message(*self._record_args, error)
 
 
@@ -280,11 +289,13 @@ class TracedThreadCell(TracedCell, ThreadCell):
         started = tracer.clock()
         trace_token = current_trace.set(span)
         tracer_token = current_tracer.set(tracer)
+        previous_shown = show_span(span)
         try:
             outcome = super()._handle(envelope, running)
         finally:
             current_trace.reset(trace_token)
             current_tracer.reset(tracer_token)
+            restore_span(previous_shown)
         _, result = outcome or (None, None)
         error = result if isinstance(result, BaseException) else None
         parent_id = "" if parent is None else parent.span_id

@@ -11,6 +11,9 @@ from typing import Any, Literal
 
 from holon_actors.durable.entities.owner.turns import Handled, TurnOutcome, Turns
 from holon_actors.durable.rows import Name
+from holon_actors.telemetry.application_spans import (
+    show_span,
+)
 from holon_actors.telemetry.tracer import Tracer, current_tracer
 from holon_actors.trace_context import TraceContext, current_trace
 
@@ -55,6 +58,7 @@ class TurnSpan:
 
         context = copy_context()
         context.run(current_trace.set, self._context)
+        context.run(show_span, self._context)
         context.run(current_tracer.set, self._tracer)
         has_caller = self._delivery == "ask"
         outcome = context.run(turns.handle, load_and_name, sender, has_caller=has_caller)
