@@ -51,8 +51,8 @@ class StepInfo(NamedTuple):
     attempt: int = 1
     # How far the store's clock is ahead of the system's. A step in a worker process needs it.
     clock_offset_s: float = 0.0
-    # Where a step with `transaction=` stores its result. It is None once the function has taken it.
-    receipt: Any = None
+    # The `StepCommit` of a step with `transaction=`. It is None once the function has taken it.
+    commit: Any = None
     # The retries that the innermost `retry` has used. A crash uses none, and `resume` renews them.
     used_retries: int = 0
 

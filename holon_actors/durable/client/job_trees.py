@@ -21,6 +21,7 @@ from collections.abc import Sequence
 
 from holon_actors.durable.client.new_jobs import cancelled_child
 from holon_actors.durable.client.outcomes import not_found
+from holon_actors.durable.client.receipt_rows import fence_receipt
 from holon_actors.durable.client.records import read_records, records_to_stop
 from holon_actors.durable.connection import StoreConnection
 from holon_actors.durable.rows import (
@@ -280,6 +281,10 @@ async def _terminate(
                 await connection.write(request_to(head, key, connection.new_row_version()))
                 job = await find_job(connection, head.id)
                 continue
+        # The job's owner learns of the termination later, and a step must not commit meanwhile.
+        for record in records:
+            if record.has_receipt and not record.has_result:
+                await fence_receipt(connection, keys.receipt(head.id, head.nonce, record.key))
         return head, [record for record in records if record.has_open_child]
 
 

@@ -214,6 +214,8 @@ class JobRun:
         self._limit_wait: LimitWait | None = None
         self._held_by: str | None = None  # The limit for which the job is being released.
         self._outcome: Outcome | None = None
+        # True while a timer or a cancellation is held back for a step that may be committing.
+        self._awaits_commit = False
 
     def _move(self, event: _Event, reason: _Reason | None = None) -> bool:
         """Change the state. Returns False if it ignores the event."""
@@ -266,10 +268,14 @@ class JobRun:
             job_input, records, output = await read_job(connection, self._services.reads, job_id)
             self._large_results = LargeResults(connection, job_id, records)
             await self._large_results.read_failed_cleanup()
-            await self._services.receipts.close_interrupted(self.head, records)
+            committed = await self._services.receipts.close_interrupted(self.head, records)
             assert job_input is not None or self._state == "gone"
             if job_input is not None:
                 self.start(job_input, records, output, is_unread=True)
+            if self._program is not None:
+                # These results go before any timeout that has expired while the job had no owner.
+                for record, result in committed.items():
+                    self.journal.succeed(record, result)
         except Exception as error:  # noqa: BLE001  # a damaged row must not stop other jobs
             self.pause(Pause("codec", None, f"its rows cannot be read: {error}"))
 
@@ -582,9 +588,9 @@ class JobRun:
         """Give the code a new result, or launch its steps. Returns False if it has to wait."""
         operations = self.operations
         waits = operations.waits
+        self._awaits_commit = False
         if self.head.stopping and program.stop_record is None and not program.code.has_returned:
-            program.stop(self.journal.stop())
-            return True
+            return self._stop_code(program)
         if operations.results:
             self._deliver(program, operations.results.popleft())
             return True
@@ -593,11 +599,25 @@ class JobRun:
         may_have_result = waits.calls or waits.read_at
         if inbox.reading is None and may_have_result and self._take_next(program):
             return True
-        if inbox.is_unread or "release" not in self._possible:
+        if inbox.is_unread or self._awaits_commit or "release" not in self._possible:
             return False
         if not operations.launch():
             return False
         return bool(operations.results) or self.is_closing
+
+    def _stop_code(self, program: Program) -> bool:
+        """Cancel the job's code. It first gets the results of the transactions that have committed,
+        so that it knows what to undo. Returns False if it has to wait for a commit.
+        """
+        committed = self.operations.take_committed_step()
+        if committed is not None:
+            self._deliver(program, committed)
+        elif self.operations.prepare_stop():
+            program.stop(self.journal.stop())
+        else:
+            self._awaits_commit = True
+            self._inbox.catch_up()  # The job may be terminated meanwhile.
+        return not self._awaits_commit
 
     def _take_next(self, program: Program) -> bool:
         """Act on the earliest thing that the last read of the inbox has shown: a timer, an event,
@@ -613,6 +633,10 @@ class JobRun:
                 head.stopping = "timeout"
                 return True
         if result is None or not self._may_take(program, result):
+            return False
+        timer = result.call if result.key is None else None
+        if timer is not None and not self.operations.prepare_timer(timer):
+            self._awaits_commit = True
             return False
         call = self.operations.record(result)
         if call is not None:
@@ -648,7 +672,8 @@ class JobRun:
         head.status = "waiting" if is_waiting else "running"
         now = self._services.connection.local_time()
         self._waiting_since = (self._waiting_since or now) if is_waiting else None
-        due = self.due
+        # A timer that is held back would fire again and again. The step wakes the job instead.
+        due = None if self._awaits_commit else self.due
         is_settled = is_waiting and not is_reading and not operations.steps
         if is_waiting:
             self._free_permits()
@@ -704,6 +729,7 @@ class JobRun:
         """Close the code, and make the last write when the steps in flight have finished."""
         operations = self.operations
         self.close_code()
+        operations.abandon_lost_steps()
         if operations.is_busy:  # Other crashed jobs must not wait for this job's steps.
             self._leave_crash_guard()
         for step in operations.steps.values():

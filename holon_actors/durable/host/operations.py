@@ -478,6 +478,8 @@ class Operations:
         # The calls among `steps` that have lost a race or timed out, and still run in a thread.
         # Nothing waits for them.
         self._abandoned: dict[JobCall, None] = {}
+        # The steps that will be abandoned once it is certain that they do not commit.
+        self._to_abandon: list[StepRun] = []
         self._run = run
         self._journal = run.journal
         self._services = services
@@ -677,6 +679,8 @@ class Operations:
         """Act on the calls and permits that the code has given up since it last ran."""
         for call in program.withdrawn:
             self.withdraw(call)
+        if self._to_abandon:
+            self.abandon_lost_steps()
         while program.lost_events.calls:
             self._keep_event(*program.lost_events.calls.popitem())
         for record in program.replay.exempted:
@@ -743,14 +747,68 @@ class Operations:
         if must_finish or is_left_over_once:
             step.hold_back()
         elif step.can_be_cancelled or call.has_lost:
+            step.give_up_transaction()
             step.stop()
         elif call.subject.at_most_once and not self._journal.head.stopping:
+            step.give_up_transaction()
             step.hold_back()
         else:
+            step.give_up_transaction()
             step.stop_between_stages()
         if call.has_lost and step.is_in_thread:
-            self._abandoned[call] = None
-            call.leave_barriers()
+            self._to_abandon.append(step)
+
+    def abandon_lost_steps(self) -> None:
+        """Stop waiting for the threads that have lost, except for those that may still commit."""
+        running = [step for step in self._to_abandon if self._run.is_running(step)]
+        self._to_abandon = []
+        for step in running:
+            if step.open_transaction is None:
+                self._abandoned[step.call] = None
+                step.call.leave_barriers()
+            else:
+                self._to_abandon.append(step)
+
+    # --- steps with `transaction=` ---
+
+    def prepare_stop(self) -> bool:
+        """Give up the transactions that a cancellation of the whole job will reach. Returns False
+        while the job has to wait, because one of them may commit.
+        """
+        return self._give_up_transactions(call for call in self.steps if not call.level)
+
+    def prepare_timer(self, timer: JobCall) -> bool:
+        """Like `prepare_stop`, for a timer that has expired."""
+        if timer.kind == "timeout":
+            _, watch = timer.subject
+            reached = (call for call in watch.calls if not call.is_protected_from(timer))
+            return self._give_up_transactions(reached)
+        # This may be the timer of an `asyncio.timeout`, and only the code knows what that will
+        # cancel. So no transaction is given up yet, but the commits in flight go first.
+        transactions = (step.open_transaction for step in self.steps.values())
+        return not any(transaction.is_committing for transaction in filter(None, transactions))
+
+    def _give_up_transactions(self, calls: Iterable[JobCall]) -> bool:
+        """Returns True once it is certain that none of the running steps among `calls` commits."""
+        steps = []
+        for call in calls:
+            is_shielded = call.is_shielded or (call.task is not None and call.task.is_shielded)
+            if call in self.steps and not is_shielded:
+                steps.append(self.steps[call])
+        for step in steps:
+            step.give_up_transaction()
+        return all(step.open_transaction is None for step in steps)
+
+    def take_committed_step(self) -> JobCall | None:
+        """Remove and return a call among `results` whose transaction has committed."""
+        for call in self.results:
+            record = call.record
+            if record is not None and record.has_receipt and record.status == "done":
+                self.results.remove(call)
+                return call
+        return None
+
+    # --- records ---
 
     def cancel_records(self) -> None:
         """Cancel what is left when the code has finished, such as calls of an earlier version."""

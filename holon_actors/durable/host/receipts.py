@@ -15,14 +15,17 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
 from itertools import count
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, NoReturn
 
+from holon_actors.durable.client.receipt_rows import fence_receipt
 from holon_actors.durable.codec import values
 from holon_actors.durable.connection import POLL_S, StoreConnection
+from holon_actors.durable.host.step_transaction import StepTransaction
 from holon_actors.durable.rows import Head, JobRecord, keys
 from holon_actors.errors import ConfigError
+from holon_actors.flows.calling.stopping import cancellations
 from holon_actors.flows.errors import ResourceError
-from holon_actors.flows.injection.transactions import NO_RECEIPT
+from holon_actors.flows.injection.transactions import GivenUp, StepCommit
 from holon_actors.flows.running import current_step
 from holon_actors.runtime.errors import ExecutionCancelled
 from holon_actors.storage.app_connections import (
@@ -120,6 +123,7 @@ class Receipts:
         self,
         head: Head,
         record: JobRecord,
+        transaction: StepTransaction,
         attempt: Callable[[], Awaitable[Any]],
         is_held_back: Callable[[], bool],
     ) -> Any:
@@ -129,58 +133,59 @@ class Receipts:
         """
         if not is_shared(self._connection.store):
             self._report_other_store(record.name)
-            _give_to_step(NO_RECEIPT)
-            return await attempt()
-        try:
-            table = await self._connection.foreground.shared_table()
-        # The error should fail the step only if the rest of the store works. So this waits until a
-        # read succeeds, and then tries once more.
-        except ConfigError:
-            await self._connection.read([])
-            table = await self._connection.foreground.shared_table()
+            _give_to_step(StepCommit(None, transaction.gate.enter))
+            try:
+                return await attempt()
+            except GivenUp as error:
+                raise _rolled_back(head, record) from error
 
+        table = await self._table()
         row = await self._reset(head, record, lambda _: is_held_back())
         if row.value:
             return Committed(row.value)
-        _give_to_step(_OpenReceipt(table, row.key, row.stamp, self._idle_s, record.name))
+        return await self._run_with_receipt(head, record, transaction, attempt, table, row)
 
-        def is_of_another_attempt(stamp: int) -> bool:
-            return stamp != row.stamp
+    async def _run_with_receipt(
+        self,
+        head: Head,
+        record: JobRecord,
+        transaction: StepTransaction,
+        attempt: Callable[[], Awaitable[Any]],
+        table: SharedTable,
+        row: Row,
+    ) -> Committed:
+        """Make the attempt whose receipt is `row`. That row then shows whether it has committed."""
+        receipt = _OpenReceipt(table, row.key, row.stamp, self._idle_s, record.name)
+        _give_to_step(StepCommit(receipt, transaction.gate.enter))
+
+        async def committed_result() -> bytes:
+            if transaction.is_fenced:
+                return b""
+            return (await self._reset(head, record, lambda stamp: stamp != row.stamp)).value
 
         try:
-            await attempt()
+            async with transaction.running(row):
+                await attempt()
+        except asyncio.CancelledError:
+            # The job has cancelled the attempt or killed its process, perhaps during the commit.
+            if transaction.is_given_up and not cancellations():
+                data = await fence_receipt(self._connection, row.key, row.stamp)
+                if data:
+                    return Committed(data)
+            raise
         except Exception as error:
             # The attempt may have committed, and have lost only the response.
-            data = (await self._reset(head, record, is_of_another_attempt)).value
+            data = await committed_result()
             if data:
                 if not isinstance(error, ExecutionCancelled):
                     _log.exception("job %r: error after step %r committed", head.id, record.name)
                 return Committed(data)
+            is_fenced_out = transaction.is_given_up and isinstance(error, ExecutionCancelled)
+            if is_fenced_out or isinstance(error, GivenUp):
+                raise _rolled_back(head, record) from error
+            await self._raise_for(error, head, record, table)
 
-            cause = error.__cause__ if isinstance(error, ResourceError) else None
-            is_late = cause is not None and sqlstate(cause) == _IDLE_TOO_LONG
-            notes = getattr(error, "__notes__", ())
-            is_after_check = _AFTER_CHECK in notes
-            # After a restart, the server looks like a copy of the store's database.
-            if isinstance(error, ConfigError):
-                current = await self._connection.shared_table()
-                is_after_check = current.database != table.database or _READ_ONLY in notes
-            may_repeat = record.attempts < _ATTEMPTS_MAX and not record.at_most_once
-            may_succeed = is_late or is_after_check or is_transient(error)
-            if may_repeat and may_succeed and _HAS_COMMITTED not in notes:
-                # SQLSTATE class 40 is a rollback by the server, as after a deadlock.
-                level = logging.INFO if sqlstate(error).startswith("40") else logging.WARNING
-                _log.log(level, "job %r: step %r is repeated: %s", head.id, record.name, error)
-                record.may_have_run = False
-                delay_s = backoff_s(record.attempts, 0.05, 0.5)
-                await asyncio.sleep(self._connection.rng.uniform(0, delay_s))
-                raise RolledBack from error
-            # A deferred constraint has failed at the commit. That is the step's error, not the
-            # resource's.
-            if cause is not None and sqlstate(cause).startswith("23"):
-                raise cause from cause.__cause__
-            raise
-        data = (await self._reset(head, record, is_of_another_attempt)).value
+        data = await committed_result()
         if data:
             return Committed(data)
         raise ConfigError(
@@ -188,16 +193,61 @@ class Receipts:
             " resource of transaction= has to commit when it closes"
         )
 
-    async def close_interrupted(self, head: Head, records: Sequence[JobRecord]) -> None:
+    async def _table(self) -> SharedTable:
+        try:
+            return await self._connection.foreground.shared_table()
+        # The error should fail the step only if the rest of the store works. So this waits until a
+        # read succeeds, and then tries once more.
+        except ConfigError:
+            await self._connection.read([])
+            return await self._connection.foreground.shared_table()
+
+    async def _raise_for(
+        self, error: Exception, head: Head, record: JobRecord, table: SharedTable
+    ) -> NoReturn:
+        """Raise `RolledBack` if another attempt may succeed, and otherwise the step's error."""
+        cause = error.__cause__ if isinstance(error, ResourceError) else None
+        is_late = cause is not None and sqlstate(cause) == _IDLE_TOO_LONG
+        notes = getattr(error, "__notes__", ())
+        is_after_check = _AFTER_CHECK in notes
+        # After a restart, the server looks like a copy of the store's database.
+        if isinstance(error, ConfigError):
+            current = await self._connection.shared_table()
+            is_after_check = current.database != table.database or _READ_ONLY in notes
+        may_repeat = record.attempts < _ATTEMPTS_MAX and not record.at_most_once
+        may_succeed = is_late or is_after_check or is_transient(error)
+        if may_repeat and may_succeed and _HAS_COMMITTED not in notes:
+            # SQLSTATE class 40 is a rollback by the server, as after a deadlock.
+            level = logging.INFO if sqlstate(error).startswith("40") else logging.WARNING
+            _log.log(level, "job %r: step %r is repeated: %s", head.id, record.name, error)
+            record.may_have_run = False
+            delay_s = backoff_s(record.attempts, 0.05, 0.5)
+            await asyncio.sleep(self._connection.rng.uniform(0, delay_s))
+            raise RolledBack from error
+        # A deferred constraint has failed at the commit. That is the step's error, not the
+        # resource's.
+        if cause is not None and sqlstate(cause).startswith("23"):
+            raise cause from cause.__cause__
+        raise error
+
+    async def close_interrupted(
+        self, head: Head, records: Sequence[JobRecord]
+    ) -> dict[JobRecord, bytes]:
         """Keep the attempts of a job's earlier owner from committing later, such as after the job's
-        cleanup has run.
+        cleanup has run. Returns the results of the interrupted steps that have committed.
         """
+        results: dict[JobRecord, bytes] = {}
         if not is_shared(self._connection.store):
-            return
+            return results
         for record in records:
-            is_open = record.has_receipt and record.may_have_run and not record.has_result
-            if is_open and (await self._reset(head, record, lambda _: False)).value:
-                record.may_have_run = False  # The receipt has the step's outcome.
+            if not record.has_receipt or not record.may_have_run or record.has_result:
+                continue
+            row = await self._reset(head, record, lambda _: False)
+            if row.value:
+                record.may_have_run = False
+                if record.status != "cancelled":
+                    results[record] = row.value
+        return results
 
     async def _reset(self, head: Head, record: JobRecord, is_kept: Callable[[int], bool]) -> Row:
         """Return the row of a receipt. If it has no result, it first gets a new stamp, so that no
@@ -233,8 +283,14 @@ class Receipts:
             )
 
 
-def _give_to_step(receipt: object) -> None:
-    """Put a receipt into `current_step`, where the step's transaction finds it."""
+def _rolled_back(head: Head, record: JobRecord) -> RolledBack:
+    """Log that an attempt has returned after it was given up, and return the error for that."""
+    _log.warning("job %r: step %r has returned too late, and is rolled back", head.id, record.name)
+    return RolledBack()
+
+
+def _give_to_step(commit: StepCommit) -> None:
+    """Put `commit` into `current_step`, where the step's transaction finds it."""
     step = current_step.get()
     assert step is not None
-    current_step.set(step._replace(receipt=receipt))
+    current_step.set(step._replace(commit=commit))

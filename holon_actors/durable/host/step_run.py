@@ -40,6 +40,7 @@ from holon_actors.durable.host.job_output import StepOutput
 from holon_actors.durable.host.journal import Journal
 from holon_actors.durable.host.receipts import Committed, RolledBack
 from holon_actors.durable.host.services import JobServices
+from holon_actors.durable.host.step_transaction import StepTransaction
 from holon_actors.durable.host.waits import Waits
 from holon_actors.durable.replay import JobCall, Limit, Pause, Permit, Step, pause_for
 from holon_actors.durable.rows import Head, JobRecord, life_cycle
@@ -264,6 +265,7 @@ class StepRun:
         self._is_stopped = False  # True once `stop` has cancelled the running function.
         # The stages that had been abandoned before the step was stopped. It does not wait for them.
         self._lost: Collection[object] = ()
+        self._transaction: StepTransaction | None = None  # This is set for `transaction=`.
 
         assert call.context is not None
         self._context = context = call.context.copy()
@@ -308,6 +310,20 @@ class StepRun:
         """True for an async step that is not in a thread."""
         return self._step.flow.is_async and not self.is_in_thread
 
+    @property
+    def open_transaction(self) -> StepTransaction | None:
+        """The step's transaction, if its function has been called and may commit or has done so."""
+        transaction = self._transaction
+        if transaction is None or transaction.is_fenced or self._execution is None:
+            return None
+        return transaction
+
+    def give_up_transaction(self) -> None:
+        """Have the step's transaction rolled back, unless its commit was sent."""
+        transaction = self.open_transaction
+        if transaction is not None:
+            transaction.give_up()
+
     def hold_back(self) -> None:
         """Cancel the step if its function has not been called yet."""
         if self._execution is None and not self._is_interrupted:
@@ -322,6 +338,8 @@ class StepRun:
             self.hold_back()
         elif not self._is_stopped and not execution.done():
             self._is_stopped = True
+            if self._transaction is not None:
+                self._transaction.gate.close()
             self._lost = {*execution.host.input_users.abandoned}
             if execution.isolation == "loop" and execution.stop is not None:
                 execution._cancel_after_cleanup()
@@ -478,9 +496,12 @@ class StepRun:
             with suppress(asyncio.CancelledError):
                 await is_durable
             if self._step.has_transaction and not self._is_interrupted and self.call.record:
-                return await self._services.receipts.run(
+                services = self._services
+                self._transaction = StepTransaction(services.connection, services.tasks, run.wake)
+                return await services.receipts.run(
                     run.head,
                     self.call.record,
+                    self._transaction,
                     lambda: self._outcome_of(self._submit(is_durable)),
                     lambda: self._is_interrupted,
                 )

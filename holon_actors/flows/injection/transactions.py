@@ -4,6 +4,9 @@ As a step of a job, the flow writes its result, the *receipt*, through the same 
 own changes. Both commit together when the resource closes. So after a crash, either the receipt is
 there and the step is done, or nothing has changed and the step can run again.
 
+A thread keeps running after a timeout or a cancellation. When its function returns, `GivenUp` is
+raised, so that the resource rolls back what the caller takes for failed.
+
 A *body* is the object that defines what a flow does. A *step* is a call of a flow whose result a
 durable job records.
 """
@@ -15,19 +18,18 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 from weakref import WeakKeyDictionary
 
 from holon_actors.errors import ConfigError
 from holon_actors.flows.calling.function_body import FunctionBody
+from holon_actors.flows.calling.stopping import stops
 from holon_actors.flows.injection.resource_set import current_resources
 from holon_actors.flows.inputs import Parameters
 from holon_actors.flows.resources import Resource, check_sync_needs
 from holon_actors.flows.running import current_step
+from holon_actors.flows.stages import StageCancelled
 from holon_actors.storage.app_connections import AppConnection, adapt, run_now
-
-# The value of `StepInfo.receipt` if the engine knows that the step writes no receipt.
-NO_RECEIPT = "none"
 
 # The key of the transaction among the function's needs. No real parameter can have this name.
 _CONNECTION = "<transaction>"
@@ -35,6 +37,13 @@ _CONNECTION = "<transaction>"
 _log = logging.getLogger("holon_actors.durable")
 # The flows that were warned about, for each engine. The key is the engine's `ResourceSet`.
 _reported: WeakKeyDictionary[Any, set[str]] = WeakKeyDictionary()
+
+
+class GivenUp(StageCancelled, Exception):
+    """The function has returned after a timeout or a cancellation, and must not commit.
+
+    Unlike other cancellations it is an `Exception`, as many resources roll back only for those.
+    """
 
 
 class OpenReceipt(Protocol):
@@ -48,6 +57,20 @@ class OpenReceipt(Protocol):
 
     async def explain(self, connection: AppConnection, error: Exception) -> None:
         """Add to an error what only the connection knows about it."""
+
+
+class StepCommit(NamedTuple):
+    """What the function needs for its commit. A job passes it in `StepInfo.commit`."""
+
+    receipt: OpenReceipt | None = None  # Only a store in PostgreSQL has receipts.
+    # Announces the commit to the job. It returns False if the job has given the attempt up.
+    announce: Callable[[], bool] | None = None
+
+    def start(self, label: str) -> None:
+        """Raise `GivenUp` unless the resource may commit now."""
+        is_stopped = any(stop.thread is not None and stop.applies() for stop in stops.get())
+        if is_stopped or (self.announce is not None and not self.announce()):
+            raise GivenUp(f"flow {label!r} is rolled back, as it has timed out or was cancelled")
 
 
 @dataclass(frozen=True, eq=False)
@@ -80,30 +103,36 @@ class TransactionBody(FunctionBody):
 
     def _call(self, label: str, /, *args: Any, **kwargs: Any) -> Any:
         raw_connection = kwargs.pop(_CONNECTION)
-        with _own_receipt(label) as receipt:
+        with _own_commit(label) as commit:
+            receipt = commit.receipt
             if receipt is None:
-                return self.function(*args, **kwargs)
-            connection = run_now(self._checked(label, raw_connection, receipt))
-            try:
                 result = self.function(*args, **kwargs)
-                run_now(receipt.write(connection, result))
-            except Exception as error:
-                run_now(receipt.explain(connection, error))
-                raise
+            else:
+                connection = run_now(self._checked(label, raw_connection, receipt))
+                try:
+                    result = self.function(*args, **kwargs)
+                    run_now(receipt.write(connection, result))
+                except Exception as error:
+                    run_now(receipt.explain(connection, error))
+                    raise
+            commit.start(label)
             return result
 
     async def _call_async(self, label: str, /, *args: Any, **kwargs: Any) -> Any:
         raw_connection = kwargs.pop(_CONNECTION)
-        with _own_receipt(label) as receipt:
+        with _own_commit(label) as commit:
+            receipt = commit.receipt
             if receipt is None:
-                return await self.function(*args, **kwargs)
-            connection = await self._checked(label, raw_connection, receipt)
-            try:
                 result = await self.function(*args, **kwargs)
-                await receipt.write(connection, result)
-            except Exception as error:
-                await receipt.explain(connection, error)
-                raise
+            else:
+                connection = await self._checked(label, raw_connection, receipt)
+                try:
+                    result = await self.function(*args, **kwargs)
+                    await receipt.write(connection, result)
+                except Exception as error:
+                    await receipt.explain(connection, error)
+                    raise
+            commit.start(label)
             return result
 
     async def _checked(
@@ -140,18 +169,17 @@ def with_transaction(body: object, transaction: object) -> TransactionBody:
 
 
 @contextmanager
-def _own_receipt(label: str) -> Iterator[OpenReceipt | None]:
-    """Take the receipt of the running step, so that the flows that it calls find none."""
+def _own_commit(label: str) -> Iterator[StepCommit]:
+    """Take the commit of the running step, so that the flows that it calls find none."""
     step = current_step.get()
-    if step is None or step.receipt is None:
+    if step is None or step.commit is None:
         if step is not None:
             _report_part_of_step(label)
-        yield None
+        yield StepCommit()
         return
-    receipt = None if step.receipt == NO_RECEIPT else step.receipt
-    token = current_step.set(step._replace(receipt=None))
+    token = current_step.set(step._replace(commit=None))
     try:
-        yield receipt
+        yield step.commit
     finally:
         current_step.reset(token)
 
