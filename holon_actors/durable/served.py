@@ -79,6 +79,10 @@ _NOT_STORABLE = (
     "durable flow %r takes a secret, which a job cannot store, so calls that pass one will fail:"
     " pass its name, and read it in a step"
 )
+_NOT_SERVED = (
+    "a caller has asked for its job of flow %r, and got 'not found', as this server does not serve"
+    " that flow: to show its jobs without a route, serve it with durable=True and http=False"
+)
 _UNTYPED = ResultEncoder(Any)
 
 _log = logging.getLogger("holon_actors.durable")
@@ -95,6 +99,7 @@ class ServedJobs:
         self._share = EngineShare(self.durable)
         self._flows: dict[str, dict[str | None, AnyFlow]] = {}  # by name in the store, and version
         self._names: dict[AnyFlow, str] = {}  # The name of each flow in the store.
+        self._reported_hidden: set[str] = set()  # The flows that `_check_access` has warned of.
         # The time limit of each call that waits for its job, with the call's task.
         self._waits: dict[asyncio.Timeout, asyncio.Task[Any] | None] = {}
         self._has_drained = False
@@ -123,7 +128,7 @@ class ServedJobs:
     async def start(self, engine: Engine, flows: Iterable[ServedFlow]) -> None:
         """Start the `DurableEngine` if it is new, with its steps on `engine`."""
         if not isinstance(self._store, DurableEngine) and self.durable.state != "new":
-            # An ASGI application may start again, and an engine cannot.
+            # An ASGI application that starts again gets a new engine.
             self.durable = DurableEngine(self._store)
             self._share = EngineShare(self.durable)
         served = list(flows)
@@ -235,6 +240,7 @@ class ServedJobs:
                 return Answer(Code.FAILED, error=error)
             input_error = FlowInputError(served.name, None, str(error))
             return Answer(Code.INVALID_INPUT, error=input_error)
+        job.given.record = call.origin.record
         job.head.priority = level_of(call.priority)
         head = await self._store_job(call, job, flow)
         if isinstance(head, Answer):
@@ -414,6 +420,9 @@ class ServedJobs:
             flow = self._flow_of(head)
             if flow is not None:
                 return flow
+            if head.flow not in self._reported_hidden:
+                self._reported_hidden.add(head.flow)
+                _log.warning(_NOT_SERVED, head.flow)
         raise JobNotFound("there is no such job")
 
     def _flow_of(self, head: Head) -> AnyFlow | None:

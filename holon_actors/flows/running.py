@@ -37,6 +37,13 @@ class Origin(NamedTuple):
     job_id: str | None = None  # Set if the call belongs to a coordinator's job.
     earlier_attempts: int = 0  # How often a consumer has tried this record before.
 
+    @property
+    def record(self) -> list[Any] | None:
+        """The key and the timestamp of a consumed record, as a job stores them, or None."""
+        if self.key is None and self.timestamp_ms is None:
+            return None
+        return [self.key, self.timestamp_ms]
+
 
 class StepInfo(NamedTuple):
     """The job of a store, and the step of it, that the running code belongs to."""
@@ -142,12 +149,12 @@ class CallInfo:
 
     @property
     def key(self) -> bytes | None:
-        """The key of a consumed record, or None."""
+        """The key of a consumed record, or None. The record's job and its children have it too."""
         return self._origin.key
 
     @property
     def timestamp(self) -> datetime | None:
-        """The time of a consumed record, in UTC, or None."""
+        """The time of a consumed record, in UTC, or None. Its job and a replay have the same."""
         since_1970 = self._origin.timestamp_ms
         try:
             return None if since_1970 is None else _EPOCH + timedelta(milliseconds=since_1970)

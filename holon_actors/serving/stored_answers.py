@@ -318,9 +318,8 @@ def _spends_key(call: Call, code: Code) -> bool:
     if call.execution is None or call.was_withdrawn or code is Code.INVALID_INPUT:
         return False
     has_run = call.execution.status == "succeeded"  # even if its result could not be converted
-    return (
-        call.stores_failure or has_run or code not in (Code.FAILED, Code.REJECTED, Code.TIMED_OUT)
-    )
+    has_no_result = code in (Code.FAILED, Code.REJECTED, Code.TIMED_OUT, Code.CANCELLED)
+    return call.stores_failure or has_run or not has_no_result
 
 
 @contextmanager

@@ -53,9 +53,11 @@ from holon_actors.durable.entities.placement import HostInfo, Hosts
 from holon_actors.durable.entities.refs import CallOptions, EntityEngine, load_with_refs
 from holon_actors.durable.entities.sends import RecentSends, SendMark, stored_message
 from holon_actors.durable.entities.state.codec import EntityType
+from holon_actors.durable.entities.unhosted import UnhostedTypes
 from holon_actors.durable.entities.waits import ClosingWaits, Deadlines, RemoteCalls
 from holon_actors.durable.errors import StateUnreadable
 from holon_actors.durable.rows import EntityHead, Lease, Name, Stored, UsedId, entity_layouts, keys
+from holon_actors.flows.running import current_origin
 from holon_actors.telemetry.application_spans import (
     innermost_span,
 )
@@ -136,6 +138,7 @@ class Router:
         self._deadlines = Deadlines(connection)
         self._remote_calls = RemoteCalls(connection)
         self._closing_waits = ClosingWaits()
+        self._unhosted = UnhostedTypes(connection)
         # The actor system that this router starts to reach other hosts, if the engine has none.
         self._own_system: ActorSystem | None = None
         self._system_task: asyncio.Task[None] | None = None  # keeps `_own_system` running
@@ -471,6 +474,8 @@ class Router:
         self._sends.note(name)
         try:
             async with limit:
+                if current_origin.get().record is not None:
+                    await self._unhosted.check(name.type)
                 await self._store(name, stored, options.id, used)
         finally:
             self._note_send(name, stored.sent_at, options)

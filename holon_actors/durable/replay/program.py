@@ -53,7 +53,14 @@ from holon_actors.flows.context import context_variable
 from holon_actors.flows.errors import add_note
 from holon_actors.flows.inputs import CallArguments
 from holon_actors.flows.probe import Recorder
-from holon_actors.flows.running import StepInfo, current_caller, current_step, earlier_attempts
+from holon_actors.flows.running import (
+    Origin,
+    StepInfo,
+    current_caller,
+    current_origin,
+    current_step,
+    earlier_attempts,
+)
 from holon_actors.runtime.outcomes import error_of_run
 from holon_actors.telemetry.application_spans import (
     show_span,
@@ -458,6 +465,9 @@ def enter_job(head: Head, job_input: JobInput) -> None:
     if job_input.context is not None:
         context_variable.set(FlowContext(values.load_as(job_input.context, Any)))
     current_caller.set(head.caller)
+    if job_input.record is not None:
+        key, timestamp_ms = job_input.record
+        current_origin.set(Origin({}, key=key, timestamp_ms=timestamp_ms))
     trace = None if head.span is None else _trace_of(head.span, job_input)
     current_trace.set(trace)
     is_recorded = current_tracer.get() is not None

@@ -228,6 +228,8 @@ class JobInput(Layout):
     context: bytes | None = None
     trace: list[str] | None = None  # traceparent, tracestate and baggage
     module: str | None = None  # The module of the job's flow, or None if it was submitted by name.
+    # The key and the timestamp of the broker's record for which a consumer has stored the job.
+    record: list[Any] | None = None
 
 
 @dataclass(slots=True, eq=False)

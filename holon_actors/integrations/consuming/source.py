@@ -26,7 +26,9 @@ if TYPE_CHECKING:
 
 
 # Headers that are about the flow's run. The others are passed on with its result.
-_NOT_PASSED_ON = frozenset({"idempotency-key", "request-timeout", "holon-letter"})
+_NOT_PASSED_ON = frozenset(
+    {"idempotency-key", "request-timeout", "holon-letter", "holon-timestamp"}
+)
 
 
 @dataclass(slots=True, eq=False)

@@ -28,11 +28,12 @@ from holon_actors.integrations.kafka.clients import (
 from holon_actors.integrations.kafka.letters import (
     LETTER_HEADERS,
     SECRETS,
+    TIMESTAMP,
     original_key,
     retry_topic,
     texts_of,
 )
-from holon_actors.integrations.kafka.rejections import permissions_named
+from holon_actors.integrations.kafka.rejections import permissions_named, record_fault
 from holon_actors.integrations.kafka.topics import Topics, no_topic
 
 POLL_MS = 200
@@ -45,9 +46,9 @@ class KafkaDeadLetters:
     """Reads the dead-letter topic `dlq`. Replayed dead letters are looked up in the retry topic.
 
     A dead letter has the original bytes of the record, and the headers `holon-error`,
-    `holon-stack`, `holon-attempts`, `holon-topic`, `holon-partition`, `holon-offset` and
-    `holon-group`. The retry topic has no retention limit, because its records also show which dead
-    letters have been replayed.
+    `holon-stack`, `holon-attempts`, `holon-topic`, `holon-partition`, `holon-offset`,
+    `holon-timestamp` and `holon-group`. The retry topic has no retention limit, because its records
+    also show which dead letters have been replayed.
     """
 
     def __init__(
@@ -147,29 +148,47 @@ class KafkaDeadLetters:
             await stop_client(consumer)
 
     async def replay(self, letters: Sequence[DeadLetter]) -> None:
-        """Redeliver dead letters to the group that failed on them, and to no other group."""
+        """Redeliver dead letters to the group that failed on them, and to no other group.
+
+        If the retry topic rejects some, as for their size, the others are still replayed. This then
+        raises a `ConfigError` that names the rejected ones.
+        """
         admin = self._clients.admin
         # A producer would wait for a missing topic.
         if self._retries not in await admin.list_topics():
-            topics = Topics(self._topic, self._group, None, None)
+            topics = Topics(self._topic, self._group, None, self._letters)
             await topics.prepare(admin, self._settings["bootstrap_servers"])
         remaining_ids = {letter.id for letter in letters}
+        rejections = []
         async for record in self._records(self._letters):
             letter_id = f"{record.partition}:{record.offset}"
             if letter_id not in remaining_ids:
                 continue
             remaining_ids.remove(letter_id)
-            headers = [
-                (name, value) for name, value in record.headers if name not in LETTER_HEADERS
-            ]
-            headers.append((_MARK, self._mark(record)))
-            with permissions_named("Write", ConfigError, self._retries):
-                producer = await self._clients.started_producer()
-                await producer.send_and_wait(
-                    self._retries, record.value, key=original_key(record), headers=headers
-                )
+            try:
+                await self._replay_record(record)
+            except Exception as error:
+                fault = record_fault(error)
+                if fault is None:
+                    raise
+                rejections.append(f"{letter_id} ({fault})")
+        if rejections:
+            raise ConfigError(
+                f"the topic {self._retries!r} has rejected these dead letters, and all others were"
+                f" replayed: {', '.join(rejections)}"
+            )
         if remaining_ids:
             raise LetterNotFound(f"the dead letter {min(remaining_ids)!r} has already been dropped")
+
+    async def _replay_record(self, letter: Any) -> None:
+        left_out = LETTER_HEADERS - {TIMESTAMP}
+        headers = [(name, value) for name, value in letter.headers if name not in left_out]
+        headers.append((_MARK, self._mark(letter)))
+        with permissions_named("Write", ConfigError, self._retries):
+            producer = await self._clients.started_producer()
+            await producer.send_and_wait(
+                self._retries, letter.value, key=original_key(letter), headers=headers
+            )
 
     async def drop(self, letters: Sequence[DeadLetter]) -> None:
         """Delete dead letters. Raises `NotTheOldest`, and deletes nothing, if older dead letters in

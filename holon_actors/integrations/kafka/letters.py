@@ -20,11 +20,13 @@ from holon_actors.util.headers import joined
 # This header marks a key that Holon has made up, because the topic requires one.
 KEYLESS = "holon-keyless"
 SECRETS = "holon-secrets"  # see `DeadLetter.secrets`
+# This header has the time of the original record in milliseconds, in a dead letter and its replay.
+TIMESTAMP = "holon-timestamp"
 # The headers that Holon adds to a dead letter or to its replay.
 LETTER_HEADERS = frozenset(
     f"holon-{name}"
     for name in ("error", "stack", "attempts", "topic", "partition", "offset", "group", "letter")
-) | {KEYLESS, SECRETS}
+) | {KEYLESS, SECRETS, TIMESTAMP}
 Headers = Sequence[tuple[str, bytes]]
 
 _REASON_MAX = 4_000  # bytes
@@ -48,6 +50,16 @@ def letter_value(record: Any) -> bytes | None:
 def original_key(letter: Any) -> bytes | None:
     """Return the key of the record that a dead letter was made of."""
     return None if KEYLESS in dict(letter.headers) else letter.key
+
+
+def timestamp_of(record: Any, *, is_replay: bool) -> int | None:
+    """Return when a record was produced, in milliseconds. A replay has the time of its original."""
+    if is_replay:
+        original = dict(record.headers).get(TIMESTAMP) or b""
+        if original.isdigit():
+            return int(original)
+    timestamp_ms: int | None = record.timestamp
+    return None if timestamp_ms is None or timestamp_ms < 0 else timestamp_ms
 
 
 def letter_headers(record: Any, group: str, settled: Settled, size_max: int) -> Headers:
@@ -88,6 +100,10 @@ def _headers(record: Any, group: str, attempts: int, reason: bytes, stack: bytes
         "holon-offset": str(record.offset).encode(),
         "holon-group": group.encode(),
     }
+    is_replay = record.topic.endswith(retry_topic("", group))
+    timestamp_ms = timestamp_of(record, is_replay=is_replay)
+    if timestamp_ms is not None:
+        failure[TIMESTAMP] = str(timestamp_ms).encode()
     original = [(name, value) for name, value in record.headers if name not in failure]
     return [*original, *failure.items()]
 

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from holon_actors.integrations.consuming.source import Message, Settled, exact_key
-from holon_actors.integrations.kafka.letters import texts_of
+from holon_actors.integrations.kafka.letters import texts_of, timestamp_of
 from holon_actors.integrations.kafka.progress import PartitionProgress
 from holon_actors.integrations.kafka.transactions import PartitionTransactions
 
@@ -129,7 +129,6 @@ class Partition:
         record = self.buffer.popleft()
         texts = texts_of(record.headers) if record.headers else {}
         key_with_all_bytes = exact_key(texts, record.headers) if texts else None
-        has_timestamp = (record.timestamp or 0) >= 0
         message = Message(
             source=self.name,
             place=f"partition {record.partition}, offset {record.offset}",
@@ -139,7 +138,7 @@ class Partition:
             headers=texts,
             exact_key=key_with_all_bytes,
             is_replay=self.is_retry,
-            timestamp_ms=record.timestamp if has_timestamp else None,
+            timestamp_ms=timestamp_of(record, is_replay=self.is_retry),
         )
         self.progress.add(record.offset, message)
         return message

@@ -98,6 +98,16 @@ def no_topic(name: str) -> str:
     return f"no topic {name!r}, or none that the user may describe"
 
 
+async def _size_limit_of(admin: Any, topic: str) -> dict[str, str]:
+    """Return a topic's limit on the size of records, or nothing if the user may not read it."""
+    from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType  # noqa: PLC0415
+
+    request = ConfigResource(ConfigResourceType.TOPIC, topic, {"max.message.bytes": None})
+    (response,) = await admin.describe_configs([request])
+    ((*_, settings),) = response.resources
+    return {name: value for name, value, *_ in settings}
+
+
 @dataclass(frozen=True, slots=True)
 class Topics:
     """The topics of a runner."""
@@ -146,9 +156,11 @@ class Topics:
         (described,) = await admin.describe_topics([self.source])
         copies = len(described["partitions"][0]["replicas"])
         # The topic's records show which dead letters were replayed, so they must not expire.
-        no_expiry = {"retention.ms": "-1"}
+        settings = {"retention.ms": "-1"}
+        # Every dead letter has to fit.
+        settings |= await _size_limit_of(admin, self.letters or self.source)
         answer = await admin.create_topics(
-            [NewTopic(self.retry, 1, copies, topic_configs=no_expiry)]
+            [NewTopic(self.retry, 1, copies, topic_configs=settings)]
         )
         ((_, code, *why),) = answer.topic_errors
         kind = errors.for_code(code)

@@ -60,7 +60,7 @@ def letter_fields(settled: Settled, stream: str, group: str) -> Fields:
         b"deliveries": str(settled.message.attempts).encode(),
         b"source": stream.encode(),
         b"group": group.encode(),
-        b"entry": entry.id,
+        b"entry": entry.original_id or entry.id,
     }
     if settled.stack:
         failure[b"holon-stack"] = settled.stack.encode("utf-8", "replace")
@@ -171,6 +171,8 @@ class RedisDeadLetters:
                 name: value for name, value in fields.items() if name not in LETTER_FIELDS
             }
             replay[b"letter"] = self._reference_to(letter_id)
+            if b"entry" in fields:  # The id of the original entry is also its time.
+                replay[b"entry"] = fields[b"entry"]
             await self._client.xadd(self._retry_stream, replay)
 
     async def drop(self, letters: Sequence[DeadLetter]) -> None:

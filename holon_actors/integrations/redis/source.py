@@ -335,7 +335,8 @@ class RedisSource:
         now = asyncio.get_running_loop().time()
         for entry in entries:
             if entry.stream != self._settings.stream:  # The entry is a replayed dead letter.
-                entry = replace(entry, fields=original_fields(entry.fields))
+                fields = original_fields(entry.fields)
+                entry = replace(entry, fields=fields, original_id=entry.fields.get(b"entry"))
             held = self._held.get(entry.key)
             if held is not None and held.origin.fields == entry.fields:
                 continue
@@ -646,6 +647,6 @@ def _message_of(entry: Entry, stream: str) -> Message:
             headers, ((_text(name), value) for name, value in entry.fields.items())
         ),
         attempts=entry.deliveries,
-        timestamp_ms=int(entry.id.partition(b"-")[0]),
+        timestamp_ms=entry.timestamp_ms,
         empty_input=NO_INPUT if content is None else None,
     )

@@ -44,6 +44,13 @@ class Entry:
     id: bytes
     fields: Fields
     deliveries: int
+    original_id: bytes | None = None  # For a replayed dead letter, the id of the original entry.
+
+    @property
+    def timestamp_ms(self) -> int:
+        """When the original entry was added. Redis starts each id with that time."""
+        milliseconds, _, _ = (self.original_id or self.id).partition(b"-")
+        return int(milliseconds)
 
     @property
     def key(self) -> Key:
