@@ -47,3 +47,18 @@ async def test_only_the_deadly_ones_of_many_steps_are_poison(world, deadly):
     restarts.cancel()
     assert {at for at, result in enumerate(results) if isinstance(result, JobPaused)} == deadly
     assert len(nodes) <= 5 * len(deadly)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("crashes", "at_once"), [(2, 8), (3, 6)])
+@simulated
+async def test_after_a_few_kills_long_jobs_still_run_side_by_side(world, crashes, at_once):
+    export = world.step("export", seconds=2_000)
+    node = await world.start(export)
+    await world.client.submit_many(export, range(8))
+    for _ in range(crashes):
+        await asyncio.sleep(30)
+        world.ran.clear()
+        node = await world.replace(node, export)
+    await asyncio.sleep(30)
+    assert world.runs["export"] == at_once

@@ -15,6 +15,7 @@ import asyncio
 import math
 from collections import OrderedDict, deque
 from collections.abc import Callable, Hashable
+from functools import partial
 from typing import Generic, NamedTuple, TypeVar
 
 from holon_actors.durable.replay import Limit
@@ -160,10 +161,10 @@ class CrashedSteps:
 
     Such steps run in groups, which are smaller with each crash. The last attempt before a step
     counts as poison runs without any of the others, so that they cannot get it paused. An engine
-    has one limit for each number of crashes.
+    has one limit for each number of crashes, and steps with fewer crashes go first.
 
-    Only steps with the same number run together, and those with fewer go first. One runs at first,
-    and one more for each that finishes, so a few steps still run one at a time.
+    Each step that finishes suggests that the crashes had another cause, so its group grows by one,
+    up to twice its size.
     """
 
     def __init__(self, max_concurrency: int) -> None:
@@ -177,10 +178,9 @@ class CrashedSteps:
             for crashes in _CRASHES
         }
         self._waiters = {limit: Waiters[None]() for limit in self._limits.values()}
-        # How many steps of each limit may run at once so far.
-        self._sizes = dict.fromkeys(self._waiters, 1)
-        self._current = self._limits[_CRASHES[0]]  # The limit of the steps that are running.
-        self._running = 0
+        self._running = dict.fromkeys(self._waiters, 0)
+        self._sizes = {limit: limit.size for limit in self._waiters}
+        self._last_limit = self._limits[_CRASHES[-1]]
         # When `delay_s` first saw each number of crashes.
         self._first_seen_at: dict[int, float] = {}
 
@@ -210,31 +210,33 @@ class CrashedSteps:
         try:
             await self._waiters[limit].result_of(future)
         except asyncio.CancelledError:
-            self._running -= not future.cancelled()
+            # The slot may have been granted just before the cancellation.
+            if not future.cancelled():
+                self._running[limit] -= 1
             self._admit()
             raise
-        return self._release
+        return partial(self._release, limit)
 
-    def _release(self) -> None:
-        limit = self._current
-        self._running -= 1
-        self._sizes[limit] = min(self._sizes[limit] + 1, limit.size)
+    def _release(self, limit: Limit) -> None:
+        self._running[limit] -= 1
+        self._sizes[limit] = min(self._sizes[limit] + 1, 2 * limit.size)
         self._admit()
 
     def _admit(self) -> None:
-        """Start waiting steps while there is room, those with the fewest crashes first. Steps of
-        another limit than the current one start only when no step is running.
-        """
+        """Start waiting steps while there is room, those with the fewest crashes first."""
         for limit, waiters in self._waiters.items():
             while waiters.top_priority() is not None:
-                size = self._sizes[limit] if limit == self._current else 1
-                if self._running >= size:
+                if not self._has_room(limit):
                     return
                 future = waiters.pop()
                 assert future is not None
                 future.set_result(None)
-                self._current = limit
-                self._running += 1
+                self._running[limit] += 1
+
+    def _has_room(self, limit: Limit) -> bool:
+        if limit == self._last_limit:
+            return not any(self._running.values())
+        return self._running[limit] < self._sizes[limit] and not self._running[self._last_limit]
 
 
 class CrashedSlots(NamedTuple):
