@@ -281,9 +281,12 @@ class DurableEngine(ScheduleClient):
     async def start(self) -> None:
         """Open the store, creating it if necessary, and start to run jobs.
 
+        An engine that has shut down can start again, also on another event loop.
+
         Raises `StoreUnavailable`, `ConfigError` if the store cannot be used, and `EngineClosed` if
-        the engine has been started before.
+        the engine is already running or is still shutting down.
         """
+        self._renew_if_shut_down()
         if self._state != "new":
             raise EngineClosed("durable", self._state)
         self._state = "starting"
@@ -297,6 +300,17 @@ class DurableEngine(ScheduleClient):
             self._state = "new"
             raise
         self._state = "running"
+
+    def _renew_if_shut_down(self) -> None:
+        """Forget the parts of the last run, so that the engine can start again."""
+        if self._state != "closed" or self._closing is None:
+            return
+        self._state = "new"
+        self._closing = None
+        self._runner = None
+        self._own_jobs = None
+        self._given_engine = None
+        self._schedulers = ()
 
     async def _start_on(self, engine: Engine, *, is_alone: bool) -> None:
         """Start for a server. The steps run on the server's `engine` if that has the slots,
@@ -386,6 +400,7 @@ class DurableEngine(ScheduleClient):
             await scheduler.start()
         self._own_jobs = jobs
         self._pid = os.getpid()
+        _log.info("engine %s has started", runner.leases.engine_id)
         await self._start_periodic_tasks(runner, jobs, context)
 
     async def _system_for_runner(self) -> ActorSystem:
@@ -585,6 +600,7 @@ class EngineShare:
         `is_alone` means that `engine` has no calls to run.
         """
         durable = self._durable
+        durable._renew_if_shut_down()
         if durable.state in ("draining", "closed"):
             raise EngineClosed("durable", durable.state)
         if durable.state == "new" and durable._servers is None:
